@@ -1,26 +1,25 @@
 /**
- * A Raft node for any {@link Application}. `make` recovers the state and creates the queues (see Node), and `start` forks one
- * fiber for each part. In between, the caller builds its application, which uses the node through a `RaftHandle`.
+ * A Raft node for any {@link Application}. `make` recovers the state and creates the queues (see Node), and `start` forks one fiber for each part. In between, the caller builds its application, which uses the node through a `RaftHandle`.
  *
  * | fiber | waits for |
  * | --- | --- |
  * | actor | events and requests in the mailbox |
  * | log writer | writes |
  * | applier | committed entries in `applyCh` |
- * | role fibers, until role or term change | timers, votes and snapshots to send (see RoleFibers) |
+ * | role fibers, until the role or term changes | timers, votes and snapshots to send (see RoleFibers) |
  * | inbox | forwarded commands, their replies, and the application's messages |
- * | admission | room in the log for commands that wait, while this node leads |
+ * | admission | room in the log for queued commands, while this node leads |
  * | timeouts | the request timeout of the oldest call |
- * | status watch | a change of role, term or leader, for calls that wait for a leader |
+ * | status watch | a change of role, term or leader, for calls waiting for a leader |
  * | snapshotter, idle snapshots, snapshot receiver | a snapshot to write; a second without entries; a leader's chunks |
  * | peer directory, cluster | a change of members or addresses; the bootstrap members, and nodes that join |
- * | contradiction | a leader that lacks committed entries, to store that (see Contradiction) |
- * | pauses | its next tick, whose lateness shows that the process did not run |
+ * | contradiction | a leader that lacks committed entries, to record that fact (see Contradiction) |
+ * | pauses | its next tick, whose lateness shows that the process was paused |
  * | health | the next check of the lag and the disk |
  *
  * If any of them fails, the node stops (see Supervisor).
  *
- * "The labs" in the comments of this folder are those of MIT 6.824, in which students write Raft in Go.
+ * In this folder's comments, "the labs" are the MIT 6.824 labs, in which students write Raft in Go.
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -75,7 +74,7 @@ export const make = (options: Options, supervisor: Supervisor) =>
     return { node, applier, peers, calls, snapshotter, statusWatch, autopilot }
   }).pipe(Scope.provide(supervisor.scope))
 
-/** Runs the node until its supervisor stops it. `forkOthers` forks the application's own fibers, which end first. */
+/** Runs the node until its supervisor stops it. `forkOthers` forks the application's own fibers, which are stopped first. */
 export const start = <Reply>(
   raft: Raft,
   application: Application<Reply>,
@@ -114,7 +113,7 @@ const readInbox = Effect.fnUntraced(function* (
     const events = yield* Queue.takeAll(peers.inbox)
     let isOver = TimeSlice.begin(node.nowMillis)
     for (const event of events) {
-      // Each forwarded command is decoded to check it.
+      // Validating a forwarded command means decoding it, so a long batch has to yield.
       if (isOver()) {
         yield* Effect.yieldNow
         isOver = TimeSlice.begin(node.nowMillis)

@@ -1,9 +1,7 @@
 /**
- * What an application may use of its Raft node: the counterpart of `Application`, through which Raft sees the application.
+ * The application's view of its Raft node. It is the counterpart of `Application`, through which Raft sees the application.
  *
- * A handle has no mailbox, no queue and no writable state, so an application cannot get around the actor. It observes the
- * node and makes calls, and the few things that it tells Raft are the operations at the end of {@link RaftHandle}.
- * Most members are the node's own functions under a narrower type, so a call through the handle costs nothing extra.
+ * A handle has no mailbox, no queue and no writable state, so an application cannot bypass the actor. It observes the node and makes calls, and the few things that it tells Raft are the operations at the end of {@link RaftHandle}. Most members are the node's own functions under a narrower type, so a call through the handle costs nothing extra.
  */
 import * as Effect from "effect/Effect"
 import { until } from "../util/Condition.ts"
@@ -35,7 +33,7 @@ import type { Reason } from "./errors/Reason.ts"
 import type { Offer } from "./node/LogAdmission.ts"
 import type { Applier } from "./node/Applier.ts"
 
-/** `Reply` is that of the node's `Application`, and `Failure` are its reasons together with those of Raft. */
+/** `Reply` is the reply type of the node's `Application`. `Failure` covers both the application's failure reasons and Raft's. */
 export interface RaftHandle<Reply, Failure = Reason> {
   /** The names of the cluster, the group and this node. */
   readonly owner: StoreOwner
@@ -47,20 +45,20 @@ export interface RaftHandle<Reply, Failure = Reason> {
   readonly nowMillis: () => number
   /** The wall clock, in milliseconds since the epoch. */
   readonly wallMillis: () => number
-  /** A random number, so that no earlier run of the node has used it. */
+  /** Draws a random number, for values that must differ from those of the node's earlier runs. */
   readonly randomNumber: () => number
-  /** Forks the application's fibers, whose failure stops the node, and tells whether the node has stopped. */
+  /** Forks the application's fibers, whose failure stops the node, and reports whether the node has stopped. */
   readonly supervisor: Pick<Supervisor<Failure>, "ended" | "failure" | "fork" | "runFork" | "stopped">
 
   /** The state of the rules as of the last turn. It is immutable: each turn makes a new one. */
   readonly state: () => NodeState
-  /** Waits until role, term, leader and membership meet the condition. */
+  /** Waits until the role, term, leader and membership meet the condition. */
   readonly untilStatus: (isMet: (status: AnnouncedStatus) => boolean) => Effect.Effect<void>
-  /** Waits for the next change of those, or until a deadline. */
+  /** Waits for the next change of role, term, leader or membership, or until a deadline. */
   readonly nextStatus: ObservedNode["nextStatus"]
-  /** How far the log is applied. */
+  /** How far the log has been applied. */
   readonly applier: AppliedProgress
-  /** Waits until a condition holds. It is tested now and after each batch, with the index of the last applied entry. */
+  /** Waits until a condition holds. It is checked immediately and after each batch, with the index of the last applied entry. */
   readonly untilApplied: (isMet: (appliedIndex: LogIndex) => boolean) => Effect.Effect<void>
   /** The index of the last read that a leader has confirmed, even if that read has timed out since. */
   readonly reads: { readonly lastReadIndex: number | undefined }
@@ -75,18 +73,18 @@ export interface RaftHandle<Reply, Failure = Reason> {
     | "slownessSince"
     | "whyOutdated"
   >
-  /** Opens with {@link RaftHandle.markChecked}. */
+  /** Opened by {@link RaftHandle.markChecked}. */
   readonly checked: ReadonlyLatch
   /** Reads the newest stored snapshot. Only Raft writes snapshots and the log. */
   readonly snapshots: Pick<SnapshotStore, "reader">
   /** The size of that snapshot. */
   readonly snapshotBytes: () => number
-  /** The current ids of the store and its cluster, with the fields that the application has saved beside them. */
+  /** The current ids of the store and its cluster, with the fields that the application has saved alongside them. */
   readonly identity: () => StoredIdentity
 
-  /** Proposals, reads and transfers of leadership. */
+  /** Proposals, reads and leadership transfers. */
   readonly calls: ApplicationCalls<Reply, Failure>
-  /** Waits for the outcomes of what `calls.submit` has begun. */
+  /** Waits for the outcomes of proposals started with `calls.submit`. */
   readonly proposals: SubmittedProposals<Reply, Failure>
   /** The other nodes. */
   readonly peers: ApplicationPeers
@@ -95,15 +93,15 @@ export interface RaftHandle<Reply, Failure = Reason> {
   readonly markChecked: Effect.Effect<void>
   /** While `isHeldUp` returns true, the node may be ready without `markChecked`. In all other respects it stays unchecked. */
   readonly setCheckHeldUp: (isHeldUp: () => boolean) => void
-  /** Reports in the node's health whether its state differs from that of the other voters. */
+  /** Reports in the node's health whether its state differs from the other voters' state. */
   readonly setDiverged: (isDiverged: boolean) => void
-  /** Lets the application add to the errors of writes that wait what holds them up. */
+  /** Lets the application explain, in the errors of delayed writes, what is holding them up. */
   readonly explainWaits: (explain: ExplainWait) => void
-  /** Changes and saves the application's fields of `identity`, such as digests for its next start. All others must stay. */
+  /** Changes and saves the application's fields of `identity`, such as digests for its next start. All other fields must remain unchanged. */
   readonly updateIdentity: (
     change: (current: StoredIdentity) => StoredIdentity
   ) => Effect.Effect<void, StorageError>
-  /** The node is about to stop: from now on it refuses new proposals whenever it leads. */
+  /** The node is about to stop: from now on it refuses new proposals whenever it is the leader. */
   readonly refuseProposals: () => void
 }
 
@@ -125,13 +123,13 @@ interface ApplicationCalls<Reply, Failure> {
   readonly offer: Offer
   /** The `offer` for an entry that must not wait, or has waited elsewhere. */
   readonly offerAtOnce: Offer
-  /** The commands that wait for room in the log. */
+  /** The commands that are waiting for room in the log. */
   readonly queue: { readonly size: number }
-  /** Why the log does not advance, for a warning; `undefined` if it does. */
+  /** Why the log is not advancing, for use in a warning; `undefined` if it is advancing. */
   readonly describeBlockedLog: () => string | undefined
-  /** Fails proposals that the application has queued, and that are not in the log. */
+  /** Fails proposals that the application has queued but that are not in the log. */
   readonly refuse: Calls["refuse"]
-  /** Ends the proposals that have waited for the log or for the applier since `sinceMillis` or earlier, as their timeout would. */
+  /** Fails the proposals that have been waiting for the log or for the applier since `sinceMillis` or earlier, as if they had timed out. */
   readonly expireProposals: (sinceMillis: number) => void
   /** Counts other calls that the application has refused with `Overloaded`. */
   readonly countRefusals: Calls["countRefusals"]
@@ -146,7 +144,7 @@ interface ApplicationCalls<Reply, Failure> {
 export interface SubmittedProposals<Reply, Failure = Reason> {
   /** Waits for the outcome of one proposal. */
   readonly await: (proposal: PendingProposal) => Effect.Effect<Applied<Reply>, Failure>
-  /** Waits for several, and reports each outcome with the proposal's position as soon as it is known. */
+  /** Waits for several proposals, and reports each outcome with the proposal's position as soon as it is known. */
   readonly awaitEach: (
     proposals: ReadonlyArray<PendingProposal>,
     report: (position: number, outcome: Outcome<Reply, Failure>) => void
@@ -154,13 +152,13 @@ export interface SubmittedProposals<Reply, Failure = Reason> {
 }
 
 interface ApplicationPeers {
-  /** The peers to which this node has a connection now. */
+  /** The peers that are currently connected to this node. */
   readonly connected: ReadonlySet<NodeId>
-  /** What a peer has announced when it last connected. */
+  /** What a peer announced when it last connected. */
   readonly attributesOf: Endpoint["attributesOf"]
-  /** Sends bytes to the application of a peer, less than 1 MiB. They may be lost. */
+  /** Sends a payload of less than 1 MiB to a peer's application. Delivery is not guaranteed. */
   readonly send: (to: NodeId, payload: Uint8Array) => void
-  /** Answers a forwarded command that `Application.onMessage` has taken. */
+  /** Answers a forwarded command that `Application.onMessage` has intercepted. */
   readonly reply: (to: NodeId, message: ForwardReply) => void
 }
 
@@ -219,6 +217,6 @@ export const make = <Reply, Failure>(raft: Raft): RaftHandle<Reply, Failure> => 
     updateIdentity: peers.handshakes.updateIdentity,
     refuseProposals: calls.refuseProposals
   }
-  // Inside Raft a reply is opaque, and so is a reason of the application: it only passes them on. Here they get their types back.
+  // Raft treats the application's replies and failure reasons as opaque values, and only passes them on. This cast restores their types.
   return handle as RaftHandle<Reply, Failure>
 }

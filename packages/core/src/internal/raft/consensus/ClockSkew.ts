@@ -1,14 +1,11 @@
 /**
  * Keeps a node whose wall clock is far ahead from leading, and measures how the members' clocks differ.
  *
- * A term begins at its leader's wall clock, and the log's time never goes back (see `Timestamps`). So a leader whose
- * clock is a year ahead would fire a year of timers, and leave the log ahead. A clock that is behind does no lasting harm.
+ * A term's first timestamp comes from its leader's wall clock, and the log's time never goes back (see `Timestamps`). So a leader whose clock is a year ahead would fire a year's worth of timers, and leave the log's time in the future. A clock that is behind does no lasting harm.
  *
- * - A voter refuses a candidate whose clock is far ahead of both its own clock and its log. Its log alone would not do,
- *   because the cluster may have been off for a year; nor would its clock, which may be the wrong one.
+ * - A voter refuses a candidate whose clock is far ahead of both its own clock and its log. Neither is enough alone: the cluster may have been shut down for a year, and the voter's own clock may be the wrong one.
  * - That candidate may be the only one that can win, so the voter gives in if no leader is elected for a while.
- * - A leader learns its peers' clocks from their acknowledgements. It does not transfer to a node that the voters would
- *   refuse, and tells each peer how far its clock is from the majority's.
+ * - A leader learns its peers' clocks from their acknowledgements. It does not transfer leadership to a node that the voters would refuse, and it tells each peer how far its clock is from the majority's.
  *
  * The rules only withhold votes and transfers, so safety does not depend on them.
  */
@@ -18,12 +15,12 @@ import { isLeader, type LeaderState, type NodeState, type Readings, type StepCon
 import * as Quorum from "./Quorum.ts"
 import * as Timestamps from "./Timestamps.ts"
 
-/** How far a candidate's clock may be ahead. A clock that only lacks a time service takes months to drift so far. */
+/** How far a candidate's clock may be ahead. A clock that is merely unsynchronized takes months to drift this far. */
 const maxAheadMillis = 5 * 60_000
 
 const giveInAfterElectionTimeouts = 10
 
-/** Messages have 32 bits for a skew, which is 68 years. */
+/** Messages encode the skew in 32 bits, enough for 68 years. */
 const maxSkewSeconds = 2 ** 31 - 1
 
 /** This node's wall clock as messages carry it: a natural number. */
@@ -32,8 +29,7 @@ export const reportedMillis = ({ wallMillis }: Readings): number => Math.max(0, 
 /**
  * Decides on a vote or pre-vote that this node would otherwise grant.
  *
- * The time until it gives in counts from its first refusal since it had a leader. Counted from the loss of the leader, a
- * node that has waited alone would give in to the first peer that starts, although it could win itself.
+ * The wait before the node gives in starts at its first refusal since it last had a leader. If the wait started when the leader was lost, a node that had been waiting alone would give in to the first peer to start, even though it could win the election itself.
  */
 export const checkCandidate = (
   state: NodeState,
@@ -82,11 +78,11 @@ export const onHeartbeatDue = (state: NodeState, context: Readings): NodeState =
   return { ...state, clockSkewSeconds, role: { ...state.role, progress } }
 }
 
-/** Whole seconds, because a reading is as old as the message that brought it. */
+/** Truncates to whole seconds, because message delays make the readings imprecise. */
 const toSkewSeconds = (millis: number): number =>
   Math.max(-maxSkewSeconds, Math.min(millis / 1000, maxSkewSeconds)) | 0
 
-/** The time that the clocks of a majority have reached: their median. A leader whose voters do not count goes by its own. */
+/** The median of the voters' clocks: the time that a majority has reached. If too few voters count to form a quorum, the leader uses its own clock. */
 const majorityClockMillis = (state: LeaderState, context: Readings): number =>
   Quorum.isQuorum(state, () => true)
     ? Quorum.reachedByMajority(state, (voter) => clockMillisOf(state, voter, context))

@@ -1,13 +1,9 @@
 /**
  * How a new cluster gets its id, and which nodes may connect to each other.
  *
- * There is no coordinator. Each bootstrap member collects the store ids of all others, computes the cluster's id from
- * them, stores it and sends it to the others. When it has received the same id from all of them, the cluster is created
- * and the node may vote and start elections. So no vote is granted while another bootstrap member could still compute a
- * different id. Once a cluster is created, a node without an id is either new or has lost its data.
+ * There is no coordinator. Each bootstrap member collects the store ids of all the others, computes the cluster's id from them, stores it and sends it to the others. When it has received the same id from all of them, the cluster is created and the node may vote and start elections. So no vote is granted while another bootstrap member could still compute a different id. Once a cluster is created, a node without an id is either new or has lost its data.
  *
- * Such a node takes the id from a leader that has its node id as a member. That is safe even if the id is a voter's, because a
- * voter counts only with the store that the membership names.
+ * Such a node takes the id from a leader whose membership includes its node id. That is safe even if the node id belongs to a voter, because a voter counts only with the store that the membership names.
  */
 import { clusterIdOf, hasJoined, short } from "../model/ClusterIdentity.ts"
 import type { Introduction, StoredCluster, StoredIdentity } from "../model/ClusterIdentity.ts"
@@ -46,7 +42,7 @@ export const checkPeer = (one: PeerIdentity, other: PeerIdentity): HandshakeRefu
   )
 }
 
-/** A node of the `Raft` service has no state machines. Its entries and snapshots mean nothing to a node that has some. */
+/** A node of the `Raft` service has no state machines. Its entries and snapshots mean nothing to a node that runs state machines. */
 const checkKinds = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
   const [bare, typed] = one.introduction.machines.length === 0 ? [one, other] : [other, one]
   const names = typed.introduction.machines.map(({ name }) => name)
@@ -57,7 +53,7 @@ const checkKinds = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | 
       )
 }
 
-/** The lists may differ while a machine is added or removed, but not when the cluster is created. */
+/** The lists may differ while a machine is being added or removed, but not when the cluster is created. */
 const checkMachines = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
   const [ours, theirs] = [one.introduction.machines, other.introduction.machines]
   if (ours.length === 0 || theirs.length === 0) return checkKinds(one, other)
@@ -85,8 +81,7 @@ const checkMachines = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal
 }
 
 /**
- * Why a process is refused whose node id a connected process has too. Both would acknowledge entries and vote as one
- * node, but have different logs and votes.
+ * The refusal for a process that has the same node id as one that is already connected. The two would acknowledge entries and vote as one node, but with different logs and votes.
  */
 export const secondProcess = (connected: PeerIdentity, second: PeerIdentity): HandshakeRefusal => {
   const isCopy = connected.introduction.storeId === second.introduction.storeId
@@ -129,7 +124,7 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusa
         `To continue with the backup, restore it on ${member.nodeId} too, in an empty directory. ` +
         `To continue with that cluster, add ${nodeId} to it: start it with join on an empty directory`
     )
-  // The same name at another address: most likely a node of a new cluster, whose list has an address of this one.
+  // The same node id at a different address. Most likely the node belongs to a new cluster whose member list includes an address in this cluster.
   const isElsewhere =
     peerAddress !== undefined && introduction.address !== null && introduction.address !== peerAddress
   if (isPeerMember && isElsewhere && introduction.bootstrapMembers.length > 0)
@@ -160,11 +155,11 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusa
 export interface Creation {
   readonly self: NodeId
   readonly identity: StoredIdentity
-  /** The membership with which the cluster begins; without voters on a node that joins an existing cluster. */
+  /** The cluster's initial membership. It has no voters on a node that is joining an existing cluster. */
   readonly membership: Membership.Membership
-  /** The latest introduction of every peer that is connected and was not refused. */
+  /** The latest introduction from every peer that is connected and was not refused. */
   readonly introductions: ReadonlyMap<NodeId, Introduction>
-  /** Whether this run has met a member of a created cluster that it may join. */
+  /** Whether, since it started, this node has met a member of a created cluster that it may join. */
   readonly hasMetCluster: boolean
 }
 
@@ -188,10 +183,10 @@ export const next = (creation: Creation): StoredCluster | undefined => {
   const { introductions, identity, membership, self } = creation
   const { cluster, storeId } = identity
   if (cluster?.isCreated === true) return undefined
-  // `checkPeer` has refused all members of created clusters but those of its own, and a leader that this node may join.
+  // `checkPeer` admits a member of a created cluster only if that is this node's own cluster, or if the member is a leader that this node may join.
   const joined = Array.from(introductions.values()).find((peer) => peer.cluster?.isCreated === true)?.cluster
   if (joined) return joined
-  // Otherwise members that have lost their data could create a second cluster, beside the members that have it.
+  // Otherwise members that have lost their data could create a second cluster alongside the members that still have theirs.
   if (creation.hasMetCluster) return undefined
   if (membership.voters.length === 0 || missingBootstrapMembers(creation).length > 0) return undefined
   if (cluster !== null) return { ...cluster, isCreated: true }
@@ -207,7 +202,7 @@ export const next = (creation: Creation): StoredCluster | undefined => {
 export const onClusterCreated = (state: NodeState, cluster: StoredCluster): NodeState => ({
   ...state,
   hasCluster: true,
-  // Its log is still empty, and the members that it had so far may be those of a cluster that it has given up.
+  // The node's log is still empty, and its previous membership may belong to a cluster that it has abandoned.
   configurations: Configurations.beginning({ ...state.configurations.first, membership: cluster.membership }),
   membership: cluster.membership,
   isClusterNew: !hasJoined({ storeId: state.storeId, cluster }) && state.currentTerm === 0

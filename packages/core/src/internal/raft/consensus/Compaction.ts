@@ -1,18 +1,11 @@
 /**
  * How much of the log is removed after a new snapshot (paper, section 7).
  *
- * A window of entries before the snapshot's end remains for followers that are a little behind. Its size is
- * proportional to what the snapshot covers: a small state has frequent snapshots that are quick to send. A leader keeps
- * at least the entries that a responding follower still needs, up to the configured maximum of the window. When there
- * are no new writes, the log is emptied: all followers have caught up, and an empty log makes a restart fast.
+ * A window of entries before the snapshot's end is kept for followers that are a little behind. Its size is proportional to what the snapshot covers: a small state has frequent snapshots that are quick to send. A leader keeps at least the entries that a responding follower still needs, up to the configured maximum window size. When there are no new writes, the log is emptied: all followers have caught up, and an empty log makes a restart fast.
  *
- * A large state is costly to send, and for one on disk that may take minutes. So its window is as large as the state, within the
- * configured bounds, and is never emptied.
+ * A large state is expensive to send: an on-disk state may take minutes. So its window is as large as the state, within the configured bounds, and is never emptied.
  *
- * While a leader sends a snapshot, it also keeps the entries after it. Otherwise, with many writes, the follower would
- * install one snapshot after another without ever catching up. These entries are kept back to the previous snapshot, or
- * for the bytes of the largest window if snapshots are more frequent. So the log stays bounded, and a follower that
- * does not respond holds nothing back.
+ * While a leader is sending a snapshot, it also keeps the entries after it. Otherwise, under heavy write load, the follower would install one snapshot after another without ever catching up. These entries are kept back to the previous snapshot, or up to the maximum window size if snapshots are more frequent. So the log stays bounded, and a follower that does not respond holds nothing back.
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
@@ -25,7 +18,7 @@ import * as RaftLog from "./RaftLog.ts"
 export interface Snapshots {
   readonly previous: SnapshotMeta | undefined
   readonly snapshot: SnapshotMeta
-  /** The size of the newest one. Default: 0. */
+  /** The size of the newest snapshot. Default: 0. */
   readonly sizeBytes?: number | undefined
 }
 
@@ -48,20 +41,20 @@ const lastToCover = (
     : lastBeforeWindow(state, lastIndex, sizeBytes + (onDiskBytes ?? 0))
 }
 
-/** While a copy of a state on disk is sent, the log may grow to this multiple of `snapshotTrailingBytes`. It is in memory. */
+/** While a copy of an on-disk state is being sent, the log may grow to this multiple of `snapshotTrailingBytes`. The limit exists because the log is held in memory. */
 const heldLogFactor = 4
 
-/** Whether the log may stay uncompacted for a peer that gets such a copy, and would otherwise need the next one as soon as it has it. */
+/** Whether compaction may be postponed for a peer that is receiving a copy of an on-disk state, and would otherwise need another copy right afterwards. */
 export const mayHoldLog = ({ config, log }: NodeState): boolean =>
   RaftLog.bytesBetween(log, LogIndex.plus(log.base.index, 1), log.lastIndex) <
   heldLogFactor * config.snapshotTrailingBytes
 
-/** Whether a peer does not respond. It may be restarting, and lack only a few entries. Only a leader knows this. */
+/** Whether any peer is unresponsive. Such a peer may just be restarting, and missing only a few entries. Only a leader can tell. */
 const hasUnresponsivePeer = ({ config, role }: NodeState, context: Readings): boolean =>
   role._tag === "Leader" &&
   role.progress.values().some((peer) => !isResponding(peer, config, context.nowMillis))
 
-/** Whether this node leads, and `peer` has answered it within the last election timeout. */
+/** Whether this node is the leader, and `peer` has answered it within the last election timeout. */
 export const isPeerResponding = ({ config, role }: NodeState, peer: NodeId, nowMillis: number): boolean => {
   const progress = role._tag === "Leader" ? role.progress.get(peer) : undefined
   return progress !== undefined && isResponding(progress, config, nowMillis)
@@ -70,7 +63,7 @@ export const isPeerResponding = ({ config, role }: NodeState, peer: NodeId, nowM
 /** A smaller window would cover only a moment of a busy leader's writes. */
 const leastWindowBytes = 512 * 1024
 
-/** The window of a small state has at most a quarter of the bytes that the snapshot removes. */
+/** For a small state, the window is at most a quarter of the log bytes that the snapshot covers. */
 const coveredToWindow = 4
 
 /** The last index before the window, without regard to any peer's progress. */
@@ -87,7 +80,7 @@ const lastBeforeWindow = (
   })
 }
 
-/** The smallest index after which at most `window` remains up to `lastIndex`. */
+/** The smallest index such that the entries after it, up to `lastIndex`, fit in `window`. */
 const lastBefore = (
   log: RaftLog.RaftLog,
   lastIndex: LogIndex.LogIndex,
@@ -103,15 +96,15 @@ const lastBefore = (
   return low
 }
 
-/** The last indexes that a leader may remove while peers respond. */
+/** How far back a leader keeps its log for responsive peers. It may always remove the entries up to these indexes. */
 interface Reach {
-  /** For a peer that receives entries. */
+  /** For a peer that is receiving entries. */
   readonly behind: LogIndex.LogIndex
-  /** For a peer that receives a snapshot. */
+  /** For a peer that is receiving a snapshot. */
   readonly installing: LogIndex.LogIndex
 }
 
-/** The last index that no responding peer needs, neither as an entry nor after the snapshot that it receives. */
+/** The last index that no responsive peer needs, either now or after installing the snapshot that it is receiving. */
 const lastHeldByPeers = (state: NodeState, snapshots: Snapshots, context: Readings): LogIndex.LogIndex => {
   const { config, log, role } = state
   if (role._tag !== "Leader") return log.lastIndex
@@ -133,8 +126,7 @@ const reachOf = ({ config, log }: NodeState, { previous, snapshot: { lastIndex }
 }
 
 /**
- * The last index that the peer has, or will have when it has installed the snapshot that it receives. `undefined` if
- * the peer is so far behind that the log is not kept for it.
+ * The last index that the peer has, or will have once it has installed the snapshot that it is receiving. `undefined` if the peer is so far behind that the log is not kept for it.
  */
 const lastHeldBy = (
   { matchIndex, nextIndex, snapshotTransfer }: Progress,

@@ -1,9 +1,7 @@
 /**
- * The configurations in the log (paper, section 6: "a server always uses the latest configuration in its log,
- * regardless of whether the entry is committed").
+ * The configurations in the log (paper, section 6: "a server always uses the latest configuration in its log, regardless of whether the entry is committed").
  *
- * A configuration takes effect when its entry is appended. If the entry is truncated, the configuration before it takes
- * effect again. So all configurations that can still be truncated are kept, and those that a snapshot may need.
+ * A configuration takes effect when its entry is appended. If the entry is truncated, the configuration before it takes effect again. So all configurations that can still be truncated are kept, along with any that a snapshot may need.
  */
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -18,18 +16,17 @@ export interface Configurations {
   readonly later: ReadonlyArray<Configuration>
 }
 
-/** For a log without configurations. */
+/** The configurations of a log that has no configuration entries. */
 export const beginning = (first: Configuration): Configurations => ({ first, later: [] })
 
-/** For a log of these blocks. Configurations up to the index of `first` are ignored. */
+/** The configurations of a log made of these blocks. Any up to the index of `first` are ignored. */
 export const fromBlocks = (
   first: Configuration,
   blocks: ReadonlyArray<LogEntry.EntryBlock>
 ): Configurations => append(beginning(first), blocks)
 
 /**
- * Puts the members with which the cluster was created in the place of those that name no stores yet: the members of the options, or
- * of the snapshot from which the node was restored.
+ * Substitutes the membership that the cluster was created with for a first configuration that has no store ids yet. Such a configuration comes from the options, or from the snapshot that the node was restored from.
  */
 export const beginWith = (known: Configurations, membership: Membership.Membership): Configurations =>
   known.first.membership.voters.some(({ storeId }) => storeId !== undefined)
@@ -64,8 +61,7 @@ export const lastCommittedAndLater = (
 }
 
 /**
- * The newest configuration in the log that contains both nodes. `self` sends it to `other`, which may not have it yet.
- * `undefined` if only the initial membership contains both, which all bootstrap members know, or none does.
+ * The newest configuration in the log that contains both nodes. `self` sends it to `other`, which may not have it yet. `undefined` if there is none, or if it is the initial membership, which all bootstrap members know.
  */
 export const attachedFor = (known: Configurations, self: NodeId, other: NodeId): Configuration | undefined =>
   [known.first, ...known.later].findLast(
@@ -78,7 +74,7 @@ export const areReadable = (blocks: ReadonlyArray<LogEntry.EntryBlock>): boolean
   !blocks.some(LogEntry.hasConfigurations) ||
   blocks.flatMap(LogEntry.configurationsIn).every(({ payload }) => Membership.isReadable(payload))
 
-/** Adds the configurations of further blocks. Returns the same object if there are none. */
+/** Adds the configurations in newly appended blocks. Returns the same object if there are none. */
 export const append = (known: Configurations, blocks: ReadonlyArray<LogEntry.EntryBlock>): Configurations => {
   if (!blocks.some(LogEntry.hasConfigurations)) return known
   const found = blocks.flatMap(LogEntry.configurationsIn).filter(({ index }) => index > latest(known).index)

@@ -35,8 +35,7 @@ import * as StableStorage from "./StableStorage.ts"
 import * as Succession from "./Succession.ts"
 
 /**
- * The election timer fired. If the deadline has moved meanwhile, nothing happens. A node that may not become a candidate,
- * or that still replays its log, only forgets its leader.
+ * The election timer fired. If the deadline has moved in the meantime, nothing happens. A node that may not become a candidate, or that is still replaying its log, only forgets its leader.
  */
 export const onElectionDue = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
@@ -46,7 +45,7 @@ export const onElectionDue = (state: NodeState, context: StepContext): NodeState
   return later === undefined ? campaign(state, context) : waitWithoutLeader(state, later, context)
 }
 
-/** Nothing else would make a node that starts no election forget a leader that no longer sends to it. */
+/** Forgets the leader. A node that does not start an election would otherwise keep following a leader that has gone silent. */
 const waitWithoutLeader = (
   state: NodeState,
   electionDeadlineMillis: number,
@@ -62,11 +61,7 @@ const campaign = (state: NodeState, context: StepContext): NodeState =>
     : becomeCandidate(state, { leadershipTransfer: false }, context)
 
 /**
- * This node has refused its vote. If it is a learner with a newer log than the candidate, it becomes a candidate
- * itself. Candidates ask only voters, so this node is a voter in the candidate's configuration. For example, the
- * candidate's log still has a promotion that was never committed. The candidate may need this vote, and never gets it,
- * so otherwise the cluster could stay without a leader. After its first commit as the leader, this node transfers its
- * leadership to a voter.
+ * This node has refused its vote. If it is a learner with a newer log than the candidate, it becomes a candidate itself. Candidates ask only voters, so this node is a voter in the candidate's configuration. For example, the candidate's log still has a promotion that was never committed. The candidate may need this vote, but will never get it, so without this rule the cluster could remain leaderless. After its first commit as the leader, this node transfers its leadership to a voter.
  */
 const campaignIfLearnerWithNewerLog = (
   state: NodeState,
@@ -81,11 +76,7 @@ const campaignIfLearnerWithNewerLog = (
     : state
 
 /**
- * Whether this node may become a candidate after its election timeout. Learners may not; the only exception is
- * `campaignIfLearnerWithNewerLog`. Removed members may not either. A voter whose removal is in its log but not committed may,
- * because it may have entries without which the others cannot elect a leader (thesis, section 4.2.2 and figure 4.6); it
- * does not count its own vote. A restarted node may not know the commit index, so the check uses the configuration before
- * the latest one, not the one at the commit index.
+ * Whether this node may become a candidate after its election timeout. Learners may not; the only exception is `campaignIfLearnerWithNewerLog`. Removed members may not either. A voter may still campaign while its removal is in its log but uncommitted, because the others may be unable to elect a leader without its entries (thesis, section 4.2.2 and figure 4.6); it does not count its own vote. A restarted node may not know the commit index, so the check uses the configuration before the latest one, not the one at the commit index.
  */
 export const mayCampaign = (state: NodeState): boolean => {
   const { commitIndex, configurations, hasCluster, self } = state
@@ -98,13 +89,9 @@ export const mayCampaign = (state: NodeState): boolean => {
 }
 
 /**
- * The connection to a peer broke. If that peer was the leader, this node stops protecting it and starts an election
- * soon. After a false alarm the other followers refuse the pre-vote, because they still receive heartbeats; without
- * `preVote` or `checkQuorum` it causes an unnecessary election. While a lease binds this node, it waits for the normal timeout.
+ * The connection to a peer broke. If that peer was the leader, this node stops protecting it and starts an election soon. After a false alarm the other followers refuse the pre-vote, because they still receive heartbeats; without `preVote` or `checkQuorum` a false alarm causes an unnecessary election. A node that is bound by a lease waits for the normal timeout.
  *
- * All voters notice the broken connection at the same moment. They start elections one after the other, a fifth of a
- * heartbeat interval apart, so that they do not split the vote and the first one does not wait. A voter that is down
- * or behind delays the election only by its own share.
+ * All voters notice the broken connection at the same moment. They start elections one after the other, a fifth of a heartbeat interval apart, so that they do not split the vote and the first one does not wait. A voter that is down or behind delays the election only by its own slot.
  */
 export const onPeerLost = (state: NodeState, peer: NodeId, context: StepContext): NodeState => {
   const { role } = state
@@ -170,8 +157,7 @@ export const onOwnVoteDurable = (state: NodeState, context: StepContext): NodeSt
 }
 
 /**
- * The request that a candidate has to send to `peer` now, or `undefined`. A pre-vote is requested again until it is
- * granted: a refusal may only mean that the peer still received heartbeats at that moment.
+ * The request that a candidate has to send to `peer` now, or `undefined`. A pre-vote is requested again until it is granted: a refusal may only mean that the peer was still receiving heartbeats at that moment.
  */
 export const voteRequestFor = (state: NodeState, peer: NodeId): RaftMessage | undefined => {
   const { role } = state
@@ -194,9 +180,7 @@ export const voteRequestFor = (state: NodeState, peer: NodeId): RaftMessage | un
 }
 
 /**
- * Whether this node protects a leader from elections: with `checkQuorum`, it follows a leader that sent a message within
- * the last election timeout, and the connection has not broken since; or it leads, and a quorum answered within that time.
- * With `leaseReads`, also while it has promised not to vote.
+ * Whether this node protects a leader from elections. With `checkQuorum`, a follower does so if it has heard from its leader within the last election timeout and the connection has not broken since, and a leader does so if a quorum has answered within that time. With `leaseReads`, a node also does so while it has promised not to vote.
  */
 export const protectsLeader = (state: NodeState, context: Readings): boolean => {
   if (Lease.hasPromisedNotToVote(state, context)) return true
@@ -248,8 +232,7 @@ export const onPreVote = (
 }
 
 /**
- * A pre-candidate that has granted a rival's pre-vote gives up its own attempt, and waits like a follower that has granted one.
- * Otherwise the other voters, who may grant any number of pre-votes, could make both of them candidates in one term.
+ * A pre-candidate that has granted a rival's pre-vote gives up its own attempt, and waits like a follower that has granted one. Otherwise the other voters, who may grant any number of pre-votes, could make both of them candidates in the same term.
  */
 const yieldToRival = (state: NodeState, context: StepContext): NodeState => {
   const deadlineMillis = ElectionTimeout.deadlineAfterPreVote(state, context.nowMillis, context)
@@ -257,10 +240,7 @@ const yieldToRival = (state: NodeState, context: StepContext): NodeState => {
 }
 
 /**
- * Whether this node is a pre-candidate itself and has priority over a rival with an equally complete log. Without this
- * rule, two nodes that lost their leader at the same moment would grant each other's pre-votes and then split the vote. The
- * earlier one in `Succession` has priority, but only in its first attempt. If that fails, its messages may not reach
- * the others, and it must not stop a rival whose messages do.
+ * Whether this node is a pre-candidate itself and has priority over a rival with an equally up-to-date log. Without this rule, two nodes that lost their leader at the same moment would grant each other's pre-votes and then split the vote. The node that comes first in `Succession` has priority, but only in its first attempt. If that fails, its messages may not be reaching the others, and it must not block a rival whose messages do.
  */
 const hasPriorityOver = (
   { log, role, self, succession }: NodeState,
@@ -319,7 +299,7 @@ export const onPreVoteReply = (
   context: StepContext
 ): NodeState => {
   const { role } = state
-  // Replies to a pre-vote of an earlier term are stale.
+  // Replies to a pre-vote for an earlier term are stale.
   if (role._tag !== "PreCandidate" || message.requestedTerm !== Term.next(state.currentTerm)) return state
   const votes = withVote(role.votes, from, message.granted && countsAsVoter(state, from))
   return countPreVotes({ ...state, role: { ...role, votes } }, context)
@@ -365,7 +345,7 @@ const countVote = (
   return Quorum.isWon(state.membership, votes) ? Replication.becomeLeader(counted, context) : counted
 }
 
-/** Becomes a follower of `leader`, or of no leader yet, in `term` (section 5.1). Reads that wait are refused. */
+/** Becomes a follower of `leader`, or of no leader yet, in `term` (section 5.1). Pending reads are refused. */
 export const becomeFollower = (
   state: NodeState,
   options: { readonly term: Term.Term; readonly leader: NodeId | null },
@@ -381,8 +361,7 @@ export const becomeFollower = (
       _tag: "Follower",
       leader: options.leader,
       leaderContactMillis: options.leader === null ? Number.NEGATIVE_INFINITY : context.nowMillis,
-      // A higher term alone does not postpone the node's own election (section 5.2). A message of the leader, a granted
-      // vote and a granted pre-vote do.
+      // A higher term alone does not postpone the node's own election (section 5.2). A message from the leader, a granted vote and a granted pre-vote do.
       electionDeadlineMillis:
         options.leader !== null
           ? ElectionTimeout.deadlineAfter(state, options.leader, context)
@@ -395,7 +374,7 @@ export const becomeFollower = (
   }
 }
 
-/** A leader gives up by itself, and stays in its term. */
+/** The leader steps down voluntarily, without changing its term. */
 export const stepDown = (state: NodeState, reason: StepDownReason, context: StepContext): NodeState => {
   context.emit({ _tag: "SteppedDown", term: state.currentTerm, reason })
   return becomeFollower(state, { term: state.currentTerm, leader: null }, context)
@@ -407,8 +386,7 @@ const electionDeadline = (state: NodeState, context: Readings): number =>
   electionDelayMillis(SlowDisk.electionTimeoutMillis(state, context.nowMillis), context.jitter)
 
 /**
- * A message of the current term's leader arrived: candidates become followers, followers restart their election
- * timer. Throws if this node is the leader of that term, because Election Safety rules that out.
+ * A message from the current term's leader arrived: candidates become followers, followers restart their election timer. Throws if this node is the leader of that term, because Election Safety rules that out.
  */
 export const onLeaderContact = (state: NodeState, leader: NodeId, context: StepContext): NodeState => {
   if (state.role._tag === "Leader") {

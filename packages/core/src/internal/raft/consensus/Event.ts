@@ -1,5 +1,5 @@
 /**
- * The events of a node. The rules receive nothing else, except {@link Readings}, which are taken once for each turn.
+ * The events that a node handles. They are the rules' only input apart from {@link Readings}, which are taken once per turn.
  */
 import type { StoredCluster } from "../model/ClusterIdentity.ts"
 import type { NewEntry } from "../model/LogEntry.ts"
@@ -20,27 +20,26 @@ export interface ElectionDue {
   readonly _tag: "ElectionDue"
 }
 
-/** A heartbeat interval has passed at a leader. */
+/** A heartbeat interval has passed on a leader. */
 export interface HeartbeatDue {
   readonly _tag: "HeartbeatDue"
 }
 
-/** This process has not run for a while since the previous turn. It is the first event of its turn. */
+/** The process was paused for a while after the previous turn. This is always the first event of its turn. */
 export interface Paused {
   readonly _tag: "Paused"
   readonly millis: number
 }
 
 /**
- * Entries that callers propose. Up to a limit on their size, all that one turn takes from the mailbox form one
- * event.
+ * Entries proposed by callers. All proposals that one turn takes from the mailbox are batched into one event, up to a size limit.
  */
 export interface Proposed {
   readonly _tag: "Proposed"
   readonly entries: ReadonlyArray<NewEntry>
 }
 
-/** Read requests from clients. `readIds` identify the waiting calls at the actor. */
+/** Read requests from clients. `readIds` identify the waiting calls to the actor. */
 export interface ReadsRequested {
   readonly _tag: "ReadsRequested"
   readonly readIds: ReadonlyArray<number>
@@ -48,7 +47,7 @@ export interface ReadsRequested {
   readonly byLease?: true
 }
 
-/** A call requests a membership change. `requestId` identifies the call at the actor. */
+/** A call requests a membership change. `requestId` identifies the call to the actor. */
 export interface MembershipRequested {
   readonly _tag: "MembershipRequested"
   readonly requestId: number
@@ -62,7 +61,7 @@ export interface TransferRequested {
   readonly to: NodeId | null
 }
 
-/** A heartbeat interval has passed at a follower that still waits for a read index from the leader. */
+/** A heartbeat interval has passed on a follower that is still waiting for a read index from the leader. */
 export interface ReadRetryDue {
   readonly _tag: "ReadRetryDue"
 }
@@ -73,7 +72,7 @@ export interface Persisted {
   readonly ticket: number
   /** The last index of the log after that write. */
   readonly lastIndex: number
-  /** How long the disk took, without the pauses of this process. Absent if nobody has measured it. */
+  /** How long the write took, excluding process pauses. Absent if it was not measured. */
   readonly writeMillis?: number
 }
 
@@ -83,7 +82,7 @@ export interface ClusterCreated {
   readonly cluster: StoredCluster
 }
 
-/** A peer has introduced itself with a store. Its messages follow this event. */
+/** A peer has introduced itself and named its store. Its messages follow this event. */
 export interface PeerIntroduced {
   readonly _tag: "PeerIntroduced"
   readonly peer: NodeId
@@ -96,7 +95,7 @@ export interface PeerLost {
   readonly peer: NodeId
 }
 
-/** A connection was established, or the snapshot was read. `peers` are all peers to which there is a connection now. */
+/** A connection was established, or the snapshot was read. `peers` lists all currently connected peers. */
 export interface PeersFound {
   readonly _tag: "PeersFound"
   readonly peers: ReadonlyArray<NodeId>
@@ -106,7 +105,7 @@ export interface PeersFound {
 export interface SnapshotTaken {
   readonly _tag: "SnapshotTaken"
   readonly snapshot: SnapshotMeta
-  /** Its size, without the application's own files. Default: 0. */
+  /** The snapshot's size, excluding the application's own files. Default: 0. */
   readonly sizeBytes?: number
 }
 

@@ -1,20 +1,11 @@
 /**
  * The first election after a node starts.
  *
- * A node that receives no messages waits for an election timeout, because there may be a leader (paper, section 5.2).
- * But a leader sends a heartbeat as soon as it is connected to a node. So a node that has just started and is connected
- * to a majority waits only a fifth of a heartbeat interval, after it has read its snapshot. Then it asks for pre-votes,
- * which do not disturb a leader: peers that receive heartbeats refuse them (thesis, sections 9.6 and 4.2.3). When all
- * nodes start together, they elect a leader as soon as a majority is connected. A single-voter cluster elects itself
- * immediately.
+ * A node that receives no messages waits for an election timeout, because there may be a leader (paper, section 5.2). But a leader sends a heartbeat as soon as it is connected to a node. So a node that has just started and is connected to a majority waits only a fifth of a heartbeat interval, after it has read its snapshot. Then it asks for pre-votes, which do not disturb a leader: peers that receive heartbeats refuse them (thesis, sections 9.6 and 4.2.3). When all nodes start together, they elect a leader as soon as a majority is connected. A single-voter cluster elects itself immediately.
  *
- * Members that have just created their cluster know more: all of them are running, and there has never been a leader. So
- * the first of them in `Succession` does not wait at all, and the cluster works while a `TestClock` stands still. The
- * others wait as after any start, in case that one fails. The election itself is an ordinary one.
+ * Members that have just created their cluster know more: all of them are running, and there has never been a leader. So the first of them in `Succession` does not wait at all, and the cluster works while a `TestClock` stands still. The others wait as they would after any start, in case the first one fails. The election itself is an ordinary one.
  *
- * This applies only with `preVote` and `checkQuorum`. With leases a node may have promised before its restart not to
- * vote, so it waits for the normal timeout. It also applies only once: a node that has received a message of a leader,
- * voted, or been a candidate since its start uses the normal timeouts.
+ * This applies only with `preVote` and `checkQuorum`. With leases, a node may have promised not to vote before it restarted, so it waits for the normal timeout. It also applies only once: a node that has heard from a leader, voted, or been a candidate since it started uses the normal timeouts.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as Configurations from "./Configurations.ts"
@@ -26,10 +17,7 @@ import * as Lease from "./Lease.ts"
 import * as Succession from "./Succession.ts"
 
 /**
- * A node that is the only voter of a committed configuration starts an election immediately. If the configuration is
- * not committed, a leader may exist that is adding or replacing this node (thesis, section 4.2.2). If nothing is
- * committed, the storage may have been lost; then members that were added later get time to make contact, unless the
- * cluster is known to be new.
+ * A node that is the only voter of a committed configuration starts an election immediately. If the configuration is not committed, there may be a leader that is adding or replacing this node (thesis, section 4.2.2). If nothing is committed, the storage may have been lost, so members that were added later are given time to make contact, unless the cluster is known to be new.
  */
 export const atStart = (state: NodeState, context: Readings): NodeState =>
   Quorum.isAlone(state) &&
@@ -40,8 +28,7 @@ export const atStart = (state: NodeState, context: Readings): NodeState =>
     : state
 
 /**
- * A connection was established; `peers` are all connected peers. Peers detect each other at the same moment, so they
- * start elections one after the other, as after the loss of a leader.
+ * A connection was established; `peers` are all connected peers. Peers detect each other at the same moment, so they start elections one after the other, as they do after losing a leader.
  */
 export const onPeersFound = (
   state: NodeState,
@@ -58,11 +45,11 @@ export const onPeersFound = (
   return startsElectionBy(state, context.nowMillis + delayMillis)
 }
 
-/** Among all voters, not only the connected ones, so that two nodes never both take themselves for the first. */
+/** Considers all voters, not just the connected ones, so that two nodes never both believe they are first. */
 const isFirstVoter = (state: NodeState): boolean =>
   otherVoters(state).every((voter) => Succession.precedes(state.succession, state.self, voter))
 
-/** Makes the election deadline earlier: `millis`, unless it is already before that. */
+/** Brings the election deadline forward to `millis`, unless it is already earlier. */
 const startsElectionBy = (state: NodeState, millis: number): NodeState => {
   const { role } = state
   return role._tag === "Follower" && millis < role.electionDeadlineMillis
@@ -71,8 +58,7 @@ const startsElectionBy = (state: NodeState, millis: number): NodeState => {
 }
 
 /**
- * Whether this node, since its start, has received no message of a leader and has changed neither its term nor its
- * vote.
+ * Whether this node has neither heard from a leader nor changed its term or vote since it started.
  */
 const isNew = ({ durability, lastLeaderContactMillis }: NodeState): boolean =>
   lastLeaderContactMillis === Number.NEGATIVE_INFINITY && durability.hardStateTicket === 0

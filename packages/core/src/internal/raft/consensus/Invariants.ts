@@ -1,9 +1,7 @@
 /**
- * What must hold after every event, or the node could lose committed entries. A failed check throws, which stops the node with
- * `InvariantBroken` before the messages and writes of the turn leave. A node that stops is better than one that forgets.
+ * The invariants that must hold after every event, or the node could lose committed entries. A failed check throws, which stops the node with `InvariantBroken` before any of the turn's messages or writes go out. A node that stops is better than one that forgets.
  *
- * Only a bug may fail a check, never a message: see docs/decisions/message-checks.md before you add one. For most events the checks
- * only compare fields.
+ * Only a bug may fail a check, never a message: see docs/decisions/message-checks.md before you add one. For most events the checks only compare fields.
  */
 import type { LogIndex } from "../model/LogIndex.ts"
 import type { NodeState } from "./NodeState.ts"
@@ -22,7 +20,7 @@ export const check = (before: NodeState, after: NodeState): void => {
     throw new Error(`The commit index ${commitIndex} is after the last entry, ${log.lastIndex} (figure 2)`)
   if (durability.durableIndex > log.lastIndex)
     throw new Error(`The durable index ${durability.durableIndex} is after the last entry, ${log.lastIndex}`)
-  // What a leader's snapshot covers is committed, whatever the role of this node is by now.
+  // Entries covered by a leader's snapshot are committed, whatever role this node has by now.
   if (commitIndex > before.commitIndex && commitIndex !== after.snapshot?.lastIndex) {
     if (role._tag === "Leader" && commitIndex < role.termStartIndex)
       throw new Error(`The leader committed entry ${commitIndex} of an earlier term (section 5.4.2)`)
@@ -40,7 +38,7 @@ const checkRemovedEntries = (before: NodeState, after: NodeState): void => {
   const snapshotIndex = after.snapshot?.lastIndex ?? 0
   if (base.index > snapshotIndex)
     throw new Error(`Compacted to ${base.index}, but the snapshot ends at ${snapshotIndex} (section 7)`)
-  // An entry with the same index and term proves that all before it are the same, too (Log Matching).
+  // An entry with the same index and term proves that all earlier entries match too (Log Matching).
   const isKept = (index: LogIndex) =>
     index <= base.index || RaftLog.termAt(after.log, index) === RaftLog.termAt(before.log, index)
   if (!isKept(before.commitIndex))

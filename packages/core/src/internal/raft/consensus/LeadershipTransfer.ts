@@ -1,10 +1,7 @@
 /**
  * Leadership transfer (thesis, section 3.10).
  *
- * The leader stops accepting commands and replicates its whole log to the target. When everything is committed, it
- * sends `TimeoutNow`, and the target starts an election at once. Voters do not protect the old leader in this election,
- * because it asked for it. If the transfer does not complete within an election timeout, or the connection to the target
- * breaks, the leader aborts it and accepts commands again.
+ * The leader stops accepting commands and replicates its whole log to the target. When everything is committed, it sends `TimeoutNow`, and the target starts an election immediately. Voters do not protect the old leader in this election, because that leader requested it. If the transfer does not complete within an election timeout, or the connection to the target breaks, the leader aborts it and accepts commands again.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import type { Emit, TransferRefusal } from "./Action.ts"
@@ -45,14 +42,14 @@ export const onRequested = (
   return { ...state, role: { ...role, transfer } }
 }
 
-/** No call waits for the transfers that the rules begin. The ids of calls begin at 0. */
+/** The request id of a transfer that the rules start on their own, with no call waiting for it. Call ids start at 0. */
 const noRequest = -1
 
 /** Begins a transfer that no caller has requested. */
 export const begin = (state: LeaderState, to: NodeId, context: StepContext): NodeState =>
   onRequested(state, { requestId: noRequest, to }, context)
 
-/** Whether a transfer is in progress, or would leave the caller of a membership change without a result. */
+/** Whether a transfer is in progress, or starting one would leave the caller of a membership change without a result. */
 export const isBusy = ({ commitIndex, configurations, role }: LeaderState): boolean =>
   role.transfer !== undefined || Configurations.latest(configurations).index > commitIndex
 
@@ -71,8 +68,7 @@ const refusal = (
 }
 
 /**
- * The responding voter that has applied the most, and of those the one with the longest log; `undefined` if none
- * responds. A voter that has just restarted may have the whole log and still be replaying it (see `Replay`).
+ * The responsive voter that has applied the most, with ties going to the longest log; `undefined` if no voter is responding. A voter that has just restarted may have the whole log and still be replaying it (see `Replay`).
  */
 export const bestSuccessor = (state: NodeState, context: Readings): NodeId | undefined =>
   bestVoter(state, context, (one, other) => byApplied(one, other) || byMatch(one, other))
@@ -80,7 +76,7 @@ export const bestSuccessor = (state: NodeState, context: Readings): NodeId | und
 const byApplied = (one: Progress, other: Progress): number => one.appliedIndex - other.appliedIndex
 const byMatch = (one: Progress, other: Progress): number => one.matchIndex - other.matchIndex
 
-/** The responding voter with the greatest progress, by `Succession` among equals. Its clock is not far ahead. */
+/** The responsive voter with the most progress, with ties broken by `Succession`. Skips voters whose clocks are far ahead. */
 const bestVoter = (
   state: NodeState,
   context: Readings,
@@ -101,8 +97,7 @@ const bestVoter = (
 }
 
 /**
- * Runs after every event: sends `TimeoutNow` as soon as the target has the whole log and all of it is committed. Then
- * the target can win, and no command has an unknown outcome. Repeated with each heartbeat, because it may be lost.
+ * Runs after every event: sends `TimeoutNow` as soon as the target has the whole log and all of it is committed. Then the target can win, and no command has an unknown outcome. The message is resent with each heartbeat, because it may be lost.
  */
 export const proceed = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
@@ -118,7 +113,7 @@ export const proceed = (state: NodeState, context: StepContext): NodeState => {
   return { ...state, role: { ...role, transfer, timeoutNowSent: true } }
 }
 
-/** Aborts the transfer with the last heartbeat before the deadline, so commands wait at most an election timeout. */
+/** Aborts the transfer at the last heartbeat before the deadline, so commands wait at most an election timeout. */
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   const { role, config } = state
   if (role._tag !== "Leader" || role.transfer === undefined) return state
@@ -139,7 +134,7 @@ const abort = (state: NodeState, role: Leader, { requestId, to }: Transfer, emit
   return { ...state, role: { ...role, transfer: undefined } }
 }
 
-/** The leader asks this node to take over. It starts an election at once and without pre-votes, unless it is stopping. */
+/** The leader asks this node to take over. The node starts an election immediately, without pre-votes, unless it is stopping. */
 export const onTimeoutNow = (state: NodeState, from: NodeId, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Follower" || role.leader !== from || !Election.mayCampaign(state)) return state
@@ -152,7 +147,7 @@ export const onTimeoutNow = (state: NodeState, from: NodeId, context: StepContex
  * the result.
  */
 export const nominateSuccessor = (state: NodeState, context: StepContext): void => {
-  // This leader can send no further entries first, so only the longest log is sure to win.
+  // This leader has no chance to send more entries, so only the voter with the longest log is sure to win.
   const to = bestVoter(state, context, (one, other) => byMatch(one, other) || byApplied(one, other))
   const { role } = state
   if (role._tag !== "Leader" || to === undefined) return

@@ -1,14 +1,11 @@
 /**
  * Which messages a node accepts. All others are dropped before they can change a term, a vote or the log.
  *
- * Raft assumes that messages come from correct servers of the same cluster. A process outside the cluster, or a faulty
- * one, must not be able to stop the cluster. So a message is accepted if
+ * Raft assumes that messages come from correct servers of the same cluster. A process outside the cluster, or a faulty one, must not be able to stop the cluster. So a message is accepted if
  *
- * - the sender is a member in a configuration that is, or may again be, in effect on this node; or the message contains
- *   a newer configuration with both nodes, because the sender may have joined while this node was behind (thesis,
- *   section 4.1);
+ * - the sender is a member in a configuration that is, or may again be, in effect on this node; or the message contains a newer configuration with both nodes, because the sender may have joined while this node was behind (thesis, section 4.1);
  * - its term is not implausibly high, because a term is durable and never decreases;
- * - a correct node can have sent it, and it leaves this node's committed entries as they are (see Contradiction).
+ * - a correct node could have sent it, and it leaves this node's committed entries intact (see Contradiction).
  */
 import type { Configuration } from "../model/Membership.ts"
 import * as Membership from "../model/Membership.ts"
@@ -35,7 +32,7 @@ import * as Snapshotting from "./Snapshotting.ts"
  */
 const maxTermsAhead = 1_000_000_000
 
-/** The limit for a node without a term. It leaves half of all safe integers for later elections. */
+/** The limit for a node that is still in term 0. It leaves half of all safe integers for later elections. */
 const maxFirstTerm = 2 ** 52
 
 /** Why `message` is dropped, or `undefined` if it is accepted. */
@@ -47,18 +44,17 @@ export const dropReasonOf = (
   if (!isMember(state, from) && !isMemberInNewerConfiguration(state, from, configurationIn(message)))
     return isReply(message._tag) ? "ReplyFromNonMember" : "NotAMember"
   if (isTooFarAhead(state.currentTerm, message.term)) return "TermTooFarAhead"
-  // A message of an old term is handled by the term check in Transition, a pre-vote by `Election.onPreVote`.
+  // A message from an old term is handled by the term check in Transition, and a pre-vote by `Election.onPreVote`.
   if (message.term < state.currentTerm) return undefined
   if (!isPossible(state, from, message)) return "Impossible"
   if (!Contradiction.isShownBy(state, message))
     return Contradiction.forbids(state, message) ? "Contradicted" : undefined
-  // A crash can leave a snapshot without the term in which it arrived. A leader of an earlier term need not have its entries.
+  // After a crash, a node may have stored a snapshot but not the term in which it arrived. A leader of an earlier term need not have the snapshot's entries.
   return message.term < RaftLog.termAt(state.log, state.commitIndex)! ? "Impossible" : "Contradicted"
 }
 
 /**
- * Whether `id` is another member as far as this node knows. A leader also accepts messages from a removed node to which
- * it still sends the removal. A follower accepts messages from its leader before it has the configuration with it.
+ * Whether `id` is another member as far as this node knows. A leader also accepts messages from a removed node while it is still replicating the removal to that node. A follower accepts messages from its leader even before it has a configuration that includes the leader.
  */
 export const isMember = (state: NodeState, id: NodeId): boolean => {
   if (id === state.self) return false
@@ -93,12 +89,12 @@ const isMemberInNewerConfiguration = (
 const isTooFarAhead = (currentTerm: Term.Term, term: Term.Term): boolean =>
   term > (currentTerm === Term.zero ? maxFirstTerm : currentTerm + maxTermsAhead)
 
-/** Whether a correct node can send this message in the current term or a later one. */
+/** Whether a correct node could send this message in the current term or a later one. */
 const isPossible = (state: NodeState, from: NodeId, message: RaftMessage): boolean => {
   switch (message._tag) {
     case "PreVote":
     case "RequestVote":
-      // The candidate has just entered this term, or not yet, so its log cannot contain entries of it (section 5.2).
+      // The candidate has just entered this term, or is about to, so its log cannot contain entries from the term (section 5.2).
       return message.lastLogTerm < message.term
     case "AppendEntries":
       return !isSecondLeader(state, message) && LogMatching.isPossible(message)
@@ -119,7 +115,7 @@ const isPossible = (state: NodeState, from: NodeId, message: RaftMessage): boole
   }
 }
 
-/** Whether the message claims that another node leads the term of this leader (Election Safety, section 5.2). */
+/** Whether the message claims that another node is the leader in this leader's term (Election Safety, section 5.2). */
 const isSecondLeader = (state: NodeState, { term }: RaftMessage): boolean =>
   state.role._tag === "Leader" && term === state.currentTerm
 

@@ -25,19 +25,17 @@ export interface Follower {
   readonly _tag: "Follower"
   readonly leader: NodeId | null
   /**
-   * When the last message of the leader arrived; `-Infinity` without a leader, or if its connection broke while no lease
-   * bound this node. It decides whether this node protects the leader. Leases use `lastLeaderContactMillis`, which stays
-   * when the connection breaks.
+   * When the last message from the leader arrived; `-Infinity` without a leader, or if its connection broke while no lease bound this node. It decides whether this node protects the leader. Leases use `lastLeaderContactMillis`, which survives a broken connection.
    */
   readonly leaderContactMillis: number
   readonly electionDeadlineMillis: number
-  /** The log matches the leader's up to this index, as checked by messages of this term. No message commits a later entry. */
+  /** The log matches the leader's up to this index, as verified by messages in this term. No message can commit a later entry. */
   readonly verifiedIndex: LogIndex.LogIndex
   /** Reads for which the leader has not returned a read index yet. */
   readonly reads: ReadonlyArray<ReadRequest>
 }
 
-/** Reads that wait at a follower, and the request that it sent to the leader for them. */
+/** Reads that are waiting on a follower, and the request that it sent to the leader for them. */
 export interface ReadRequest {
   readonly requestId: number
   readonly askedMillis: number
@@ -49,7 +47,7 @@ export interface PreCandidate {
   readonly _tag: "PreCandidate"
   readonly votes: ReadonlyMap<NodeId, boolean>
   readonly electionDeadlineMillis: number
-  /** The number of consecutive attempts, from 1. After another role it begins again. */
+  /** The number of consecutive attempts, starting at 1. It resets when the role changes. */
   readonly attempt: number
   /** The wall clock when this attempt began, for the voters (see `ClockSkew`). */
   readonly wallMillis: number
@@ -74,7 +72,7 @@ export interface Leader {
   readonly _tag: "Leader"
   /** Index of the no-op that began the term. The leader commits earlier entries only together with it. */
   readonly termStartIndex: LogIndex.LogIndex
-  /** One for each other member, and for members that are being removed. */
+  /** The progress of every other member, including members that are being removed. */
   readonly progress: ProgressMap
   /**
    * Index of the latest configuration that was committed at the last heartbeat. That heartbeat told the removed members
@@ -85,17 +83,17 @@ export interface Leader {
   readonly heartbeatCount: number
   /** When the last heartbeat was due, or when the term began. */
   readonly heartbeatMillis: number
-  /** The log's time at this leader's last entries. */
+  /** The log's time when this leader last appended entries. */
   readonly logTime: LogTime
-  /** The last durable ticket, and since when it has not moved, as of the last heartbeat. */
+  /** The last durable ticket and the time since which it has been stuck, as of the last heartbeat. */
   readonly disk: { readonly durableTicket: number; readonly sinceMillis: number }
-  /** The leadership transfer in progress. The leader accepts no commands during it. */
+  /** The leadership transfer in progress. The leader accepts no commands while it lasts. */
   readonly transfer: Transfer | undefined
-  /** How the preferred leader keeps up with this leader. */
+  /** How well the preferred leader is keeping up with this leader. */
   readonly catchUp: CatchUp
   /** Another node was asked to start an election. The request may arrive at any time in this term. */
   readonly timeoutNowSent: boolean
-  /** With leases: when the heartbeats' rounds of the last election timeout began. */
+  /** With leases: the start times of the heartbeat rounds within the last election timeout. */
   readonly roundStarts: ReadonlyArray<RoundStart>
   /**
    * The newest round that peers are asked to confirm (see ReadIndex). After it increases, every peer gets an append at the
@@ -118,19 +116,19 @@ export interface Transfer {
   readonly requestId: number
   readonly to: NodeId
   readonly deadlineMillis: number
-  /** The heartbeat with which `TimeoutNow` was last sent to the target; -1 before that. */
+  /** The heartbeat at which `TimeoutNow` was last sent to the target; -1 if it has not been sent. */
   readonly timeoutNowHeartbeat: number
 }
 
 /** See `PreferredLeader`. */
 export interface CatchUp {
-  /** The leader's last index when the current round of catching up began. */
+  /** The leader's last index when the current catch-up round began. */
   readonly roundIndex: LogIndex.LogIndex
   readonly roundMillis: number
   /** The leader's applied index when the current round began, and when the previous one did. */
   readonly appliedIndex: LogIndex.LogIndex
   readonly previousAppliedIndex: LogIndex.LogIndex
-  /** Since when every round was complete in time. */
+  /** Every round since this time has completed on time. */
   readonly sinceMillis: number
   /** This leader was elected by a transfer, and the preferred leader has kept up ever since. */
   readonly keepsLeadership: boolean
@@ -147,7 +145,7 @@ export type Reader =
   | { readonly _tag: "Local"; readonly readIds: ReadonlyArray<number> }
   | { readonly _tag: "Remote"; readonly from: NodeId; readonly requestId: number }
 
-/** Reads that wait at the leader for confirmation. */
+/** Reads on the leader that are waiting for confirmation. */
 export interface PendingRead {
   readonly reader: Reader
   readonly askedMillis: number
@@ -166,9 +164,9 @@ export interface Durability {
   readonly lastTicket: number
   /** All writes up to this ticket are durable. */
   readonly durableTicket: number
-  /** The ticket of the last write that truncated the log. Entries of older writes may no longer be in the log. */
+  /** The ticket of the last write that truncated the log. Entries from older writes may no longer be in the log. */
   readonly truncationTicket: number
-  /** The ticket of the last write of term or vote. Replies of this term are sent only when it is durable. */
+  /** The ticket of the last write of the term or vote. Replies in this term are sent only once it is durable. */
   readonly hardStateTicket: number
   /** The last entry of the current log that is durable on this node, in the log or in a snapshot; `durableIndex <= log.lastIndex`. */
   readonly durableIndex: LogIndex.LogIndex
@@ -177,38 +175,36 @@ export interface Durability {
 export interface NodeState {
   readonly self: NodeId
   readonly storeId: StoreId
-  /** The store with which each peer last introduced itself, and this node's own. See {@link countsAsVoter}. */
+  /** The store that each peer named in its last introduction, plus this node's own. See {@link countsAsVoter}. */
   readonly stores: ReadonlyMap<NodeId, StoreId>
   readonly config: ResolvedConfig
   readonly succession: Succession.Succession
   /** This node's recent transfers to the preferred leader. Kept across terms, because a failed one may end the term. */
   readonly handBacks: { readonly attempts: number; readonly lastMillis: number }
   /**
-   * Whether the cluster has been created. Until then the node starts no elections, and `Handshakes` drops all messages of
-   * peers, so it does not vote either.
+   * Whether the cluster has been created. Until then the node starts no elections, and `Handshakes` drops all messages from peers, so it does not vote either.
    */
   readonly hasCluster: boolean
   /**
-   * Whether this run of the node has created the cluster, in term 0. No earlier run can then have heard of a leader. A sole member
-   * knows that only with storage in memory: an empty directory may be that of a lost disk.
+   * Whether the cluster was created during this run of the node, in term 0. If so, no earlier run can have heard from a leader. A sole member can be sure of that only with in-memory storage, because an empty directory may mean that a disk was lost.
    */
   readonly isClusterNew: boolean
   /** The latest configuration in the log. */
   readonly membership: Membership.Membership
   /** The latest configuration, and earlier ones to return to if the log is truncated. */
   readonly configurations: Configurations.Configurations
-  /** Never falls. */
+  /** Never decreases. */
   readonly currentTerm: Term
-  /** Once it is set, it stays until the term changes. */
+  /** Once set, it does not change until the term does. */
   readonly votedFor: NodeId | null
-  /** The store of the last peer for which this run has voted. It is not stored, so a vote is not repeated after a restart. */
+  /** The store of the last peer that this node voted for. It is not persisted, so the node does not grant the vote again after a restart. */
   readonly votedForStoreId: StoreId | undefined
   readonly log: RaftLog.RaftLog
   /** The newest snapshot on disk. It covers at least all entries before the first one in the log. */
   readonly snapshot: SnapshotMeta | undefined
-  /** Never falls while the node runs; `commitIndex <= log.lastIndex`. The entries up to it leave the log only by compaction. */
+  /** Never decreases while the node runs; `commitIndex <= log.lastIndex`. The entries up to it leave the log only by compaction. */
   readonly commitIndex: LogIndex.LogIndex
-  /** A leader has lacked entries that are committed here (see `Contradiction`). It is stored with the node's ids. */
+  /** Set if a leader was missing entries that are committed here (see `Contradiction`). It is stored with the node's ids. */
   readonly contradiction: Contradiction | undefined
   readonly durability: Durability
   /** How long the last two writes took, and when the last one ended (see `SlowDisk`). */
@@ -217,11 +213,11 @@ export interface NodeState {
     readonly previousMillis: number
     readonly endedMillis: number
   }
-  /** The id of the next request to the leader. Starts at random, so that replies from before a restart match none. */
+  /** The id of the next request to the leader. It starts at a random value, so that replies from before a restart match no request. */
   readonly nextRequestId: number
-  /** When this node last received a message of any leader, or `-Infinity`. Kept when the role changes. */
+  /** When this node last heard from any leader, or `-Infinity`. Kept when the role changes. */
   readonly lastLeaderContactMillis: number
-  /** When this node began to refuse candidates for their clocks. A later contact with a leader makes it obsolete. */
+  /** When this node started refusing candidates because of their clocks. Ignored once the node has heard from a leader again. */
   readonly clockRefusalMillis: number | undefined
   /** How far this node's wall clock is ahead of the majority's, as a leader last measured it; negative if it is behind. */
   readonly clockSkewSeconds: number
@@ -230,13 +226,13 @@ export interface NodeState {
   readonly role: RoleState
 }
 
-/** The time and a random number, read once for each turn. */
+/** The time and a random number, read once per turn. */
 export interface Readings {
   /** Monotonic clock in milliseconds, for all timeouts. */
   readonly nowMillis: number
   /** Wall clock in milliseconds since the epoch. The timestamps of entries follow it (see `Timestamps`). */
   readonly wallMillis: number
-  /** From [0, 1), for the election timeout. */
+  /** A random number in [0, 1), for the election timeout. */
   readonly jitter: number
 }
 
@@ -246,16 +242,15 @@ export interface StepContext extends Readings {
   readonly appliedIndex: LogIndex.LogIndex
   /** The application has not checked its state yet (see `Node.checked`). */
   readonly isUnchecked?: boolean
-  /** The node is about to stop, and does not take over from a leader any more. */
+  /** The node is about to stop, and will no longer take over from a leader. */
   readonly isStopping?: boolean
   /**
-   * Adds an action. The actor carries out the actions of all events at the end of the turn, one kind after the other (see
-   * node/Actor).
+   * Adds an action. The actor carries out the actions of all events at the end of the turn, grouped by kind (see node/Actor).
    */
   readonly emit: Emit
 }
 
-/** The state at the start of the process: a follower without a leader, with the contents of its storage. */
+/** The state at startup: a follower without a leader, with the contents of its storage. */
 export const initial = (options: {
   readonly self: NodeId
   readonly storeId: StoreId
@@ -328,8 +323,7 @@ export const initial = (options: {
 }
 
 /**
- * A delay of whole milliseconds, drawn from [t, 2t) for an election timeout of t (section 5.2). Followers of a leader
- * use `ElectionTimeout` instead.
+ * A delay in whole milliseconds, drawn from [t, 2t) for an election timeout of t (section 5.2). Followers of a leader use `ElectionTimeout` instead.
  */
 export const electionDelayMillis = (timeoutMillis: number, jitter: number): number =>
   timeoutMillis + Math.floor(timeoutMillis * jitter)
@@ -363,12 +357,11 @@ export const peersOf = (state: NodeState): ReadonlyArray<NodeId> =>
 export const replicationTargets = ({ role }: NodeState): ReadonlyArray<NodeId> =>
   role._tag === "Leader" ? role.progress.peers : []
 
-/** What it takes to count voters: the members, and the stores with which they run. */
+/** The state needed to count voters: the members, and the stores that they are running with. */
 export type Voters = Pick<NodeState, "membership" | "stores">
 
 /**
- * Whether the node with this id is a voter with the store that it runs with. A different store is a different server, which lacks
- * the voter's votes and entries (docs/decisions/cluster-identity.md). A peer that has not introduced itself has sent nothing to count.
+ * Whether the node with this id is a voter and is running with the store that the membership names. A different store is a different server, which lacks the voter's votes and entries (docs/decisions/cluster-identity.md). A peer that has not introduced itself has sent nothing to count.
  */
 export const countsAsVoter = (state: Voters, id: NodeId, membership = state.membership): boolean => {
   const voter = Membership.findVoter(membership, id)

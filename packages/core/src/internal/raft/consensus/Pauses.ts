@@ -1,21 +1,18 @@
 /**
- * A node does not count its own pause. While its process did not run, it could hear neither its peers nor its disk, so
- * every time from which it measures their silence moves forward by the pause.
+ * A node excludes its own pauses from its timeouts. While its process was paused, it could not hear from its peers or its disk, so every timestamp from which it measures their silence moves forward by the length of the pause.
  *
- * The times of leases stay as they are, because the clocks of the other nodes ran on: a leader's `confirmedMillis` and
- * `roundStarts`, and a follower's `lastLeaderContactMillis`. So a pause never lengthens a lease, and never shortens a
- * promise not to vote.
+ * Lease timestamps do not move, because the other nodes' clocks kept running: a leader's `confirmedMillis` and `roundStarts`, and a follower's `lastLeaderContactMillis`. So a pause never lengthens a lease, and never shortens a promise not to vote.
  */
 import type { NodeState, Readings, RoleState } from "./NodeState.ts"
 
-/** The process has not run for `pausedMillis` since the previous turn. */
+/** The process was paused for `pausedMillis` after the previous turn. */
 export const onPaused = (state: NodeState, pausedMillis: number, { nowMillis }: Readings): NodeState => ({
   ...state,
   role: withoutPause(state.role, pausedMillis, nowMillis)
 })
 
 const withoutPause = (role: RoleState, pausedMillis: number, nowMillis: number): RoleState => {
-  // The previous turn may have run when the timer was already a little late. Its times must not move into the future.
+  // The previous turn may have run when the timer was already a little late. That turn's timestamps must not move into the future.
   const moved = (pastMillis: number) => Math.min(nowMillis, pastMillis + pausedMillis)
   const movedRead = <A extends { readonly askedMillis: number }>(read: A): A => ({
     ...read,

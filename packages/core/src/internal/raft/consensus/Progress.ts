@@ -17,34 +17,33 @@ export interface Progress {
   readonly appliedIndex: LogIndex.LogIndex
   /** The peer's last acknowledgement asked for no more entries (see Unapplied). */
   readonly isFull: boolean
-  /** The wall clock in the peer's last acknowledgement, minus the leader's monotonic clock when that arrived. */
+  /** The wall clock in the peer's last acknowledgement, minus the leader's monotonic clock when it arrived. */
   readonly wallOffsetMillis: number | undefined
   /** How far the peer's wall clock was ahead of the majority's at the last heartbeat (see ClockSkew). */
   readonly clockSkewSeconds: number
-  /** The next entry to send; `matchIndex < nextIndex <= log.lastIndex + 1`. In Replicate mode, those between the two are in flight. */
+  /** The next entry to send; `matchIndex < nextIndex <= log.lastIndex + 1`. In Replicate mode, the entries between the two are in flight. */
   readonly nextIndex: LogIndex.LogIndex
-  /** The leader's `heartbeatCount` when the last probe was sent; -1 if the next probe may be sent at once. */
+  /** The leader's `heartbeatCount` when the last probe was sent; -1 if the next probe may be sent immediately. */
   readonly probedHeartbeat: number
   /** The newest round that was sent to the peer; -1 if none was. */
   readonly sentRound: number
   /** The commit index that was last sent to the peer. */
   readonly sentCommitIndex: LogIndex.LogIndex
   /**
-   * The connection broke after the peer's last acknowledgement, so the peer may have restarted with an older copy
-   * of its store. If it now rejects an entry that it had acknowledged, the leader accepts that.
+   * The connection broke after the peer's last acknowledgement, so the peer may have restarted with an older copy of its store. If it now rejects an entry that it had acknowledged, the leader believes it.
    */
   readonly mayHaveLostLog: boolean
-  /** The round in which the peer was added, or came with a different store. Replies to earlier rounds may be another store's. */
+  /** The round in which the peer was added, or reconnected with a different store. Replies to earlier rounds may come from another store. */
   readonly firstRound: number
   /** When the peer last replied in this term, on the monotonic clock in milliseconds. */
   readonly contactMillis: number
   /** The connection broke, and the peer has not replied since. */
   readonly isLost: boolean
-  /** When the newest heartbeat round that this peer has confirmed began (see Lease). */
+  /** The start time of the newest heartbeat round that this peer has confirmed (see Lease). */
   readonly confirmedMillis: number
   /** The highest round that the peer has confirmed (see ReadIndex). */
   readonly confirmedRound: number
-  /** The last snapshot that was sent to the peer and its progress, if any. */
+  /** The last snapshot sent to the peer, if any, and the progress of that transfer. */
   readonly snapshotTransfer: SnapshotTransfer | undefined
 }
 
@@ -126,7 +125,7 @@ export const lost = (progress: Progress): Progress => {
   return { ...probeFrom(progress, nextIndex), mayHaveLostLog: true, isLost: true }
 }
 
-/** Sends everything again that was not acknowledged, beginning with a probe at `nextIndex`, but not below what already matches. */
+/** Resends everything that was not acknowledged, beginning with a probe at `nextIndex`, but not below what already matches. */
 export const probeFrom = (progress: Progress, nextIndex: LogIndex.LogIndex): Progress => ({
   ...progress,
   mode: "Probe",
@@ -150,8 +149,7 @@ export const isCurrentRejection = (progress: Progress, prevLogIndex: LogIndex.Lo
 /**
  * The {@link Progress} of all peers.
  *
- * Immutable, and copied with every reply of a peer. Two short arrays take a tenth of the time of a `Map` to copy, and
- * are as fast to search for a handful of peers.
+ * Immutable, and copied on every reply from a peer. Copying two short arrays takes a tenth as long as copying a `Map`, and they are just as fast to search for a handful of peers.
  */
 export class ProgressMap {
   /** In the order in which they were added. Shared by all copies with the same peers. */

@@ -8,13 +8,13 @@ import type { NodeId } from "../model/NodeId.ts"
 import { countsAsVoter, type NodeState, type Readings, type Voters } from "./NodeState.ts"
 import * as RaftLog from "./RaftLog.ts"
 
-/** The voters of one set that count (see `countsAsVoter`), and how many are a majority of the whole set. */
+/** The voters of one set that count (see `countsAsVoter`), and how many make a majority of the whole set. */
 interface VotingSet {
   readonly voters: ReadonlyArray<NodeId>
   readonly majority: number
 }
 
-/** Cached by a node's `stores`, because a leader needs the sets for every reply of a peer. */
+/** Cached by a node's `stores`, because a leader needs the sets for every reply from a peer. */
 const cache = new WeakMap<NodeState["stores"], readonly [Membership.Membership, ReadonlyArray<VotingSet>]>()
 
 const votingSetsOf = (state: Voters): ReadonlyArray<VotingSet> => {
@@ -45,8 +45,7 @@ export const reachedByMajority = (state: Voters, valueOf: (voter: NodeId) => num
 }
 
 /**
- * Whether the voters for which `holds` is true are a majority of every set. A node with a voter's id and a different store is not
- * asked. Whatever needs a majority, inside Raft or outside, must ask here, and not count ids.
+ * Whether the voters for which `holds` is true are a majority of every set. A node with a voter's id and a different store is skipped. Any code that needs a majority, inside or outside Raft, must call this instead of counting ids.
  */
 export const isQuorum = (state: Voters, holds: (voter: NodeId) => boolean): boolean =>
   reachedByMajority(state, (voter) => (holds(voter) ? 1 : 0)) === 1
@@ -59,9 +58,7 @@ const sortedDown = (set: ReadonlyArray<NodeId>, valueOf: (voter: NodeId) => numb
   set.map(valueOf).sort((a, b) => (a === b ? 0 : b - a))
 
 /**
- * Whether a majority of each set has granted its vote. There is no counterpart for a majority of refusals: a candidate
- * then waits for its election timeout, as it does without answers. Only for elections: a vote names its store, so
- * `Election.countVote` has checked that already.
+ * Whether a majority of each set has granted its vote. There is no counterpart for a majority of refusals: a candidate then waits for its election timeout, as it does when nobody answers. Use this only for elections: a vote names its store, so `Election.countVote` has already checked the store.
  */
 export const isWon = (membership: Membership.Membership, votes: ReadonlyMap<NodeId, boolean>): boolean =>
   Membership.votingSets(membership).every((set) => {
@@ -70,9 +67,7 @@ export const isWon = (membership: Membership.Membership, votes: ReadonlyMap<Node
   })
 
 /**
- * Commits the entries that are durable on a quorum, if the last of them is of the leader's own term. The leader counts
- * like any other voter, when its own write is durable. Entries of earlier terms are committed only indirectly, by an
- * entry after them (section 5.4.2, figure 8).
+ * Commits the entries that are durable on a quorum, if the last of them is from the leader's own term. The leader counts like any other voter, once its own write is durable. Entries of earlier terms are committed only indirectly, by an entry after them (section 5.4.2, figure 8).
  */
 export const advanceCommitIndex = (state: NodeState): NodeState => {
   const { role } = state

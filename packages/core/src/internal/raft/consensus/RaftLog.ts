@@ -1,9 +1,7 @@
 /**
  * The log in memory: entries by index, with the term of each (paper, section 5.3).
  *
- * A `RaftLog` is an immutable view of append-only blocks. Appending to the newest view pushes onto the shared arrays
- * without a copy; older views ignore what is after their own end. All other changes (an append to an older view, a
- * truncation) copy the list of blocks, never the entries.
+ * A `RaftLog` is an immutable view of append-only blocks. Appending to the newest view pushes onto the shared arrays without a copy; older views ignore anything past their own end. All other changes (an append to an older view, a truncation) copy the list of blocks, never the entries.
  *
  * A log begins after its `base`. A snapshot covers the entries up to the base (section 7).
  */
@@ -30,7 +28,7 @@ export interface RaftLog {
 
 const beginning: EntryId = { index: LogIndex.zero, term: Term.zero }
 
-/** A log without entries that begins after `base`. */
+/** An empty log that begins after `base`. */
 export const empty = (base: EntryId = beginning): RaftLog => ({
   base,
   blocks: [],
@@ -64,7 +62,7 @@ export const append = (log: RaftLog, block: EntryBlock): RaftLog => {
   }
 }
 
-/** The log without the entry at `index` and all after it. */
+/** The log without the entry at `index` and all later entries. */
 export const truncateFrom = (log: RaftLog, index: LogIndex.LogIndex): RaftLog => {
   if (index > log.lastIndex) return log
   const position = positionOf(log, index)
@@ -122,7 +120,7 @@ export const termAt = (log: RaftLog, index: LogIndex.LogIndex): Term.Term | unde
 export const entryAt = (log: RaftLog, index: LogIndex.LogIndex): LogEntry.LogEntry =>
   LogEntry.entryAt(log.blocks[positionOf(log, index)]!, index)
 
-/** Bytes of the entries from `from` to `to`, both included; 0 when there are none. */
+/** The size in bytes of the entries from `from` to `to` inclusive; 0 when there are none. */
 export const bytesBetween = (log: RaftLog, from: LogIndex.LogIndex, to: LogIndex.LogIndex): number =>
   from > to ? 0 : bytesUpTo(log, to) - bytesUpTo(log, LogIndex.plus(from, -1))
 
@@ -135,8 +133,7 @@ const bytesUpTo = (log: RaftLog, index: LogIndex.LogIndex): number => {
 }
 
 /**
- * Blocks from `from` on, with as many whole entries as fit into `maxBytes` and `maxEntries`, but at least one entry.
- * Empty when `from` is after the end.
+ * Blocks starting at `from`, with as many whole entries as fit into `maxBytes` and `maxEntries`, but at least one entry. Empty when `from` is past the end.
  */
 export const blocksFrom = (
   log: RaftLog,
@@ -187,7 +184,7 @@ const fittingIndex = (
   return last
 }
 
-/** The blocks of the entries from `from` to `to`, both included and both in the log. */
+/** The blocks of the entries from `from` to `to` inclusive. Both must be in the log. */
 export const blocksBetween = (
   log: RaftLog,
   from: LogIndex.LogIndex,
@@ -195,7 +192,7 @@ export const blocksBetween = (
 ): ReadonlyArray<EntryBlock> =>
   from > to ? [] : blocksFrom(log, from, { maxBytes: Number.MAX_SAFE_INTEGER, maxEntries: to - from + 1 })
 
-/** The first index in the log that has the term of the entry at `index`, which must be in it. */
+/** The first index in the log with the same term as the entry at `index`, which must be in the log. */
 export const firstIndexOfTermAt = (log: RaftLog, index: LogIndex.LogIndex): LogIndex.LogIndex => {
   const term = termAt(log, index)
   let first = index

@@ -1,11 +1,7 @@
 /**
  * Linearizable reads without a log entry (paper, section 8; thesis, section 6.4).
  *
- * The leader records its commit index as the read index, confirms that it is still the leader, and then the read can
- * run on any node that has applied the log up to that index. To confirm its leadership it uses a round: every append
- * carries the number of the newest round, every reply repeats it, and once a quorum has replied to a round, no other
- * leader was elected before that round began. Reads that arrive together share a round. A follower requests a read
- * index from the leader and reads its own state.
+ * The leader records its commit index as the read index, confirms that it is still the leader, and then the read can run on any node that has applied the log up to that index. To confirm its leadership it uses a round: every append carries the number of the newest round, every reply echoes it, and once a quorum has replied to a round, no other leader was elected before that round began. Reads that arrive together share a round. A follower requests a read index from the leader and reads its own state.
  *
  * With a valid lease (see Lease) the leader confirms reads without a round.
  */
@@ -58,7 +54,7 @@ const ask = (state: NodeState, leader: NodeId, request: ReadRequest, emit: Emit)
     message: { _tag: "ReadIndex", term: state.currentTerm, requestId: request.requestId }
   })
 
-/** The request or the reply may have been lost. Requests are repeated until the request timeout. */
+/** The request or the reply may have been lost. Requests are retried until the request timeout. */
 export const onRetryDue = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Follower" || role.leader === null) return state
@@ -69,7 +65,7 @@ export const onRetryDue = (state: NodeState, context: StepContext): NodeState =>
   return { ...state, role: { ...role, reads } }
 }
 
-/** A leader refuses reads that no quorum confirms in time. Without `checkQuorum` nothing else would end them. */
+/** A leader refuses reads that no quorum confirms in time. Without `checkQuorum` they would otherwise wait forever. */
 export const dropOverdue = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Leader") return state
@@ -193,7 +189,7 @@ export const onReadIndexReply = (
   return Quorum.followLeaderCommit(answered, message.readIndex, role.verifiedIndex)
 }
 
-/** The role ends, so the reads that wait in it cannot be confirmed. Followers repeat their requests. */
+/** The node is leaving its role, so its pending reads cannot be confirmed. Followers retry their requests. */
 export const refuseAll = (state: NodeState, emit: Emit): void => {
   const { role } = state
   const readIds =

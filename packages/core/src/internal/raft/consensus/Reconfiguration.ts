@@ -1,11 +1,7 @@
 /**
- * Membership changes (paper, section 6; thesis, chapter 4): when a leader may begin one, what it appends, and how a
- * change ends.
+ * Membership changes (paper, section 6; thesis, chapter 4): when a leader may begin one, what it appends, and how a change ends.
  *
- * A change is a log entry that takes effect when it is appended. There is at most one uncommitted change, and a leader
- * begins none before an entry of its own term is committed; otherwise two leaders could rely on majorities without a
- * common voter. When a joint membership is committed, the current leader appends the final one, even if an earlier
- * leader began the change. A leader that is no longer a voter stays until that is committed, and then steps down.
+ * A change is a log entry that takes effect when it is appended. There is at most one uncommitted change, and a leader does not begin one until an entry of its own term is committed; otherwise two leaders could rely on majorities that do not overlap. When a joint membership is committed, the current leader appends the final one, even if an earlier leader began the change. A leader that is no longer a voter stays in office until its removal is committed, and then steps down.
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
@@ -57,8 +53,7 @@ const nextMembership = (
 ): Membership.Membership | MembershipRejection => {
   const { membership } = state
   if (state.role.transfer !== undefined) return { _tag: "TransferInProgress", to: state.role.transfer.to }
-  // A leader must first commit an entry of its own term. The first publication of single-server changes lacked this
-  // rule (thesis, section 4.1, and the fix of 2015).
+  // A leader must first commit an entry of its own term. The single-server change algorithm was first published without this rule (thesis, section 4.1, and the 2015 fix).
   if (state.commitIndex < state.role.termStartIndex)
     return { _tag: "NothingCommittedYet", term: state.currentTerm }
   const index = latestIndex(state)
@@ -95,10 +90,7 @@ const laggingVoter = (
 }
 
 /**
- * Whether a learner responds, has the leader's latest configuration, and lacks
- * at most `maxPromotionLagBytes` of the committed entries. Its state must also have passed the check of its start: a
- * new voter that stops at that check may leave the cluster without a quorum. A full learner takes no entries, so it
- * could not help to form one.
+ * Whether a learner is responding, has the leader's latest configuration, and is missing at most `maxPromotionLagBytes` of the committed entries. Its state must also have passed the startup check: a new voter that stops at that check may leave the cluster without a quorum. A full learner accepts no entries (see Unapplied), so it could not help to form a quorum.
  */
 const hasCaughtUp = (state: NodeState, learner: NodeId, context: Readings): boolean => {
   const progress = isLeader(state) ? state.role.progress.get(learner) : undefined
@@ -110,7 +102,7 @@ const hasCaughtUp = (state: NodeState, learner: NodeId, context: Readings): bool
   return RaftLog.bytesBetween(state.log, missing, state.commitIndex) <= state.config.maxPromotionLagBytes
 }
 
-/** Without contact to a majority of the new voters nothing could be committed, not even a change back. */
+/** If a majority of the new voters cannot be reached, nothing can be committed, not even a change that reverts this one. */
 const unreachable = (
   state: LeaderState,
   next: Membership.Membership,
@@ -127,7 +119,7 @@ const unreachable = (
     : undefined
 }
 
-/** Whether a peer has acknowledged entries in this term, has replied within the last election timeout, and is not lost since. */
+/** Whether a peer has acknowledged entries in this term, has replied within the last election timeout, and has not disconnected since. */
 const isResponding = ({ config }: NodeState, progress: Progress.Progress, context: Readings): boolean =>
   progress.matchIndex > LogIndex.zero && Progress.isResponding(progress, config, context.nowMillis)
 
@@ -139,7 +131,7 @@ const append = (state: LeaderState, membership: Membership.Membership, context: 
   return isLeader(appended) && added.length > 0 ? withProgress(appended, added, context) : appended
 }
 
-/** Progress belongs to a store, so a leader forgets what a peer has acknowledged when it comes with a different one. */
+/** Progress belongs to a store, so a leader forgets what a peer has acknowledged when the peer reconnects with a different one. */
 export const onPeerIntroduced = (
   state: NodeState,
   { peer, storeId }: PeerIntroduced,
@@ -154,8 +146,7 @@ export const onPeerIntroduced = (
 }
 
 /**
- * Starts the progress of these peers from nothing. A new round distinguishes their replies from earlier ones, which may still be on
- * their way. Removed members keep their progress until {@link onHeartbeatDue}.
+ * Tracks the progress of these peers from scratch. A new round distinguishes their replies from earlier ones, which may still be in flight. Removed members keep their progress until {@link onHeartbeatDue}.
  */
 const withProgress = (state: LeaderState, peers: ReadonlyArray<NodeId>, context: Readings): NodeState => {
   const round = state.role.round + 1
@@ -169,8 +160,7 @@ const withProgress = (state: LeaderState, peers: ReadonlyArray<NodeId>, context:
 }
 
 /**
- * The commit index has advanced from `before`. If that commits a configuration, its change continues or ends. A new
- * leader does the same for a configuration that was already committed, with the first commit of its own term.
+ * The commit index has advanced from `before`. If that commits a configuration, its change continues or completes. A new leader does the same for a configuration that was already committed, on the first commit of its own term.
  */
 export const onCommitted = (before: LogIndex.LogIndex, state: NodeState, context: StepContext): NodeState => {
   const { index, membership } = Configurations.latest(state.configurations)
@@ -183,7 +173,7 @@ export const onCommitted = (before: LogIndex.LogIndex, state: NodeState, context
   return Election.stepDown(state, { _tag: "NotAVoter" }, context)
 }
 
-/** With each heartbeat: promotes learners that have caught up, and stops replicating to removed members. */
+/** On each heartbeat: promotes learners that have caught up, and stops replicating to removed members. */
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   if (!isLeader(state)) return state
   const staying = withoutRemovedPeers(state, context)
@@ -197,8 +187,7 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
 }
 
 /**
- * A removed node receives the log up to its removal and the commit index, so that it starts no elections. Replication
- * to it stops one heartbeat later, or when it does not respond for an election timeout.
+ * A removed node receives the log up to its removal and the commit index, so that it starts no elections. Replication to it stops one heartbeat later, or when it has not responded for an election timeout.
  */
 const withoutRemovedPeers = (state: LeaderState, context: Readings): LeaderState => {
   const { progress, committedConfigurationIndex } = state.role
@@ -340,7 +329,7 @@ const addressTaken = (now: Simple, { id, address }: Member): MembershipRejection
 const without = <A extends Member>(members: ReadonlyArray<A>, id: NodeId): ReadonlyArray<A> =>
   members.filter((member) => member.id !== id)
 
-/** With the store whose progress the leader has. A learner that has none is rejected as lagging. */
+/** The voter is bound to the store whose progress the leader has been tracking. A learner with no known store is rejected as lagging. */
 const toVoter = ({ id, address }: Learner, stores: Stores): Voter => {
   const storeId = stores.get(id)
   return { id, address, ...(storeId !== undefined && { storeId }) }

@@ -1,12 +1,11 @@
 /**
- * A node whose state machine still replays the log or restores a snapshot should not lead: a leader answers no call until
- * it has applied the first entry of its term (paper, section 8).
+ * A node whose state machine is still replaying the log or restoring a snapshot should not lead: a leader cannot answer calls until it has applied the first entry of its term (paper, section 8).
  *
  * Three rules prefer a node that can serve. None affects safety, and none leaves the cluster without a leader:
  *
  * - A follower with unapplied entries lets the others start an election first (`ElectionTimeout.deadlineWhileReplaying`).
  * - A transfer without a target goes to the voter that has applied the most (`LeadershipTransfer.bestSuccessor`).
- * - A node that leads nevertheless, because only it had the newest entries, hands over as soon as a voter can serve.
+ * - A node that becomes the leader anyway, because it alone had the newest entries, hands over as soon as a voter can serve.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
@@ -24,13 +23,11 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
   return LeadershipTransfer.isBusy(state) ? state : LeadershipTransfer.begin(state, to, context)
 }
 
-/** A state machine counts as stalled after so many election timeouts. Storage engines hold up a write now and then, to compact. */
+/** A state machine counts as stalled after this many election timeouts. Storage engines occasionally delay a write while they compact. */
 const stallInElectionTimeouts = 4
 
 /**
- * To whom a leader hands over whose state machine has been busy with one call for `stalledMillis`: a voter that has applied more
- * (thesis, section 3.10). A command that is slow on every node must not pass the leadership around, so each of this node's recent
- * `handovers` doubles the wait.
+ * The successor for a leader whose state machine has been busy with one call for `stalledMillis`: a voter that has applied more (thesis, section 3.10). A command that is slow on every node must not make leadership bounce between nodes, so each of this node's recent `handovers` doubles the wait.
  */
 export const successorOfStalled = (
   state: NodeState,

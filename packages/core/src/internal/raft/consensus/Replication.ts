@@ -28,8 +28,7 @@ import * as StableStorage from "./StableStorage.ts"
 import * as Timestamps from "./Timestamps.ts"
 
 /**
- * A candidate has won and becomes the leader. It cannot commit entries of earlier terms before an entry of its own
- * term is committed (section 5.4.2), so it appends a no-op first (section 8).
+ * A candidate has won and becomes the leader. It cannot commit entries of earlier terms until an entry of its own term is committed (section 5.4.2), so it appends a no-op first (section 8).
  */
 export const becomeLeader = (state: NodeState, context: StepContext): NodeState => {
   const noOpIndex = LogIndex.plus(state.log.lastIndex, 1)
@@ -81,8 +80,7 @@ export const appendToLog = (
 }
 
 /**
- * Appends the proposed entries: all of them or none. Refuses them if the uncommitted entries already take
- * `maxUncommittedBytes`, so the last accepted batch may exceed it.
+ * Appends the proposed entries: all of them or none. Refuses them if the uncommitted entries already take up `maxUncommittedBytes`, so the last accepted batch may exceed that limit.
  */
 export const onProposed = (
   state: NodeState,
@@ -107,7 +105,7 @@ const refuse = (state: NodeState, reason: ProposalRefusal, { emit }: StepContext
   return state
 }
 
-/** A peer's log matches the leader's up to `matchIndex`, and is durable up to there. */
+/** A peer's log matches the leader's up to `matchIndex`, and is durable up to that index. */
 export const onAccepted = (
   state: NodeState,
   from: NodeId,
@@ -147,8 +145,7 @@ export const onPeerLost = (state: NodeState, peer: NodeId): NodeState => {
 }
 
 /**
- * A connection was established. The leader begins a round, so every peer gets an append at the end of the turn. A peer
- * that has just started then knows of this leader before it would start an election (see FirstElection).
+ * A connection was established. The leader begins a round, so every peer gets an append at the end of the turn. A peer that has just started then learns of this leader before it would start an election (see FirstElection).
  */
 export const onPeersFound = (state: NodeState): NodeState =>
   state.role._tag === "Leader" ? { ...state, role: { ...state.role, round: state.role.round + 1 } } : state
@@ -185,8 +182,7 @@ const onReply = (
 }
 
 /**
- * Sends every peer what is due: missing entries, a heartbeat, or the commit index. The actor calls it once at the end of
- * a turn, so that everything that arrived together is sent together.
+ * Sends every peer whatever is due: missing entries, a heartbeat, or the commit index. The actor calls it once at the end of a turn, so that everything that arrived together is sent together.
  */
 export const sendAppends = (state: NodeState, emit: Emit): NodeState => {
   if (!isLeader(state)) return state
@@ -297,8 +293,7 @@ const entriesToSend = (
 }
 
 /**
- * The commit index is part of every append. It gets its own message only when no append is
- * in flight, and the peer has entries after the commit index that it was last sent.
+ * The commit index is part of every append. It gets its own message only when no append is in flight, and the peer has entries beyond the last commit index sent to it.
  */
 const needsCommitNotice = (
   { commitIndex }: NodeState,

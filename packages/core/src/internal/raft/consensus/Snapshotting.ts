@@ -1,12 +1,9 @@
 /**
  * Snapshots and log compaction (paper, section 7).
  *
- * After a node has made a snapshot durable, it removes most of the log that the snapshot covers. A leader that no
- * longer has the entries that a peer needs sends its snapshot instead. A follower replaces its log with the snapshot,
- * but never replaces committed entries.
+ * After a node has made a snapshot durable, it removes most of the log that the snapshot covers. A leader that no longer has the entries that a peer needs sends its snapshot instead. A follower replaces its log with the snapshot, but never replaces committed entries.
  *
- * The chunks of a snapshot are not actions of the rules: for each peer, a fiber reads and sends them (see
- * `SnapshotSender`), and uses {@link transferProgressOf} for the peer's progress.
+ * The rules do not send the chunks of a snapshot. One fiber per peer reads and sends them (see `SnapshotSender`), and uses {@link transferProgressOf} to follow the peer's progress.
  */
 import type { EntryId } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -24,9 +21,7 @@ import * as RaftLog from "./RaftLog.ts"
 import * as StableStorage from "./StableStorage.ts"
 
 /**
- * Makes the log consistent with the snapshot when a node starts. After a crash between writing a snapshot and
- * compacting the log, the log may end before the snapshot, may contain an entry that conflicts with it, or may still have
- * entries that the snapshot calls obsolete.
+ * Makes the log consistent with the snapshot when a node starts. After a crash between writing a snapshot and compacting the log, the log may end before the snapshot, may contain an entry that conflicts with it, or may still have entries that the snapshot marks as obsolete.
  */
 export const reconcile = (recovered: NodeState, emit: Emit): NodeState => {
   const state = emptyIfReplaced(recovered, emit)
@@ -46,7 +41,7 @@ const emptyIfReplaced = (state: NodeState, emit: Emit): NodeState => {
   return StableStorage.withConfigurations(emptied, Configurations.beginning(state.configurations.first))
 }
 
-/** A snapshot of this node is durable, so the log can be compacted (see Compaction). */
+/** A snapshot taken by this node is durable, so the log can be compacted (see Compaction). */
 export const onSnapshotTaken = (
   state: NodeState,
   { sizeBytes, snapshot }: SnapshotTaken,
@@ -69,7 +64,7 @@ const compact = (state: NodeState, index: LogIndex.LogIndex, emit: Emit): NodeSt
   return { ...based, configurations: Configurations.compactTo(based.configurations, index) }
 }
 
-/** Whether a correct leader can have sent this chunk. */
+/** Whether a correct leader could have sent this chunk. */
 export const isPossible = ({ data, offset, sizeBytes, snapshot, term }: InstallSnapshot): boolean =>
   offset + data.byteLength <= sizeBytes &&
   (snapshot.obsoleteIndex ?? 0) <= snapshot.lastIndex &&
@@ -99,8 +94,7 @@ export const onInstallSnapshot = (
 }
 
 /**
- * The reply to the leader that sends a snapshot: the next byte that this follower needs. `undefined` if the term is not
- * durable or the leader has changed; then the leader sends the chunk again.
+ * The reply to a leader that is sending a snapshot: the next byte that this follower needs. `undefined` if the term is not durable or the leader has changed, in which case the leader resends the chunk.
  */
 export const progressReply = (
   state: NodeState,
@@ -135,7 +129,7 @@ export const onSnapshotReceived = (
   if (lastIndex <= (state.snapshot?.lastIndex ?? LogIndex.zero)) return state
   if (lastIndex <= state.commitIndex) return { ...state, snapshot }
   const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm
-  // A leader has all committed entries (Leader Completeness), so only a faulty peer can have sent it such a snapshot.
+  // A leader has all committed entries (Leader Completeness), so only a faulty peer could have sent it such a snapshot.
   const mustStepDown = !isInLog && state.role._tag === "Leader"
   const current = mustStepDown ? Election.stepDown(state, { _tag: "SnapshotConflict" }, context) : state
   const log = isInLog
@@ -143,7 +137,7 @@ export const onSnapshotReceived = (
     : RaftLog.empty({ index: lastIndex, term: lastTerm })
   const cutFrom = isInLog ? undefined : LogIndex.plus(state.log.base.index, 1)
   const based = StableStorage.setLogBase(current, log, cutFrom, emit)
-  // The snapshot from which a cluster was restored is older than its stores. The members of the creation name them.
+  // The snapshot that a cluster was restored from predates the cluster's stores, so the store ids come from the membership it was created with.
   const first = Configurations.beginWith(
     Configurations.beginning({ index: lastIndex, membership }),
     state.configurations.first.membership
@@ -201,7 +195,7 @@ export const transferProgressOf = (
 export const isOutdated = ({ log }: NodeState, snapshot: SnapshotMeta): boolean =>
   snapshot.lastIndex < log.base.index
 
-/** What a leader knows about a peer that receives a snapshot. */
+/** What a leader knows about a peer that is receiving a snapshot. */
 export interface TransferProgress {
   /** The next byte that the peer needs. */
   readonly offset: number

@@ -1,9 +1,7 @@
 /**
- * Changes of the persistent state, and the messages that wait until these are durable (paper, figure 2: "updated on
- * stable storage before responding to RPCs").
+ * Changes to the persistent state, and the messages that wait until those changes are durable (paper, figure 2: "updated on stable storage before responding to RPCs").
  *
- * The rules never wait for the disk. Every write gets a number, its ticket, and a message that depends on a write is sent
- * when that ticket is durable.
+ * The rules never wait for the disk. Every write gets a number, its ticket, and a message that depends on a write is sent when that ticket is durable.
  */
 import type { EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -17,7 +15,7 @@ import type { Persisted } from "./Event.ts"
 import type { Durability, NodeState } from "./NodeState.ts"
 import * as RaftLog from "./RaftLog.ts"
 
-/** Changes the term and the vote in it, and persists both. */
+/** Sets the term and the vote, and persists both. */
 export const setTermAndVote = (
   state: NodeState,
   currentTerm: Term,
@@ -157,7 +155,7 @@ export const sendAfter = (
     ? emit({ _tag: "SendNow", to, message })
     : emit({ _tag: "SendWhenDurable", ticket, to, message })
 
-/** Sends a reply of the current term. It depends on the write of the term and the vote. */
+/** Sends a reply in the current term, once the term and the vote are durable. */
 export const sendWhenTermAndVoteAreDurable = (
   state: NodeState,
   to: NodeId,

@@ -1,13 +1,11 @@
 /**
- * The order in which voters succeed a leader: the preferred leader first, then the others in an order that differs from
- * group to group, so that the groups of a failed node spread over the remaining nodes.
+ * The order in which voters succeed a leader: the preferred leader first, then the others in an order that differs from group to group, so that the groups of a failed node spread over the remaining nodes.
  *
- * The order is that of a hash of group and node (rendezvous hashing, Thaler and Ravishankar 1998), which every member
- * computes for itself. The group "default" uses the order of the ids. Safety does not depend on the order.
+ * The order comes from a hash of the group and node ids (rendezvous hashing, Thaler and Ravishankar 1998), which every member computes for itself. The group "default" is ordered by node id. Safety does not depend on the order.
  */
 import { defaultGroup, type GroupId, type NodeId } from "../model/NodeId.ts"
 
-/** What determines the order. The same on every member. */
+/** The inputs that determine the order. They are the same on every member. */
 export interface Succession {
   readonly groupId: GroupId
   readonly preferredLeader: NodeId | undefined
@@ -23,7 +21,7 @@ export const precedes = ({ groupId, preferredLeader }: Succession, one: NodeId, 
   return difference === 0 ? one < other : difference < 0
 }
 
-/** FNV-1a, and the finalizer of MurmurHash3, because ids often differ only in their last character. */
+/** FNV-1a followed by the MurmurHash3 finalizer, because ids often differ only in their last character. */
 const hash = (text: string): number => {
   let bits = 0x811c9dc5
   for (let at = 0; at < text.length; at++) bits = Math.imul(bits ^ text.charCodeAt(at), 0x01000193)

@@ -158,10 +158,7 @@ const checkTerm = (
 }
 
 /**
- * Vote requests, appends and snapshots of an old term are rejected with `StaleTerm`, so that the sender learns the new
- * term. Other old messages are ignored. `StaleTerm` is a message of its own because the sender may lead the new term by
- * now: if the answer repeated the round number of the old request, the leader could take it for a confirmation of its
- * pending reads (section 8).
+ * Vote requests, appends and snapshots from an old term are rejected with `StaleTerm`, so that the sender learns the new term. Other old messages are ignored. `StaleTerm` is a separate message because the sender may lead the new term by now: if the answer echoed the round number of the old request, the leader could mistake it for a confirmation of its pending reads (section 8).
  */
 const rejectStale = (state: NodeState, from: NodeId, message: RaftMessage, emit: Emit): void => {
   const { _tag } = message

@@ -22,12 +22,12 @@ import { isId, NodeId, StoreId } from "./NodeId.ts"
 export const ClusterId = Schema.String.check(isId).pipe(Schema.brand("effect-raft/ClusterId"))
 export type ClusterId = typeof ClusterId.Type
 
-/** What a store contains about its cluster. */
+/** What a store records about its cluster. */
 export const StoredCluster = Schema.Struct({
   id: ClusterId,
   /** Whether all bootstrap members have stored the id. Until then the node neither votes nor starts elections. */
   isCreated: Schema.Boolean,
-  /** The members with which the cluster was created. They apply until the log or a snapshot contains others. */
+  /** The members with which the cluster was created. They apply until the log or a snapshot contains a newer membership. */
   membership: Membership
 })
 export type StoredCluster = typeof StoredCluster.Type
@@ -48,7 +48,7 @@ export const StoredIdentity = withApplicationFields({
   cluster: Schema.NullOr(StoredCluster),
   /** Present while the node keeps committed entries that a leader lacks. */
   contradiction: Schema.optionalKey(Contradiction),
-  /** Each state machine with which the node has run. Empty for a node of the `Raft` service. */
+  /** Every state machine that the node has run. Empty for a node of the `Raft` service. */
   machines: Schema.optionalKey(Schema.Array(withApplicationFields({ name: Schema.String })))
 })
 export type StoredIdentity = typeof StoredIdentity.Type
@@ -60,22 +60,22 @@ export const hasJoined = ({ cluster, storeId }: StoredIdentity): boolean =>
 /** What a node sends to a peer at the beginning of a connection. */
 export const Introduction = Schema.Struct({
   storeId: StoreId,
-  /** A random number for each start of the node. It differs between two processes that use copies of one store. */
+  /** A random number drawn each time the node starts. It differs between two processes that use copies of one store. */
   runId: Schema.Natural,
-  /** Where this process is reached, for messages. */
+  /** Where this process can be reached, for use in error messages. */
   location: Schema.String,
-  /** The state machines that this node has, each with a hash of the Schemas of each of its versions; `null` matches any. */
+  /** The state machines that this node runs, each with one Schema hash per version; `null` matches any hash. */
   machines: Schema.Array(
     Schema.Struct({ name: Schema.String, signatureHashes: Schema.Array(Schema.NullOr(Schema.Natural)) })
   ),
   cluster: Schema.NullOr(StoredCluster),
   /** The bootstrap members that this node expects, sorted by id; empty if it joins an existing cluster. */
   bootstrapMembers: Schema.Array(NodeId),
-  /** Id and index of the snapshot from which the node was restored; `null` for an empty one. */
+  /** The id and index of the snapshot from which the node was restored; `null` for a node that started empty. */
   restoredFrom: Schema.NullOr(Schema.String),
   /** Whether the receiver's id is a member in a configuration that is, or may again be, in effect on this node. */
   isPeerMember: Schema.Boolean,
-  /** The address at which this node expects the receiver; absent if that is not one of its peers. */
+  /** The address at which this node expects the receiver; absent if the receiver is not one of its peers. */
   peerAddress: Schema.optionalKey(PeerAddress),
   isLeader: Schema.Boolean,
   /** The current address of the node, if it was configured. */
@@ -102,8 +102,7 @@ export const newStore: Effect.Effect<StoredIdentity> = Effect.map(
 )
 
 /**
- * The id of the cluster that these stores create: the exclusive or of their ids. It is random, because the ids are,
- * and a different store gives a different cluster id.
+ * The id of the cluster that these stores create: the XOR of their ids. It is random, because the ids are, and a different store gives a different cluster id.
  *
  * @category functions
  * @since 0.1.0
@@ -115,7 +114,7 @@ export const clusterIdOf = (stores: Iterable<StoreId>): ClusterId => {
 }
 
 /**
- * The beginning of an id, for messages.
+ * The first characters of an id, for logs and error messages.
  *
  * @category functions
  * @since 0.1.0

@@ -1,9 +1,7 @@
 /**
  * Log entries, and the blocks that contain them.
  *
- * The leader encodes an entry once. The same bytes are used in every log, in messages and in memory. They are
- * decoded when the entry is applied, and those of a configuration when it is appended. So the system passes on {@link EntryBlock}s instead of single entries: consecutive
- * encoded entries with their offsets. A block can be split between any two entries without copying.
+ * The leader encodes an entry once. The same bytes are used in every log, in messages and in memory. An entry is decoded when it is applied; a configuration entry is decoded as soon as it is appended. So the system passes around {@link EntryBlock}s instead of single entries: consecutive encoded entries with their offsets. A block can be split between any two entries without copying.
  *
  * The encoding of an entry, little-endian:
  *
@@ -13,7 +11,7 @@
  * | 4 | 1 | kind: 0 no-op, 1 command, 2 configuration, 3 to 8 the application's |
  * | 5 | 3 | the id of its state machine; 0 for none |
  * | 8 | 8 | term (float64) |
- * | 16 | 8 | timestamp by the leader, in milliseconds since the epoch (float64) |
+ * | 16 | 8 | the leader's timestamp, in milliseconds since the epoch (float64) |
  * | 24 | … | payload |
  */
 import * as Schema from "effect/Schema"
@@ -22,7 +20,7 @@ import * as LogIndex from "./LogIndex.ts"
 import type { MachineId } from "./MachineId.ts"
 import type { Term } from "./Term.ts"
 
-/** The codes that an application may give to kinds of entries of its own. Raft treats those entries like commands. */
+/** The codes that an application may use for its own entry kinds. Raft treats those entries like commands. */
 const applicationKinds = [3, 4, 5, 6, 7, 8] as const
 
 /** The purpose of an entry. A no-op is the first entry of a term. The position of a kind in this list is its code. */
@@ -47,14 +45,13 @@ export interface EntryId {
 /** An entry that is not in a log yet, and so has no {@link EntryId}. */
 export interface NewEntry {
   readonly kind: EntryKind
-  /** A hash of the name of the state machine that applies it, in 24 bits. Default: 0, for none. */
+  /** A 24-bit hash of the name of the state machine that applies the entry. Default: 0, for none. */
   readonly machine?: MachineId
   readonly payload: Uint8Array
 }
 
 /**
- * A decoded entry. `payload` is a view of the block. Copy it to keep a part of it for long; otherwise the whole block
- * stays in memory.
+ * A decoded entry. `payload` is a view of the block. Copy it if you need to hold on to any part of it; otherwise the whole block stays in memory.
  *
  * @category models
  * @since 0.1.0
@@ -142,7 +139,7 @@ const viewOf = ({ buffer }: Uint8Array): DataView => {
 }
 
 /**
- * Why bytes are not a valid block.
+ * The bytes are not a valid block.
  *
  * @category errors
  * @since 0.1.0
@@ -158,8 +155,7 @@ export class MalformedBlock extends Schema.TaggedError<MalformedBlock>()("Malfor
 }
 
 /**
- * Decodes the boundaries of entries from a disk or a peer. Payloads are not decoded, and nothing is copied: the block
- * is a view of `bytes`.
+ * Finds the entry boundaries in bytes read from disk or received from a peer. Payloads are not decoded, and nothing is copied: the block is a view of `bytes`.
  *
  * @category encoding
  * @since 0.1.0
@@ -232,7 +228,7 @@ export const termAt = (block: EntryBlock, index: LogIndex.LogIndex): Term => {
   return viewOf(block.bytes).getFloat64(start + 8, true) as Term
 }
 
-/** Length of the entries from `from` to `to`, both included, which must be in the block. */
+/** Length of the entries from `from` to `to` inclusive, which must be in the block. */
 export const bytesBetween = (block: EntryBlock, from: LogIndex.LogIndex, to: LogIndex.LogIndex): number =>
   startOf(block, to - block.firstIndex + 1) - startOf(block, from - block.firstIndex)
 
@@ -260,7 +256,7 @@ const readEntry = (block: EntryBlock, position: number): LogEntry => {
   }
 }
 
-/** The part of a block from `from` to `to`, both included, which must be in the block. Copies nothing. */
+/** The part of a block from `from` to `to` inclusive, which must be in the block. Copies nothing. */
 export const slice = (block: EntryBlock, from: LogIndex.LogIndex, to: LogIndex.LogIndex): EntryBlock => {
   if (from === block.firstIndex && to === lastIndex(block)) return block
   const first = from - block.firstIndex
@@ -275,15 +271,14 @@ export const slice = (block: EntryBlock, from: LogIndex.LogIndex, to: LogIndex.L
   }
 }
 
-/** The blocks without the entries before `first`. Copies no entry. */
+/** The blocks without the entries before `first`. No entries are copied. */
 export const dropBefore = (blocks: ReadonlyArray<EntryBlock>, first: LogIndex.LogIndex): Array<EntryBlock> =>
   blocks
     .filter((block) => lastIndex(block) >= first)
     .map((block) => slice(block, LogIndex.max(block.firstIndex, first), lastIndex(block)))
 
 /**
- * Whether a block contains configuration entries. A starting node checks its whole log with it, so it avoids the cost
- * of an iterator.
+ * Whether a block contains configuration entries. This runs over the whole log at startup, so it avoids the cost of an iterator.
  */
 export const hasConfigurations = ({ bytes, offsets }: EntryBlock): boolean => {
   for (let position = 0; position < offsets.length; position++)

@@ -2,28 +2,28 @@ import * as Duration from "effect/Duration"
 import * as Schema from "effect/Schema"
 
 /**
- * Long work of the application, for which all writes wait while the leader does it.
+ * A long-running task of the application. All writes wait while the leader is running it.
  *
  * @category models
  * @since 0.1.0
  */
 export const Maintenance = Schema.Struct({
   machine: Schema.String,
-  /** Its position in the machine's list, from 1. If several run together, that of the first. */
+  /** The task's position in the machine's list, starting at 1. If several run together, the position of the first. */
   position: Schema.Natural,
-  /** What the application calls it in messages. */
+  /** The application's name for the task, for use in messages. */
   name: Schema.String,
-  /** How long this node has been running it. A restart begins it again. */
+  /** How long this node has been running the task. After a restart, the task starts over. */
   runningMillis: Schema.Natural
 })
 export type Maintenance = typeof Maintenance.Type
 
-/** Such as "0.4 s" or "12m 5s". */
+/** Formats a running time, such as "0.4 s" or "12m 5s". */
 export const formatRunningTime = (millis: number): string =>
   millis < 60_000
     ? `${(millis / 1000).toFixed(1)} s`
     : Duration.format(Duration.seconds(Math.round(millis / 1000)))
 
-/** A sentence without its full stop. It says nothing about the effect of a write, which only the error's `outcome` knows. */
+/** Describes the wait in a sentence with no final period. It does not say whether a write took effect; only the error's `outcome` does. */
 export const describeWait = ({ machine, name, runningMillis }: Maintenance): string =>
   `Writes wait for ${name} of ${machine}, which has been running for ${formatRunningTime(runningMillis)}`

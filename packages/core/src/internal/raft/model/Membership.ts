@@ -10,7 +10,7 @@ import * as NodeId from "./NodeId.ts"
 import { Term } from "./Term.ts"
 
 /**
- * The address at which a member listens for its peers, in the format of the transport ("127.0.0.1:7001").
+ * The address at which a member listens for its peers, in the transport's format ("127.0.0.1:7001").
  *
  * @category models
  * @since 0.1.0
@@ -28,22 +28,20 @@ export const Member = Schema.Struct({ id: NodeId.NodeId, address: PeerAddress })
 export type Member = typeof Member.Type
 
 /**
- * A member whose vote counts. To Raft, a server is a node id together with a store: a node that comes back with a different
- * store, empty or old, lacks the votes and the entries of this one, and counts for nothing until it is promoted itself.
+ * A member whose vote counts. To Raft, a server is a node id together with a store: a node that comes back with a different store, empty or old, lacks this voter's votes and entries, and does not count toward a quorum until it is promoted with that store.
  *
  * @category models
  * @since 0.1.0
  */
 export const Voter = Schema.Struct({
   ...Member.fields,
-  /** Absent only in the members with which a cluster is about to be created, whose stores are not known yet. */
+  /** Absent only while the cluster is being created, when the members' stores are not known yet. */
   storeId: Schema.optionalKey(NodeId.StoreId)
 })
 export type Voter = typeof Voter.Type
 
 /**
- * A member that receives the log, and whose vote does not count. It answers vote requests, because the candidate may know
- * it as a voter.
+ * A member that receives the log but whose vote does not count. It still answers vote requests, because the candidate may consider it a voter.
  *
  * @category models
  * @since 0.1.0
@@ -61,8 +59,7 @@ const shared = {
 }
 
 /**
- * The members of the cluster. `Simple` is the normal form. `Joint` is used between two sets of voters: `outgoing` are
- * the voters of the old set, `voters` those of the new one.
+ * The members of the cluster. `Simple` is the normal form. `Joint` is used during the transition between two sets of voters: `outgoing` is the old set, and `voters` is the new one.
  *
  * @category models
  * @since 0.1.0
@@ -93,7 +90,7 @@ export const ofVoters = (voters: Readonly<Record<string, PeerAddress>>): Members
 export const none: Membership = { _tag: "Simple", voters: [], learners: [] }
 
 /**
- * Every member once: the voters of both sets, and the learners.
+ * All members, without duplicates: the voters of both sets, and the learners.
  *
  * @category functions
  * @since 0.1.0
@@ -118,7 +115,7 @@ const outgoingOf = (membership: Membership): ReadonlyArray<Voter> =>
 export const votingSets = (membership: Membership): ReadonlyArray<ReadonlyArray<Voter>> =>
   membership._tag === "Joint" ? [membership.voters, membership.outgoing] : [membership.voters]
 
-/** Every voter once, of both sets, sorted by id. */
+/** The voters of both sets, without duplicates, sorted by id. */
 export const sortedVoterIds = (membership: Membership): ReadonlyArray<NodeId.NodeId> => {
   let voters = knownVotersByName.get(membership)
   if (voters === undefined) {
@@ -128,7 +125,7 @@ export const sortedVoterIds = (membership: Membership): ReadonlyArray<NodeId.Nod
   return voters
 }
 
-/** Cached, because a follower needs it for every message of its leader. */
+/** Cached, because a follower needs it for every message from its leader. */
 const knownVotersByName = new WeakMap<Membership, ReadonlyArray<NodeId.NodeId>>()
 
 /**
@@ -142,7 +139,7 @@ export const findVoter = (membership: Membership, id: NodeId.NodeId): Voter | un
   outgoingOf(membership).find((voter) => voter.id === id)
 
 /**
- * Whether a voter has this id, whichever store its node runs with.
+ * Whether a voter has this id, regardless of which store the node is running with.
  *
  * @category functions
  * @since 0.1.0
@@ -219,8 +216,7 @@ export const MembershipChange = Schema.TaggedUnion({
   /** Makes a learner a voter. It must have caught up. */
   Promote: { nodeId: NodeId.NodeId },
   /**
-   * Makes a voter a learner. With `autoPromote` it becomes a voter again when it has caught up, with the store that it has then.
-   * With `storeId`, the change is rejected unless the voter still has that store.
+   * Makes a voter a learner. With `autoPromote` it becomes a voter again once it has caught up, with whichever store it has by then. With `storeId`, the change is rejected unless the voter still has that store.
    */
   Demote: {
     nodeId: NodeId.NodeId,
@@ -230,8 +226,7 @@ export const MembershipChange = Schema.TaggedUnion({
   /** Removes a voter or a learner. */
   Remove: { nodeId: NodeId.NodeId },
   /**
-   * Makes exactly these members the voters, and removes all other voters. It is rejected unless `mayRemove` names each of
-   * those, so that it never removes a voter that the caller has forgotten, or that was added in the meantime.
+   * Makes exactly these members the voters, and removes all other voters. The change is rejected unless `mayRemove` names every voter to be removed, so that it never removes a voter that the caller has forgotten, or that was added in the meantime.
    */
   ReplaceVoters: {
     voters: Schema.Array(NodeId.NodeId),
@@ -249,7 +244,7 @@ export type MembershipChange = typeof MembershipChange.Type
  * @since 0.1.0
  */
 export const MembershipRejection = Schema.TaggedUnion({
-  /** Another change is not complete. Its entry is at `index`. */
+  /** Another change is still in progress. Its entry is at `index`. */
   ChangeInFlight: { index: LogIndex },
   /** The leader is new and has not committed an entry of its own term yet. */
   NothingCommittedYet: { term: Term },
@@ -259,7 +254,7 @@ export const MembershipRejection = Schema.TaggedUnion({
   AlreadyVoter: { nodeId: NodeId.NodeId },
   AlreadyLearner: { nodeId: NodeId.NodeId },
   NotAMember: { nodeId: NodeId.NodeId },
-  /** The member `by` has this address. */
+  /** The member `by` already has this address. */
   AddressTaken: { address: PeerAddress, by: NodeId.NodeId },
   /** The transport cannot parse the address. */
   InvalidAddress: { address: PeerAddress, detail: Schema.String },
@@ -272,7 +267,7 @@ export const MembershipRejection = Schema.TaggedUnion({
   LearnerLags: { nodeId: NodeId.NodeId, matchIndex: LogIndex, commitIndex: LogIndex },
   /** The new voter gets no entries, because it and the leader reject each other's connections. Waiting does not help. */
   LearnerRejected: { nodeId: NodeId.NodeId, detail: Schema.String },
-  /** The leader is only in contact with the new voters in `reachable`, which are not a majority. */
+  /** The leader can reach only the new voters in `reachable`, and they do not form a majority. */
   QuorumUnreachable: { voters: Schema.Array(NodeId.NodeId), reachable: Schema.Array(NodeId.NodeId) },
   /** The autopilot would undo the change. */
   Vetoed: { detail: Schema.String }
@@ -318,9 +313,7 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
 })
 
 /**
- * The record of a membership that an operator has forced. When a majority of the voters is permanently lost, no
- * membership change can be committed. Then an operator can write one into the log of a stopped survivor. It is a
- * normal configuration entry with this record in its payload.
+ * The record of a membership that an operator has forced. When a majority of the voters is permanently lost, no membership change can be committed. An operator can then write one into the log of a stopped survivor. It is a normal configuration entry with this record in its payload.
  */
 export const MembershipRecovery = Schema.Struct({
   /** The operator's clock, in milliseconds since the epoch. */
@@ -329,7 +322,7 @@ export const MembershipRecovery = Schema.Struct({
   previous: Schema.NullOr(Membership),
   /** The node on which the log was changed. */
   by: NodeId.NodeId,
-  /** The index after which the log continues, above all that the lost cluster has issued (`machines/recovery/ForcedRecovery`). */
+  /** The index after which the log continues, above every index that the lost cluster issued (`machines/recovery/ForcedRecovery`). */
   continuesAfter: LogIndex
 })
 export type MembershipRecovery = typeof MembershipRecovery.Type

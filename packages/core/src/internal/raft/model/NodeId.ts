@@ -1,8 +1,7 @@
 /**
  * The names of nodes, clusters and groups.
  *
- * All three are part of every handshake and of the header of every file, so that a node detects peers and files of
- * another cluster.
+ * All three are part of every handshake and every file header, so that a node detects peers and files from another cluster.
  */
 import * as Schema from "effect/Schema"
 
@@ -10,7 +9,7 @@ const description = "1 to 64 letters, digits, dots, dashes or underscores, begin
 const isName = Schema.isPattern(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/, { description, expected: description })
 
 /**
- * The id of a node. It must never be reused for another node of the same cluster (1 to 64 characters).
+ * The id of a node (1 to 64 characters). It must never be reused for another node in the same cluster.
  *
  * @category models
  * @since 0.1.0
@@ -28,8 +27,7 @@ export const ClusterName = Schema.String.check(isName)
 export type ClusterName = typeof ClusterName.Type
 
 /**
- * The name of a Raft group. Several groups may share a process, a transport and a storage. With files, each needs its own
- * directory.
+ * The name of a Raft group. Several groups may share a process, a transport and a storage layer. With file storage, each group needs its own directory.
  *
  * @category models
  * @since 0.1.0
@@ -38,7 +36,7 @@ export const GroupId = Schema.String.check(isName)
 export type GroupId = typeof GroupId.Type
 
 /**
- * The group of an application with a single group.
+ * The group id for an application that has only one group.
  *
  * @category functions
  * @since 0.1.0
@@ -46,7 +44,7 @@ export type GroupId = typeof GroupId.Type
 export const defaultGroup: GroupId = GroupId.make("default")
 
 /**
- * The number of groups in an id of `Groups.idOf`: 8 for "0-of-8". `undefined` for other ids.
+ * The number of groups in an id made by `Groups.idOf`: 8 for "0-of-8". `undefined` for other ids.
  *
  * @category functions
  * @since 0.1.0

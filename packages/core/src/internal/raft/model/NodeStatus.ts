@@ -15,18 +15,18 @@ export const Role = Schema.Literals(["Follower", "PreCandidate", "Candidate", "L
 export type Role = typeof Role.Type
 
 /**
- * Whether a node can be relied on. The limit for `lagMillis` and `unflushedMillis` is four election timeouts. After a
- * node has exceeded it, its lag must fall to half of it.
+ * Whether a node can be relied on. The limit for `lagMillis` and `unflushedMillis` is four election timeouts. Once a node has exceeded the limit, its lag must drop to half the limit before it is healthy again.
  */
 export const Health = Schema.Struct({
   /**
-   * `NoLeader`: the lag is above the limit, because there is no contact with a leader. `Lagging`: it is above the limit
-   * in spite of contact. `DiskStalled`: a write waits for fsync for longer than the limit. `Checking`: the node has
-   * started, and its state is not yet compared with that of its peers. `Diverged`: its state differs from that of a
-   * voter, and no majority has confirmed it.
-   * `WrongStore`: it is up to date, but the membership names a different store for its id, so it counts for no majority.
-   * `Joining`: it is up to date, but still a learner that waits for its promotion. `Contradicted`: it has committed entries that a
-   * leader lacks, and keeps them.
+   * - `NoLeader`: the lag is above the limit because the node has no contact with a leader.
+   * - `Lagging`: the lag is above the limit although the node is in contact with a leader.
+   * - `DiskStalled`: a write has been waiting for fsync for longer than the limit.
+   * - `Checking`: the node has started, but has not yet compared its state with its peers.
+   * - `Diverged`: its state differs from a voter's, and no majority has confirmed it.
+   * - `WrongStore`: it is up to date, but the membership names a different store for its id, so it does not count toward a majority.
+   * - `Joining`: it is up to date, but is still a learner awaiting promotion.
+   * - `Contradicted`: it holds committed entries that a leader lacks, and is preserving them.
    */
   state: Schema.Literals([
     "Healthy",
@@ -40,20 +40,19 @@ export const Health = Schema.Struct({
     "Contradicted"
   ]),
   /**
-   * The age of the applied state: this node has applied everything that a leader had reported as committed so long ago.
-   * `null` if it has not been up to date since it started.
+   * The age of the applied state: this node has applied everything that a leader had reported as committed this long ago. `null` if it has not been up to date since it started.
    */
   lagMillis: Schema.NullOr(Schema.Natural),
-  /** The age of the oldest write to the log that is not durable; 0 if there is none. */
+  /** The age of the oldest write to the log that is not yet durable; 0 if there is none. */
   unflushedMillis: Schema.Natural,
-  /** The duration of the last completed write to the log, with its fsync. */
+  /** The duration of the last completed write to the log, including its fsync. */
   fsyncMillis: Schema.Finite,
   /**
    * How far this node's wall clock is ahead of the median of the voters' clocks, as a leader last measured it; negative if it
    * is behind. It does not affect `state`.
    */
   clockSkewSeconds: Schema.Int,
-  /** How far the log's time is ahead of that median, because a node with a wrong clock has led. */
+  /** How far the log's time is ahead of that median, because a node with a wrong clock was once the leader. */
   logAheadSeconds: Schema.Natural
 })
 export type Health = typeof Health.Type
@@ -95,14 +94,14 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
   }
 }
 
-/** Smaller differences may be delays of messages. The alerts have the same limit. */
+/** Smaller differences may just be message delays. The alerts use the same limit. */
 const toleratedSkewSeconds = 10
 
-/** The size of a difference between clocks, such as "365d 2h". */
+/** Formats a difference between clocks, such as "365d 2h". */
 export const formatSkew = (seconds: number): string =>
   Duration.format(Duration.seconds(Math.round(Math.abs(seconds))))
 
-/** What is wrong with a node's clock or else with the log's time, as a phrase for operators; `undefined` if nothing is. */
+/** What is wrong with a node's clock or, failing that, with the log's time, as a phrase for operators; `undefined` if nothing is. */
 export const describeClock = (health: Omit<Health, "state">): string | undefined => {
   const { clockSkewSeconds, logAheadSeconds } = health
   if (Math.abs(clockSkewSeconds) > toleratedSkewSeconds)
@@ -123,11 +122,11 @@ export type Refusals = typeof Refusals.Type
 const PeerStatuses = Schema.Array(
   Schema.Struct({
     nodeId: NodeId,
-    /** Whether it is connected to the leader, and has answered within the last election timeout. It may still lag behind. */
+    /** Whether the peer is connected to the leader, and has answered within the last election timeout. It may still lag behind. */
     isReachable: Schema.Boolean,
-    /** The store with which it last connected to the leader; `null` if it has not. A voter counts only with the store in the membership. */
+    /** The store with which it last connected to the leader; `null` if it has never connected. A voter counts only with the store in the membership. */
     storeId: Schema.NullOr(StoreId),
-    /** How far its log is known to match the leader's, and how far it has applied it; 0 until it has answered. */
+    /** How far the peer's log is known to match the leader's, and how far the peer has applied it; 0 until it has answered. */
     matchIndex: LogIndex,
     appliedIndex: LogIndex
   })
@@ -146,7 +145,7 @@ export const NodeStatus = Schema.Struct({
   clusterId: Schema.NullOr(ClusterId),
   /** The bootstrap members that have not answered yet, while the cluster is being created. */
   missingBootstrapMembers: Schema.Array(NodeId),
-  /** Why this node, which has no cluster, creates none: its archive has a history, or it waits to join one that it has met. */
+  /** Why this node, which has no cluster, is not creating one: its archive already has a history, or it is waiting to join a cluster that it has met. */
   creationObstacle: Schema.NullOr(Schema.String),
   /** Peers that are not connected because one of the two nodes refuses the other. */
   refusals: Refusals,
@@ -162,9 +161,9 @@ export const NodeStatus = Schema.Struct({
   health: Health,
   /** The latest membership in the log, which is in effect whether it is committed or not. */
   membership: Membership,
-  /** On the leader: whether each other member is reachable, and how far it has come. Empty on all other nodes, which send no heartbeats. */
+  /** On the leader: whether each other member is reachable, and its replication progress. Empty on all other nodes, which send no heartbeats. */
   peers: PeerStatuses,
-  /** The target of a leadership transfer, while this leader performs one. */
+  /** The target of this leader's leadership transfer, while one is in progress. */
   transferTo: Schema.NullOr(NodeId)
 })
 export type NodeStatus = typeof NodeStatus.Type

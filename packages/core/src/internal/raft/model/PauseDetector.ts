@@ -1,29 +1,25 @@
 /**
- * Measures the time in which this process did not run: its event loop was blocked, it got no CPU time, or it was stopped.
+ * Measures how long this process was paused: its event loop was blocked, it got no CPU time, or it was stopped.
  *
- * After a pause, timers fire before the messages that arrived meanwhile are read. Without this measurement a node would
- * take its own pause for the silence of its leader, its followers or its disk (Lifeguard calls the remedy local health
- * awareness). A pause shows as the lateness of a timer that ticks all the time. Whoever asks first after a pause finds
- * that timer overdue, so the result does not depend on the order in which fibers resume.
+ * After a pause, timers fire before the messages that arrived in the meantime are read. Without this measurement a node would mistake its own pause for silence from its leader, its followers or its disk (Lifeguard calls the remedy local health awareness). A pause is detected when a continuously ticking timer fires late. The first caller after a pause finds that timer overdue, so the result does not depend on the order in which fibers resume.
  *
- * The time until a tick is due always counts as running. So up to one tick of each pause goes unnoticed, and the timeouts
- * of a node that is always late still expire, after a bounded number of turns of its event loop.
+ * The time until a tick is due always counts as running. So up to one tick of each pause goes unnoticed, and the timeouts of a node that is always late still expire, after a bounded number of event loop iterations.
  */
 import * as Effect from "effect/Effect"
 import type { ResolvedConfig } from "./ResolvedConfig.ts"
 
 const ticksPerElectionTimeout = 5
 
-/** A timer that is late by less than this share of a tick is only a little busy. */
+/** A timer that is late by less than this fraction of a tick indicates a busy process, not a pause. */
 const toleratedShare = 1 / 5
 
-/** Older pauses are forgotten by `pausedSince`. There is about one for each tick at most. */
+/** How many pauses `pausedSince` remembers. There is at most about one per tick. */
 const maxRemembered = 64
 
 export class PauseDetector {
   private readonly nowMillis: () => number
   private readonly tickMillis: number
-  /** When the next tick is due, or up to when its lateness has been counted. */
+  /** When the next tick is due, or the time up to which its lateness has been counted. */
   private dueMillis = Number.POSITIVE_INFINITY
   private readonly recent: Array<{ readonly fromMillis: number; untilMillis: number }> = []
   private totalMillis = 0
@@ -34,7 +30,7 @@ export class PauseDetector {
     this.tickMillis = Math.ceil(config.electionTimeoutMillis / ticksPerElectionTimeout)
   }
 
-  /** The timer. No pause is noticed unless it runs. */
+  /** The timer. Pauses are detected only while it is running. */
   readonly run: Effect.Effect<never> = Effect.suspend(() => {
     const nowMillis = this.nowMillis()
     this.totalAt(nowMillis)
@@ -45,7 +41,7 @@ export class PauseDetector {
     Effect.ensuring(Effect.sync(() => (this.dueMillis = Number.POSITIVE_INFINITY)))
   )
 
-  /** The sum of all pauses until `nowMillis`, which the caller has just read from the monotonic clock. */
+  /** The sum of all pauses up to `nowMillis`, which the caller has just read from the monotonic clock. */
   totalAt(nowMillis: number): number {
     const lateMillis = nowMillis - this.dueMillis
     if (lateMillis <= this.tickMillis * toleratedShare) return this.totalMillis
@@ -58,13 +54,13 @@ export class PauseDetector {
     return (this.totalMillis += lateMillis)
   }
 
-  /** Like {@link totalAt}, without the pauses that the disk has caused. Operators are told this one. */
+  /** Like {@link totalAt}, but excluding pauses caused by the disk. This is the figure that operators see. */
   ownTotalAt(nowMillis: number): number {
     this.totalAt(nowMillis)
     return this.ownMillis
   }
 
-  /** How much of the time between `sinceMillis` and `nowMillis` this process did not run. */
+  /** How long this process was paused between `sinceMillis` and `nowMillis`. */
   pausedSince(sinceMillis: number, nowMillis: number): number {
     this.totalAt(nowMillis)
     let millis = 0
@@ -73,7 +69,7 @@ export class PauseDetector {
     return millis
   }
 
-  /** An fsync has just blocked the event loop for `millis`. The process did not run, but the disk is to blame. */
+  /** An fsync has just blocked the event loop for `millis`. The process was paused, but the disk is to blame. */
   readonly onBlockingFsync = (millis: number): void => {
     const before = this.ownMillis
     this.ownMillis = Math.max(before, this.ownTotalAt(this.nowMillis()) - millis)

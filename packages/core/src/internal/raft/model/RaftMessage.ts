@@ -1,18 +1,9 @@
 /**
- * The messages between peers: the RPCs of the paper (figures 2 and 13), those of the thesis for pre-votes, leadership
- * transfers and reads, and some that only this library has, for example to forward a command to the leader. Requests
- * and replies are separate messages, because an actor does not wait for replies.
+ * The messages between peers: the RPCs from the paper (figures 2 and 13), those from the thesis for pre-votes, leadership transfers and reads, and some specific to this library, for example to forward a command to the leader. Requests and replies are separate messages, because an actor does not wait for replies.
  *
- * Every message contains its sender's term, except `PreVote`, which contains the next one. A higher term makes the
- * receiver a follower in that term, except in a `PreVote`, in a `RequestVote` to a node that protects a leader (unless
- * it belongs to a leadership transfer), and in the messages that do not concern the rules (see {@link concernsRules}). A reply only counts if
- * the receiver is still in the same term (rule 5 of the Raft Locking Advice, see docs/tutorials/from-go-to-effect.md). Here the
- * exceptions are `ForwardReply`, and a granted `PreVoteReply`, for which `requestedTerm` is compared.
- * Pre-votes have their own messages, so that a pre-vote cannot be counted as a vote. The transport adds the sender and
- * the receiver.
+ * Every message contains its sender's term, except `PreVote`, which contains the next one. A higher term makes the receiver a follower in that term, except in a `PreVote`, in a `RequestVote` to a node that protects a leader (unless it belongs to a leadership transfer), and in the messages that do not concern the rules (see {@link concernsRules}). A reply only counts if the receiver is still in the same term (rule 5 of the Raft Locking Advice, see docs/tutorials/from-go-to-effect.md). Here the exceptions are `ForwardReply`, and a granted `PreVoteReply`, for which `requestedTerm` is compared. Pre-votes have their own messages, so that a pre-vote cannot be counted as a vote. The transport adds the sender and the receiver.
  *
- * `wire/MessageCodec` encodes the frequent messages by hand, and the others from these Schemas.
- * They also serve the trace, the tests, and transports that send JSON.
+ * `wire/MessageCodec` encodes the frequent messages by hand, and the others from these Schemas. The Schemas are also used by the trace, the tests, and transports that send JSON.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -54,8 +45,7 @@ const Block = Schema.declare(
 )
 
 /**
- * The newest configuration in the sender's log that contains sender and receiver. It is included if the receiver may
- * not have it yet, and so may not know that the sender is a member (see `consensus/MessageCheck`).
+ * The newest configuration in the sender's log that contains both the sender and the receiver. It is included if the receiver may not have it yet, and so may not know that the sender is a member (see `consensus/MessageCheck`).
  */
 const configuration = Schema.optionalKey(Configuration)
 
@@ -86,8 +76,7 @@ export const PreVoteReply = Schema.TaggedStruct("PreVoteReply", {
 export type PreVoteReply = typeof PreVoteReply.Type
 
 /**
- * A candidate asks for a vote (section 5.2). Request and reply name stores, because the store behind either node id may
- * change while they are on their way.
+ * A candidate asks for a vote (section 5.2). The request and the reply carry store ids, because the store behind either node id may change while they are in flight.
  */
 export const RequestVote = Schema.TaggedStruct("RequestVote", {
   term: Term,
@@ -120,7 +109,7 @@ export const AppendEntries = Schema.TaggedStruct("AppendEntries", {
   /** Consecutive blocks, the first of which begins at `prevLogIndex + 1`. Empty in a heartbeat. */
   blocks: Schema.Array(Block),
   leaderCommit: LogIndex,
-  /** Repeated in the reply. The leader uses it to confirm its leadership for reads (section 8; see consensus/ReadIndex). */
+  /** Echoed in the reply. The leader uses it to confirm its leadership for reads (section 8; see consensus/ReadIndex). */
   round: Schema.Natural,
   /** How far the receiver's wall clock is ahead of the majority's; negative if it is behind. */
   clockSkewSeconds: Schema.Int.check(Schema.isInt32()),
@@ -135,13 +124,12 @@ export type AppendEntries = typeof AppendEntries.Type
 export const CommitNotice = Schema.TaggedStruct("CommitNotice", { term: Term, leaderCommit: LogIndex })
 export type CommitNotice = typeof CommitNotice.Type
 
-/** The follower's log matches the leader's up to `matchIndex`, and is durable up to there. */
+/** The follower's log matches the leader's up to `matchIndex`, and is durable up to that index. */
 export const AppendEntriesAccepted = Schema.TaggedStruct("AppendEntriesAccepted", {
   term: Term,
   matchIndex: LogIndex,
   /**
-   * How far the follower's state machine is (see consensus/PreferredLeader). A learner reports 0 until its state has passed
-   * the check of its start, and is not promoted before that.
+   * The last index that the follower has applied (see consensus/PreferredLeader). A learner reports 0 until its state has passed the startup check, and is not promoted until then.
    */
   appliedIndex: LogIndex,
   /** The follower holds so many unapplied entries that it wants no more for now (see consensus/Unapplied). */
@@ -165,8 +153,7 @@ export const AppendEntriesRejected = Schema.TaggedStruct("AppendEntriesRejected"
 export type AppendEntriesRejected = typeof AppendEntriesRejected.Type
 
 /**
- * Rejects a request of an earlier term than `term` (section 5.1). It contains nothing else, because the sender may
- * already lead `term`, and could take another reply for one to a request of that term.
+ * Rejects a request from a term earlier than `term` (section 5.1). It contains nothing else, because the requester may already lead `term`, and could mistake any other kind of reply for the answer to a request in that term.
  */
 export const StaleTerm = Schema.TaggedStruct("StaleTerm", { term: Term })
 export type StaleTerm = typeof StaleTerm.Type
@@ -207,7 +194,7 @@ export const InstallSnapshotReply = Schema.TaggedStruct("InstallSnapshotReply", 
   snapshotId: SnapshotId,
   /** The offset of the next byte that the peer needs. */
   offset: Schema.Natural,
-  /** When the snapshot is installed, its last index, up to which the peer's log is durable; 0 before that. */
+  /** Once the snapshot is installed, its last index, up to which the peer's log is durable; 0 until then. */
   matchIndex: LogIndex
 })
 export type InstallSnapshotReply = typeof InstallSnapshotReply.Type
@@ -215,7 +202,7 @@ export type InstallSnapshotReply = typeof InstallSnapshotReply.Type
 /** Forwards a command that was proposed on this node to the leader. Remote clients are told where the leader is instead. */
 export const ForwardProposal = Schema.TaggedStruct("ForwardProposal", {
   term: Term,
-  /** The sender's id of the command. */
+  /** The sender's id for the command. */
   requestId: Schema.Natural,
   kind: LogEntry.ProposalKind,
   machine: MachineId,
@@ -233,7 +220,7 @@ export const ForwardAbandoned = Schema.TaggedStruct("ForwardAbandoned", {
 })
 export type ForwardAbandoned = typeof ForwardAbandoned.Type
 
-/** This forwarded command, the oldest of its sender, still waits at the leader. */
+/** This forwarded command, the oldest from its sender, is still queued on the leader. */
 export const ForwardQueued = Schema.TaggedStruct("ForwardQueued", { term: Term, requestId: Schema.Natural })
 export type ForwardQueued = typeof ForwardQueued.Type
 
@@ -241,7 +228,7 @@ export type ForwardQueued = typeof ForwardQueued.Type
 export const ForwardOutcome = Schema.TaggedUnion({
   /** Applied at `index`. `reply` is the application's encoded reply. */
   Applied: { reply: Schema.Uint8Array, index: LogIndex, term: Term },
-  /** The application has encoded the reason. */
+  /** `reason` is encoded by the application. */
   Failed: { reason: Schema.String }
 })
 export type ForwardOutcome = typeof ForwardOutcome.Type
@@ -253,17 +240,17 @@ export const ForwardReply = Schema.TaggedStruct("ForwardReply", {
 })
 export type ForwardReply = typeof ForwardReply.Type
 
-/** What the applications of two members tell each other. Raft does not read it. */
+/** A message between the applications on two members. It is opaque to Raft. */
 export const ApplicationMessage = Schema.TaggedStruct("ApplicationMessage", {
   term: Term,
   payload: Schema.Uint8Array
 })
 
-/** What the autopilots of two members tell each other. The core does not read it. */
+/** A message between the autopilots on two members. It is opaque to the core. */
 export const Note = Schema.TaggedStruct("Note", { term: Term, text: Schema.String })
 
 /**
- * Every message between peers.
+ * Any message between peers.
  *
  * @category models
  * @since 0.1.0

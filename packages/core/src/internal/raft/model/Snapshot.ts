@@ -1,6 +1,5 @@
 /**
- * The metadata of a snapshot (paper, section 7), which contains the state after an index and replaces the log up to
- * there.
+ * The metadata of a snapshot (paper, section 7). A snapshot contains the state as of an index, and replaces the log up to that index.
  */
 import * as Schema from "effect/Schema"
 import { withApplicationFields } from "./ApplicationFields.ts"
@@ -9,8 +8,7 @@ import { Membership } from "./Membership.ts"
 import { Term } from "./Term.ts"
 
 /**
- * Identifies a snapshot. Snapshots with the same id have the same bytes, so an interrupted transfer can be continued.
- * 1 to 100 letters, digits, dots, dashes or underscores.
+ * Identifies a snapshot. Snapshots with the same id have the same bytes, so an interrupted transfer can be resumed. 1 to 100 letters, digits, dots, dashes or underscores.
  */
 export const SnapshotId = Schema.String.check(Schema.isPattern(/^[A-Za-z0-9._-]{1,100}$/))
 
@@ -26,7 +24,7 @@ export const SnapshotMeta = withApplicationFields({
   lastIndex: LogIndex,
   /** The term of that entry (lastIncludedTerm). */
   lastTerm: Term,
-  /** The timestamp of that entry, in milliseconds since the epoch. Later timestamps are not lower. */
+  /** The timestamp of that entry, in milliseconds since the epoch. Later timestamps are never lower. */
   lastTimestampMillis: Schema.Finite,
   /** The timestamp of the first entry of `lastTerm` (see `ApplyMeta`). */
   termStartMillis: Schema.Finite,
@@ -35,8 +33,7 @@ export const SnapshotMeta = withApplicationFields({
   /** The log is dropped at least up to this index: a peer may be unable to apply those entries, so it must get the snapshot. */
   obsoleteIndex: Schema.optionalKey(LogIndex),
   /**
-   * Only for a mark: a snapshot that leaves out the application's own files, because they are durable at least up to
-   * `lastIndex`. The size of those files.
+   * The size of the application's own files. Present only in a mark: a snapshot that leaves those files out, because they are durable at least up to `lastIndex`.
    */
   onDiskBytes: Schema.optionalKey(Schema.Natural)
 })
@@ -45,15 +42,14 @@ export type SnapshotMeta = typeof SnapshotMeta.Type
 /** A snapshot of the state machines. Later commands do not change it, even if it is consumed later. */
 export interface MachineSnapshot {
   readonly meta: SnapshotMeta
-  /** The bytes of the state, which are encoded while they are consumed. */
+  /** The bytes of the state, encoded lazily as they are consumed. */
   readonly chunks: Iterable<Uint8Array>
 }
 
-/** A state that is being restored from a snapshot. Only the last one that was begun is used. */
+/** A state that is being restored from a snapshot. Only the most recently started restoration is used. */
 export interface Restoration {
   /**
-   * Adds the next chunk, which may have any size. Its bytes are never modified, so they may be kept. Should take at
-   * most a few milliseconds.
+   * Adds the next chunk, which may be any size. Its bytes are never modified, so they may be kept. Should take at most a few milliseconds.
    */
   readonly add: (chunk: Uint8Array) => void
 

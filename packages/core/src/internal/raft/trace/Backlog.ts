@@ -1,20 +1,19 @@
 /**
- * Measures how long the oldest unfinished work has waited. Work has ascending positions, such as log indexes, and is
- * finished in order.
+ * Measures how long the oldest unfinished work has been waiting. Work has ascending positions, such as log indexes, and is finished in order.
  */
 
-/** With this many marks, new work counts as being as old as the last mark. */
+/** Once there are this many marks, new work counts as being as old as the last mark. */
 const maxMarks = 256
 
 export class Backlog {
-  /** All work up to `position`, after that of the previous mark, has waited since `sinceMillis`. */
+  /** The work between the previous mark and `position` has been waiting since `sinceMillis`. */
   private readonly marks: Array<{ position: number; readonly sinceMillis: number }> = []
   private readonly resolutionMillis: number
   private readonly finished: () => number
   /** The highest position that was added. */
   end = 0
 
-  /** Work within `resolutionMillis` shares a mark. `finished` returns the position up to which all work is finished. */
+  /** Work added within `resolutionMillis` shares a mark. `finished` returns the position up to which all work is finished. */
   constructor(resolutionMillis: number, finished: () => number) {
     this.resolutionMillis = resolutionMillis
     this.finished = finished
@@ -33,7 +32,7 @@ export class Backlog {
     else this.marks.push({ position, sinceMillis })
   }
 
-  /** Since when the oldest unfinished work has waited; `undefined` if there is none. */
+  /** When the oldest unfinished work started waiting; `undefined` if there is none. */
   sinceMillis(): number | undefined {
     this.dropFinished()
     return this.marks[0]?.sinceMillis

@@ -7,7 +7,7 @@ import type * as Metric from "effect/Metric"
 export const boundsSeconds = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5]
 
 export class Durations {
-  /** The last one is for durations above all bounds. */
+  /** The last bucket is for durations above all bounds. */
   private readonly counts = new Float64Array(boundsSeconds.length + 1)
   private sum = 0
   private min = Number.MAX_VALUE

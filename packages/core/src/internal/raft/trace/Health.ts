@@ -1,9 +1,7 @@
 /**
- * Whether a node is up to date, and whether its disk and its clock work. Streams, the status and the metrics all ask here.
+ * Whether a node is up to date, and whether its disk and its clock are working. Streams, the status and the metrics all rely on this module.
  *
- * The *lag* is the age of the applied state: the time since the last contact with a leader whose commit index this node
- * has applied. So it grows without a leader, and also while a follower hears the leader but does not keep up, whatever
- * the reason is. The limits do not count the pauses of this process, after which the leader's messages wait in a socket.
+ * The *lag* is the age of the applied state: the time since the last contact with a leader whose commit index this node has applied. So it grows without a leader, and also while a follower hears from the leader but does not keep up, for whatever reason. The limits exclude process pauses, after which the leader's messages are still waiting in a socket.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -20,7 +18,7 @@ import type { Turn } from "./RaftTrace.ts"
 import { Backlog } from "./Backlog.ts"
 import * as Slowness from "./Slowness.ts"
 
-/** The limit for the lag and for the age of a write that waits for fsync, in election timeouts. An election takes less. */
+/** The limit for the lag and for the age of a write that is waiting for fsync, in election timeouts. An election takes less time than this. */
 const limitInElectionTimeouts = 4
 
 /** How often the warning about a wrong clock is repeated. */
@@ -29,7 +27,7 @@ const clockWarningIntervalMillis = 3_600_000
 export interface Sources {
   readonly state: () => NodeState
   readonly appliedIndex: () => number
-  /** The applied index, or a higher one while the application answers reads beside an entry that it has postponed. */
+  /** The applied index, or a higher one while the application keeps answering reads despite an entry that it has postponed. */
   readonly readableIndex: () => number
   readonly isChecked: () => boolean
   readonly nowMillis: () => number
@@ -37,7 +35,7 @@ export interface Sources {
   readonly pauses: PauseDetector
 }
 
-/** The node's state and its description for the log, which shows each change of the state. `undefined` logs nothing. */
+/** Returns the node's health state and a description, which is logged whenever the state changes. If it returns `undefined`, nothing is logged. */
 export type Report = (health: Health) => { readonly state: string; readonly text: string } | undefined
 
 const reportOfRaft: Report = (health) => ({ state: health.state, text: describeHealth(health) })
@@ -55,17 +53,17 @@ export const make = (node: Sources) => {
   /** Writes to the log, by ticket. */
   const unflushed = new Backlog(resolutionMillis, () => node.state().durability.durableTicket)
   unflushed.add(durability.lastTicket, startMillis)
-  /** The last contact with a quorum in an earlier term as the leader, which the state does not keep. */
+  /** When this node last had contact with a quorum as the leader of an earlier term. `NodeState` does not keep this. */
   let quorumContactMillis = Number.NEGATIVE_INFINITY
   let wasOutdated = false
   let outdated = Deferred.makeUnsafe<never, NoLeader | Lagging>()
-  /** The duration of the last write to the log, with its fsync. */
+  /** The duration of the last write to the log, including its fsync. */
   let fsyncMillis = 0
   /** The duration of the slowest write since the last check. */
   let slowestWriteMillis = 0
-  /** The state differs from that of a voter, and no majority shares it. The consistency check sets it. */
+  /** The state differs from a voter's, and no majority shares it. The consistency check sets this flag. */
   let isDiverged = false
-  /** Whether the node may be ready although it is not checked yet. The start check sets it. */
+  /** Whether the node may be ready although it has not been checked yet. Set by the startup check. */
   let isCheckHeldUp = (): boolean => false
 
   const ranSince = (sinceMillis: number, nowMillis: number): number =>
@@ -74,7 +72,7 @@ export const make = (node: Sources) => {
   const contactMillis = (state: NodeState, nowMillis: number): number =>
     Math.max(quorumContactMillis, StepDown.lastContactMillis(state, nowMillis))
 
-  /** This node has applied everything that was committed at that time. */
+  /** The latest time for which this node has applied everything that was committed by then. */
   const upToDateMillis = (nowMillis: number): number =>
     unapplied.sinceMillis() ?? contactMillis(node.state(), nowMillis)
 
@@ -86,7 +84,7 @@ export const make = (node: Sources) => {
   const lagProblem = (): NoLeader | Lagging | undefined => {
     const nowMillis = node.nowMillis()
     const ageMillis = ranSince(upToDateMillis(nowMillis), nowMillis)
-    // Hysteresis: otherwise a node whose lag is near the limit would take streams and end them again and again.
+    // Hysteresis: otherwise a node whose lag is near the limit would keep accepting streams and then closing them.
     wasOutdated = ageMillis > (wasOutdated ? limitMillis / 2 : limitMillis)
     if (!wasOutdated) return undefined
     return unapplied.sinceMillis() === undefined || !hasContact()
@@ -94,7 +92,7 @@ export const make = (node: Sources) => {
       : new Lagging({ appliedIndex: node.appliedIndex(), commitIndex: unapplied.end })
   }
 
-  /** The sum of the pauses of this process that its disk has not caused. */
+  /** The total duration of process pauses that were not caused by the disk. */
   const pausedMillis = (): number => node.pauses.ownTotalAt(node.nowMillis())
 
   /** The age of the applied state; infinite if the node has not been up to date since it started. */
@@ -103,7 +101,7 @@ export const make = (node: Sources) => {
     return nowMillis - upToDateMillis(nowMillis)
   }
 
-  /** Why the node must not serve streams now. A node that has just started gets the time of the limit to catch up. */
+  /** Why the node must not serve streams now. A node that has just started has `limitMillis` to catch up. */
   const whyOutdated = (): NoLeader | Lagging | undefined =>
     node.nowMillis() - startMillis > limitMillis ? lagProblem() : undefined
 
@@ -133,7 +131,7 @@ export const make = (node: Sources) => {
     }
   }
 
-  /** Ends the waits of {@link untilOutdated}, and logs when the node falls behind or its disk stalls, and when that ends. */
+  /** Fails the fibers waiting in {@link untilOutdated}. Logs when the node falls behind or its disk stalls, and when it recovers. */
   const run = Effect.fnUntraced(function* (report: Report = reportOfRaft) {
     const warnOfClock = makeClockWarning(node.nowMillis)
     let logged = "Healthy"
@@ -175,10 +173,10 @@ export const make = (node: Sources) => {
       const { lastTicket } = after.durability
       if (lastTicket > unflushed.end) unflushed.add(lastTicket, nowMillis)
     },
-    /** A write to the log took `writeMillis`, not counting the `pausedMillis` in which this process did not run. */
+    /** A write to the log took `writeMillis`, not counting the `pausedMillis` for which the process was paused. */
     onWritten: (writeMillis: number, pausedMillis: number): void => {
       fsyncMillis = writeMillis
-      // Up to a tick of each pause goes unnoticed, which may be five times the noticed part. That must not blame the disk.
+      // Up to a tick of each pause goes unnoticed, which may be five times the part that was detected. The disk must not be blamed for that.
       if (writeMillis > 10 * pausedMillis) slowestWriteMillis = Math.max(slowestWriteMillis, writeMillis)
     },
     /** The time that this node's own pauses and its slow disk may have cost a call that began at `sinceMillis`. */
@@ -205,14 +203,14 @@ export const make = (node: Sources) => {
   }
 }
 
-/** Why a node that is meant to vote does not count for a majority. A rollout must not go on to the next node before it does. */
+/** Why a node that is meant to vote does not count toward a majority. A rollout must not move on to the next node until this one counts. */
 export const whyNotVoting = (state: NodeState): "WrongStore" | "Joining" | undefined => {
   const { membership, self } = state
   if (isVoter(membership, self)) return countsAsVoter(state, self) ? undefined : "WrongStore"
   return membership.learners.some(({ autoPromote, id }) => id === self && autoPromote) ? "Joining" : undefined
 }
 
-/** After a join or a restart, it is normal that catching up and checking a large state take a while. */
+/** After a join or a restart, it is normal for catching up and checking a large state to take a while. */
 const logProblem = (health: Health, text: string): Effect.Effect<void> =>
   health.state === "Checking" ||
   health.state === "Joining" ||
@@ -220,7 +218,7 @@ const logProblem = (health: Health, text: string): Effect.Effect<void> =>
     ? Effect.logInfo(`This node is not ready yet: ${text}`)
     : Effect.logWarning(`This node is unhealthy: ${text}`)
 
-/** Warns only at the second check in a row: after a pause, a leader reads old clocks from the messages that have waited. */
+/** Warns only after two checks in a row find a problem: after a pause, a leader gets stale clock readings from queued messages. */
 const makeClockWarning = (nowMillis: () => number) => {
   let dueMillis: number | undefined
   return (health: Health): Effect.Effect<void> => {

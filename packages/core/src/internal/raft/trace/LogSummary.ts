@@ -1,14 +1,14 @@
 /**
- * What the log of a node contains, for pictures and diagnostics.
+ * A summary of a node's log, for visualizations and diagnostics.
  */
 import type * as NodeState from "../consensus/NodeState.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { Term } from "../model/Term.ts"
 
-/** What a log contains, without its entries: for pages and tools that show several logs. */
+/** The outline of a log, without its entries, for pages and tools that show several logs. */
 export interface LogSummary {
-  /** The last entry that only a snapshot has. The log begins after it. */
+  /** The last entry that was compacted into a snapshot. The log begins after it. */
   readonly baseIndex: LogIndex.LogIndex
   /** The last entry that is durable on this node. */
   readonly durableIndex: LogIndex.LogIndex
@@ -16,7 +16,7 @@ export interface LogSummary {
   readonly terms: ReadonlyArray<{ readonly term: Term; readonly firstIndex: LogIndex.LogIndex }>
 }
 
-/** The most terms in a summary, so that its cost does not depend on the log. */
+/** The maximum number of terms in a summary, so that its cost does not depend on the log. */
 const maxTerms = 8
 
 export const of = ({ durability, log }: Pick<NodeState.NodeState, "durability" | "log">): LogSummary => {

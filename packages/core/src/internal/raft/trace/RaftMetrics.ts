@@ -56,7 +56,7 @@ export const fsyncSeconds = Metric.histogram("raft_fsync_duration_seconds", {
   boundaries: boundsSeconds
 })
 
-/** It misses up to a fifth of an election timeout of each pause (see `PauseDetector`). */
+/** Undercounts each pause by up to a fifth of an election timeout (see `PauseDetector`). */
 export const pausedSeconds = Metric.counter("raft_paused_seconds_total", {
   description: "Time in which the process did not run: its event loop was blocked, or it got no CPU time",
   incremental: true
@@ -109,7 +109,7 @@ export const oldestProposalSeconds = Metric.gauge("raft_oldest_proposal_seconds"
   description: "How long the oldest proposal in the leader's log waits to be applied"
 })
 
-/** The commit latency of the writes of all clients. Only the leader records it. */
+/** The commit latency of writes from all clients. Only the leader records it. */
 export const proposalSeconds = Metric.histogram("raft_proposal_duration_seconds", {
   description: "Time from a proposal's entry in the leader's log until it is applied there",
   boundaries: boundsSeconds
@@ -124,7 +124,7 @@ export const snapshotSeconds = Metric.histogram("raft_snapshot_duration_seconds"
   boundaries: [0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30, 100]
 })
 
-/** By `purpose`: `Take` for the node's own snapshots, `Receive` for those of a leader. */
+/** By `purpose`: `Take` for the node's own snapshots, `Receive` for those from a leader. */
 export const snapshotsFailed = Metric.counter("raft_snapshots_failed_total", {
   description:
     "Snapshots that could not be written to disk, by purpose: taken by the node, received, or copied for a follower",

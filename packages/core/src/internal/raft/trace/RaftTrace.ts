@@ -1,9 +1,7 @@
 /**
  * Observes a node: its events and decisions, the messages that it sends, and the entries that it applies.
  *
- * The tracer is a `Context.Reference` that does nothing by default. The testing kit checks invariants with it, and
- * writes its trace. A tracer must be fast. If it throws, the node stops. Functions that a tracer
- * does not have cost nothing.
+ * The tracer is a `Context.Reference` that does nothing by default. The testing kit checks invariants with it, and writes its trace. A tracer must be fast. If it throws, the node stops. Callbacks that a tracer omits cost nothing.
  */
 import * as Context from "effect/Context"
 import type { Stop } from "../errors/Reason.ts"
@@ -44,9 +42,9 @@ export interface RaftTracer {
   readonly onSend?: ((to: NodeId, message: RaftMessage) => void) | undefined
   /** The state machine was restored from a snapshot that ends at `index`. */
   readonly onRestored?: ((index: LogIndex) => void) | undefined
-  /** `reply` is what `Application.apply` has returned. */
+  /** `reply` is what `Application.apply` returned. */
   readonly onApplied?: ((entry: LogEntry, reply: unknown) => void) | undefined
-  /** The node stops, on request or because of a failure. */
+  /** The node is stopping, on request or because of a failure. */
   readonly onStop?: ((reason: Stop) => void) | undefined
 }
 

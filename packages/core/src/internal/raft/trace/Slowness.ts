@@ -1,11 +1,10 @@
 /**
- * Warns when this node is slow, and says whether its process or its disk is. The node bears both without an election, so
- * an operator would otherwise see only slow calls.
+ * Warns when this node is slow, and says whether its process or its disk is to blame. The node tolerates both without an election, so an operator would otherwise see only slow calls.
  */
 import * as Effect from "effect/Effect"
 import * as LogThrottle from "../../util/LogThrottle.ts"
 
-/** The least time between two warnings about the same cause. */
+/** The minimum time between two warnings about the same cause. */
 const quietMillis = 60_000
 
 /**

@@ -1,11 +1,9 @@
 /**
  * Encodes Raft messages: one byte for the type, and then the fields.
  *
- * Messages that are sent for each command or read are encoded by hand, without their Schemas, so the range of a value
- * needs a check in the decoder. The others, such as votes and snapshots, are encoded from their Schemas.
+ * Messages that are sent for each command or read are encoded by hand, without their Schemas, so the decoder must check the range of each value itself. The others, such as votes and snapshots, are encoded from their Schemas.
  *
- * Entries are not encoded here: the leader has already encoded their blocks. A block is copied into the message, and the
- * receiver's block is a view of its receive buffer.
+ * Entries are not encoded here: the leader has already encoded their blocks. A block is copied into the message, and the receiver's block is a view of its receive buffer.
  */
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -20,7 +18,7 @@ import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as ForwardingCodec from "./ForwardingCodec.ts"
 import { MalformedMessage, Reader, Writer } from "./MessageBytes.ts"
 
-/** The types of messages. A number is never reused. */
+/** The message type codes. A code is never reused. */
 const types = {
   Rare: 1,
   AppendEntries: 5,
@@ -34,7 +32,7 @@ const types = {
   CommitNotice: 16
 } as const
 
-/** A decoded value can take a hundred times the memory of its bytes. */
+/** A decoded value can take up a hundred times as much memory as its encoding. */
 const maxSchemaBytes = 1024 * 1024
 
 /** Encodes the rest of a message in Effect's `SchemaBinary` format, which skips unknown fields. */
@@ -74,7 +72,7 @@ const rare = schemaCodec(
   ])
 )
 
-/** The data comes before it in the message, so that the receiver need not copy it. */
+/** The chunk's data precedes this header in the message, so that the receiver does not have to copy the data. */
 const snapshotHeader = schemaCodec(
   "chunk of a snapshot",
   Message.InstallSnapshot.mapFields(Struct.omit(["data"]))
@@ -128,8 +126,8 @@ const configurationBytes = ({ configuration }: WithConfiguration): number =>
 // --- encoding -----------------------------------------------------------------------------------------
 
 /**
- * Encodes a message into new bytes, and returns them. To save a copy, pass a `target` such as a send buffer, with room
- * for {@link encodedBytes} bytes at `offset`; otherwise it throws a `RangeError`.
+ * Encodes a message into a new buffer and returns it. To avoid a copy, pass a `target` such as a send buffer, with room
+ * for {@link encodedBytes} bytes at `offset`. Throws a `RangeError` if the message does not fit.
  *
  * @example
  * ```ts
@@ -218,9 +216,7 @@ const encodeConfiguration = (writer: Writer, { configuration }: WithConfiguratio
 // --- decoding -----------------------------------------------------------------------------------------
 
 /**
- * Decodes the message that fills `bytes`, or the range from `start` to `end`.
- * Invalid bytes are safe: it returns a `MalformedMessage` and does not throw. Entries and
- * commands are not copied, so `bytes` must not be overwritten afterwards if {@link holdsViews} is true.
+ * Decodes the message that fills `bytes`, or the range from `start` to `end`. For invalid input, it returns a `MalformedMessage` instead of throwing. Entries and commands are not copied, so `bytes` must not be overwritten afterwards if {@link holdsViews} is true.
  *
  * @category encoding
  * @since 0.1.0
