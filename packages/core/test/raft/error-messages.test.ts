@@ -49,7 +49,7 @@ it.each(Object.entries(stops))("a node that stops with %s gives one list of numb
 it("a learner that has never answered is not said to be catching up", () => {
   const describe = (matchIndex: LogIndex.LogIndex) =>
     Membership.describe({ _tag: "LearnerLags", nodeId, matchIndex, commitIndex: index })
-  expect(describe(LogIndex.zero)).toMatch(/check that it runs.*can reach its address/)
+  expect(describe(LogIndex.zero)).toMatch(/check that it is running.*can reach its address/)
   expect(describe(LogIndex.LogIndex.make(1))).toContain("try again when it has caught up")
 })
 

@@ -166,7 +166,7 @@ it.effect(
       yield* leader.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "4" })
       yield* TestClock.adjust("5 seconds")
 
-      const reason = `node ${leader.nodeId} runs a service of its own on Raft.layer, but node n4 runs the state machine`
+      const reason = `node ${leader.nodeId} runs its own service on Raft.layer, but node n4 runs the state machine`
       assert.lengthOf(
         lines.filter((line) => line.includes(reason)),
         2

@@ -99,7 +99,7 @@ describe("a rush of callers who give up after 2 s", () => {
       expect((counted[0]!.state as { readonly count: number }).count / dropped).toBeCloseTo(0.99, 1)
       expect(world.warnings.filter((text) => text.startsWith("Overloaded"))).toEqual([
         expect.stringMatching(
-          /given up or refused after a wait of \d+ ms \(commandWaitMillis\).* Work, which takes about [\d.]+ ms/
+          /abandoned or refused after a wait of \d+ ms \(commandWaitMillis\).* Work, which takes about [\d.]+ ms/
         )
       ])
     })
@@ -128,7 +128,7 @@ it.each([doors[0]!, doors[3]!])(
       const refused = results.filter(({ end }) => end === "Overloaded")
       expect(refused.length).toBeGreaterThan(2000)
       expect(refused.filter(({ id, tookMillis }) => tookMillis > 50 || world.applied.has(id))).toEqual([])
-      expect(world.warnings).toContainEqual(expect.stringContaining("refused in a flood"))
+      expect(world.warnings).toContainEqual(expect.stringContaining("refused during a flood"))
       return tally(yield* Effect.delay(takeTurns(call, 500, 1), 1000))
     })
     expect(run(scenario)).toEqual({ Answered: 500 })

@@ -38,7 +38,7 @@ export const checkPeer = (one: PeerIdentity, other: PeerIdentity): HandshakeRefu
   return refuse(
     one.introduction.cluster.isCreated
       ? `${clusters}. Check the addresses of the members. To move a node to another cluster, start it with join on an empty directory`
-      : `${clusters}, and neither cluster is created yet, because a directory was replaced meanwhile. Nothing was written: empty the directories of all members and start them again`
+      : `${clusters}, and neither cluster is created yet, because a directory was replaced during bootstrap. Nothing was written: empty the directories of all members and start them again`
   )
 }
 
@@ -49,7 +49,7 @@ const checkKinds = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | 
   return names.length === 0
     ? undefined
     : refuse(
-        `node ${bare.nodeId} runs a service of its own on Raft.layer, but node ${typed.nodeId} runs the state machine ${names.join(", ")}. Start all members of a group with the same layer, or check their groupId and addresses`
+        `node ${bare.nodeId} runs its own service on Raft.layer, but node ${typed.nodeId} runs the state machine ${names.join(", ")}. Start all members of a group with the same layer, or check their groupId and addresses`
       )
 }
 
@@ -89,7 +89,7 @@ export const secondProcess = (connected: PeerIdentity, second: PeerIdentity): Ha
     `two processes run as node ${second.nodeId}, and the second is refused. ` +
     `The first is at ${connected.introduction.location}, the second at ${second.introduction.location}. ` +
     (isCopy
-      ? "The directory of one is a copy of the other's. Run only one of them, and delete the other directory: it lacks entries and votes of the node"
+      ? "The directory of one is a copy of the other's. Run only one of them, and delete the other directory: it is missing some of the node's entries and votes"
       : "Run only one of them")
   return { detail, isTemporary: false, isSecondProcess: true }
 }
@@ -100,7 +100,7 @@ const checkBootstrap = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusa
     return refuseForNow(`neither node ${one.nodeId} nor node ${other.nodeId} belongs to a cluster yet`)
   if (bootstrapMembers[0].join() !== bootstrapMembers[1].join())
     return refuse(
-      `node ${one.nodeId} expects a new cluster of ${bootstrapMembers[0].join(", ")}, but node ${other.nodeId} one of ${bootstrapMembers[1].join(", ")}. Start all nodes with the same list of members`
+      `node ${one.nodeId} expects a new cluster of ${bootstrapMembers[0].join(", ")}, but node ${other.nodeId} expects one of ${bootstrapMembers[1].join(", ")}. Start all nodes with the same list of members`
     )
   if (one.introduction.restoredFrom === other.introduction.restoredFrom) return undefined
   const origin = ({ nodeId, introduction }: PeerIdentity) =>
@@ -130,7 +130,7 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusa
   if (isPeerMember && isElsewhere && introduction.bootstrapMembers.length > 0)
     return refuse(
       `node ${member.nodeId} belongs to another cluster, ${id}, whose ${nodeId} is at ${peerAddress}, not at ${introduction.address}. ` +
-        `Correct the address of ${member.nodeId} in the members of the new cluster. ` +
+        `Correct the address of ${member.nodeId} in the new cluster's member list. ` +
         `If this node replaces that ${nodeId}, move the member to its new address (docs/guides/operate/members.md)`
     )
   // Without a leader the node stays empty, so that it can still join after a recovery or a restore.
@@ -138,7 +138,7 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusa
     return isLeader
       ? undefined
       : refuseForNow(
-          "wait for the leader, and if there is none, start the members that have data. If a majority has lost its data, recover a member that has it (docs/guides/operate/repair.md). " +
+          "wait for the leader, and if there is none, start the members that have data. If a majority has lost its data, recover a member that still has it (docs/guides/operate/repair.md). " +
             "If all have lost it, restart all nodes together. " +
             `Until it restarts, the empty node ${nodeId} remembers cluster ${id}, and can only join through the leader`
         )
@@ -146,8 +146,8 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusa
     ? refuseForNow(`node ${nodeId} is not a member of cluster ${id} yet`)
     : refuse(
         `node ${member.nodeId} belongs to cluster ${id}, and node ${nodeId} is not a member of it. ` +
-          `For a new cluster, correct the address of ${member.nodeId} in its members. ` +
-          `For that cluster, add the member ${nodeId}, unless the autopilot does`
+          `For a new cluster, correct the address of ${member.nodeId} in its member list. ` +
+          `To join the existing cluster, add the member ${nodeId}, unless the autopilot manages the members`
       )
 }
 

@@ -193,7 +193,7 @@ const cutOff = (bytesThere: number): string =>
 
 const headerProblem = (view: DataView, at: number, lastTerm: number): string | undefined => {
   const kind = view.getUint8(at + 4)
-  if (kind >= kindsByCode.length) return `unknown kind of entry: ${kind}. A newer binary may know it`
+  if (kind >= kindsByCode.length) return `unknown kind of entry: ${kind}. A newer binary may support it`
   const term = view.getFloat64(at + 8, true)
   if (!Number.isSafeInteger(term) || term < 1) return `invalid term ${term}`
   if (term < lastTerm) return `term ${term} after term ${lastTerm}`

@@ -292,23 +292,23 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
   NamedTwice: ({ nodeId }) => `${nodeId} is listed twice`,
   RemovalNotNamed: ({ nodeIds }) =>
     `it would also remove ${nodeIds.join(", ")}; the status shows the current members. ` +
-    "List each voter that should stay, and name each that should leave in mayRemove (docs/guides/operate/members.md)",
+    "List each voter that should stay, and name each one that should leave in mayRemove (docs/guides/operate/members.md)",
   NoVoterLeft: () => "there would be no voter left",
   NothingToChange: () => "the membership would not change",
   LearnerLags: ({ nodeId, matchIndex, commitIndex }) => {
     if (matchIndex === 0)
       return (
-        `${nodeId} has received none of the log. Unless it is still copying a snapshot, check that it runs, ` +
+        `${nodeId} has received none of the log. Unless it is still copying a snapshot, check that it is running, ` +
         "that it was started to join, and that the leader can reach its address; then try again"
       )
     return matchIndex < commitIndex
       ? `${nodeId} has the log only up to ${matchIndex}, but ${commitIndex} is committed; try again when it has caught up`
-      : `${nodeId} has the log, but does not respond or has not passed the check of its state; try again when it is ready`
+      : `${nodeId} has the log, but is not responding or has not passed its state check; try again when it is ready`
   },
   LearnerRejected: ({ nodeId, detail }) =>
     `${nodeId} cannot become a voter, because it gets no data: ${detail}`,
   QuorumUnreachable: ({ voters, reachable }) =>
-    `of the voters ${voters.join(", ")}, the leader can reach only ${reachable.length === 0 ? "none" : reachable.join(", ")}: nothing could be committed`,
+    `of the voters ${voters.join(", ")}, the leader can reach ${reachable.length === 0 ? "none" : `only ${reachable.join(", ")}`}: nothing could be committed`,
   Vetoed: ({ detail }) => detail
 })
 

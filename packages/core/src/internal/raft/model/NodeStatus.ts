@@ -77,12 +77,12 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
       return `a write has waited for fsync for ${unflushedMillis} ms`
     case "Diverged":
       return (
-        "no majority shares its state. Stop no node, and start those that are down. " +
+        "no majority shares its state. Do not stop any node, and start any that are down. " +
         "If all are running, restore a backup of the node with the right state as a new cluster"
       )
     case "WrongStore":
       return (
-        "its directory is not the one with which it became a voter, so it does not count for a majority. Unless the autopilot " +
+        "its directory is not the one with which it became a voter, so it does not count toward a majority. Unless the autopilot " +
         "makes it a voter again, start it on the right directory, or add it again"
       )
     case "Joining":
@@ -90,7 +90,7 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
     case "Contradicted":
       return describeContradiction
     case "Checking":
-      return "it has not yet compared its state with that of its peers"
+      return "it has not yet compared its state with its peers"
   }
 }
 
@@ -105,7 +105,7 @@ export const formatSkew = (seconds: number): string =>
 export const describeClock = (health: Omit<Health, "state">): string | undefined => {
   const { clockSkewSeconds, logAheadSeconds } = health
   if (Math.abs(clockSkewSeconds) > toleratedSkewSeconds)
-    return `its clock is ${formatSkew(clockSkewSeconds)} ${clockSkewSeconds > 0 ? "ahead of" : "behind"} its peers' clocks. Check the time service of the machines`
+    return `its clock is ${formatSkew(clockSkewSeconds)} ${clockSkewSeconds > 0 ? "ahead of" : "behind"} its peers' clocks. Check the time service on the hosts`
   if (logAheadSeconds > toleratedSkewSeconds)
     return (
       `the log's time is ${formatSkew(logAheadSeconds)} ahead of the clock. Check the clock. If it is right, a node with a ` +

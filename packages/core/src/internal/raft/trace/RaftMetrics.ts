@@ -8,7 +8,9 @@ import * as Metric from "effect/Metric"
 import { boundsSeconds } from "./Durations.ts"
 
 /** 1 for the current role, 0 for the others. */
-export const role = Metric.gauge("raft_role", { description: "1 for the role of the node, 0 for the others" })
+export const role = Metric.gauge("raft_role", {
+  description: "1 for the node's current role, 0 for the others"
+})
 
 export const term = Metric.gauge("raft_term", { description: "Current term" })
 
@@ -44,21 +46,21 @@ export const contradicted = Metric.gauge("raft_contradicted", {
 
 /** For a node that has not been up to date yet, the time since it started. */
 export const lagSeconds = Metric.gauge("raft_lag_seconds", {
-  description: "Age of the applied state: the node has applied everything that was committed so long ago"
+  description: "Age of the applied state: the node has applied everything that was committed this long ago"
 })
 
 export const oldestUnflushedSeconds = Metric.gauge("raft_oldest_unflushed_write_seconds", {
-  description: "Age of the oldest write to the log that is not durable"
+  description: "Age of the oldest write to the log that is not yet durable"
 })
 
 export const fsyncSeconds = Metric.histogram("raft_fsync_duration_seconds", {
-  description: "Time to write a batch to the log, with its fsync, without pauses of the process",
+  description: "Time to write a batch to the log, including its fsync and excluding process pauses",
   boundaries: boundsSeconds
 })
 
 /** Undercounts each pause by up to a fifth of an election timeout (see `PauseDetector`). */
 export const pausedSeconds = Metric.counter("raft_paused_seconds_total", {
-  description: "Time in which the process did not run: its event loop was blocked, or it got no CPU time",
+  description: "Time during which the process did not run: its event loop was blocked, or it got no CPU time",
   incremental: true
 })
 
@@ -77,12 +79,12 @@ export const connectedPeers = Metric.gauge("raft_connected_peers", {
 })
 
 export const elections = Metric.counter("raft_elections_total", {
-  description: "Elections that the node has started, without pre-votes",
+  description: "Elections that the node has started, not counting pre-votes",
   incremental: true
 })
 
 export const leaderChanges = Metric.counter("raft_leader_changes_total", {
-  description: "Changes to another leader",
+  description: "Leader changes that the node has seen",
   incremental: true
 })
 
@@ -91,27 +93,27 @@ export const leaderChanges = Metric.counter("raft_leader_changes_total", {
  * be applied, or its reply is lost.
  */
 export const proposals = Metric.counter("raft_proposals_total", {
-  description: "Proposals at this node as the leader, by outcome",
+  description: "Proposals handled by this node as the leader, by outcome",
   incremental: true
 })
 
 /** By `bound`, the limit that the `Overloaded` error names. */
 export const refusedCalls = Metric.counter("raft_refused_calls_total", {
   description:
-    "Calls that were refused because of overload or given up in a long queue, by the limit that was reached",
+    "Calls that were refused because of overload or abandoned in a long queue, by the limit that was reached",
   incremental: true
 })
 
 /** By `kind`: `queued` in front of the leader's log, `proposals` in that log, `reads`, or `forwarded` to the leader. */
-export const waitingCalls = Metric.gauge("raft_waiting_calls", { description: "Calls that wait, by kind" })
+export const waitingCalls = Metric.gauge("raft_waiting_calls", { description: "Waiting calls, by kind" })
 
 export const oldestProposalSeconds = Metric.gauge("raft_oldest_proposal_seconds", {
-  description: "How long the oldest proposal in the leader's log waits to be applied"
+  description: "How long the oldest proposal in the leader's log has been waiting to be applied"
 })
 
 /** The commit latency of writes from all clients. Only the leader records it. */
 export const proposalSeconds = Metric.histogram("raft_proposal_duration_seconds", {
-  description: "Time from a proposal's entry in the leader's log until it is applied there",
+  description: "Time from appending a proposal to the leader's log to applying it on the leader",
   boundaries: boundsSeconds
 })
 
@@ -132,12 +134,12 @@ export const snapshotsFailed = Metric.counter("raft_snapshots_failed_total", {
 })
 
 export const snapshotsInstalled = Metric.counter("raft_snapshots_installed_total", {
-  description: "Snapshots of a leader that replaced the state of this node",
+  description: "Snapshots from a leader that replaced this node's state",
   incremental: true
 })
 
 export const appendsRejected = Metric.counter("raft_appends_rejected_total", {
-  description: "Appends of a leader that this node rejected, because its log lacks the preceding entry",
+  description: "Appends from a leader that this node rejected, because its log lacks the preceding entry",
   incremental: true
 })
 
@@ -146,6 +148,6 @@ export const appendsRejected = Metric.counter("raft_appends_rejected_total", {
  * (see `DropReason`).
  */
 export const messagesDropped = Metric.counter("raft_messages_dropped_total", {
-  description: "Messages of other nodes that were dropped, by reason",
+  description: "Messages from other nodes that were dropped, by reason",
   incremental: true
 })

@@ -14,8 +14,9 @@ export type CountRefusals = (reason: Refusal, count?: number, cause?: () => stri
 const warningIntervalMillis = 10_000
 
 const describe = ({ bound, kind, limit }: Refusal): string => {
-  if (kind === "QueueTimeout") return `given up or refused after a wait of ${Math.round(limit)} ms (${bound})`
-  return kind === "Flood" ? "refused in a flood" : `refused at the limit ${bound} (${limit})`
+  if (kind === "QueueTimeout")
+    return `abandoned or refused after a wait of ${Math.round(limit)} ms (${bound})`
+  return kind === "Flood" ? "refused during a flood of calls" : `refused at the limit ${bound} (${limit})`
 }
 
 /** A refusal must be cheap, so it starts no fiber unless a warning is due. */

@@ -31,8 +31,8 @@ export const makeWarnings = (
       )
     if (isDue("disk", slowestWriteMillis))
       yield* Effect.logWarning(
-        `The disk is slow: a write to the log took ${Math.round(slowestWriteMillis)} ms, and commands wait for such writes. ` +
-          "Check the disk's limits, and what else uses it"
+        `The disk is slow: a write to the log took ${Math.round(slowestWriteMillis)} ms, and commands have to wait for these writes. ` +
+          "Check the disk's limits, and what else is using it"
       )
   })
 }

@@ -126,7 +126,7 @@ export class Reader {
     try {
       return fromUtf8.decode(bytes)
     } catch {
-      throw new MalformedMessage({ detail: "a text that is not UTF-8" })
+      throw new MalformedMessage({ detail: "a string that is not UTF-8" })
     }
   }
 
