@@ -104,6 +104,6 @@ for (const [kind, { field, laterEdits, source: machine }] of Object.entries(mach
         source = source.replace(`(100)"`, `(100)", "CREATE UNIQUE INDEX once ON deposits (amount)"`)
         save()
         yield* watcher.waitForOutput(/Failed running/)
-        expect(watcher.stdout().match(/migration 3 has failed/g)).toHaveLength(1)
+        expect(watcher.stdout().match(/migration 3 failed/g)).toHaveLength(1)
       })
   )

@@ -46,7 +46,7 @@ scenario(
       const { code, errorLines } = yield* InProcess.run(["sql", runaway, "--timeout", "4000", "-e", url(1)])
       expect([code, errorLines.join()]).toEqual([
         2,
-        expect.stringContaining("The query has exceeded queryTimeout")
+        expect.stringContaining("The query exceeded queryTimeout")
       ])
     })
 )

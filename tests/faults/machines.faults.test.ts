@@ -70,7 +70,7 @@ scenario("a machine is added in a rolling upgrade and removed, and then the node
     expect(yield* withVisits(Visits.use((visits) => visits.Count()))).toBe(2)
     yield* run("machine", "remove", Visits.key, "--force")
     const { message } = yield* withVisits(Effect.flip(Visits.use((visits) => visits.Count())))
-    expect(message).toContain("app/Visits was removed for good")
+    expect(message).toContain("app/Visits was permanently removed")
     const last = yield* run("machine", "remove", Orders.key, "--force")
     expect([last.code, last.errorLines]).toEqual([2, [expect.stringContaining("the only state machine")]])
 

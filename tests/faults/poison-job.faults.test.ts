@@ -34,7 +34,7 @@ Command.scenario("a job that crashes its process is failed and named, and 1,000 
     }
     expect((yield* Effect.promise(() => fetch(`${url(1)}/call`, upload))).status).toBe(200)
     const log = () => processes.map(({ stderr, stdout }) => stdout() + stderr()).join("")
-    yield* Command.until(Effect.sync(() => log().includes("is failed after")))
+    yield* Command.until(Effect.sync(() => log().includes("is marked as failed after")))
     yield* Effect.forEach(numbers, untilReady)
 
     const [item] = yield* Http.request("GET", `${url(1)}/schedule`).pipe(
@@ -43,7 +43,7 @@ Command.scenario("a job that crashes its process is failed and named, and 1,000 
       Effect.repeat({ until: (items) => items.length === 1 && items[0]!.state === "Failed" })
     )
     expect(item!.key).toBe("500")
-    expect(log()).toContain(`the job Shrink (${item!.id}) is failed after attempt 3`)
+    expect(log()).toContain(`the job Shrink (${item!.id}) is marked as failed after attempt 3`)
     const metrics = yield* Effect.forEach(numbers, (n) => Http.request("GET", `${url(n)}/metrics`))
     expect(metrics.map(({ text }) => text).join("\n")).toMatch(/^raft_failed_items\{.*\} 1$/m)
     yield* Console.log(`crashes: ${processes.length - numbers.length}`)

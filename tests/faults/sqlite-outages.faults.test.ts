@@ -74,7 +74,7 @@ Command.scenario(
       yield* expectServing
 
       yield* Effect.all([stop(0), start(0, 1)])
-      yield* nodes[0]!.waitForOutput(/migration 2 has failed, and changed nothing/)
+      yield* nodes[0]!.waitForOutput(/migration 2 failed and changed nothing/)
       yield* Effect.all([stop(0), start(0), ready(0)])
       expect(yield* operate("status")).toMatch(
         /UNIQUE constraint failed: files\.text|Unique constraint violated/
@@ -104,7 +104,7 @@ Command.scenario(
 
       yield* expectServing
       expect(yield* nodes[0]!.ended).toBe(1)
-      expect(nodes[0]!.stdout()).toMatch(/state\.0\.db is damaged.*start it again with an empty directory/)
+      expect(nodes[0]!.stdout()).toMatch(/state\.0\.db is damaged.*restart the node with an empty directory/)
 
       yield* operate("member", "remove", id)
       NodeFs.rmSync(directory, { recursive: true })

@@ -78,7 +78,7 @@ describe.each([
       const read = (...texts: Array<string>) => messageOf(ledger.Read({ texts }))
       const scans = Array.from({ length: 9 }, (_, at) => `${scan} WHERE sum > ${at}`)
       expect(yield* ledger.Read({ texts: scans.slice(1) })).toContain(`${money}`)
-      expect(yield* read(...scans)).toMatch(/query Read has exceeded maxQueryRows.*more than 8 slow/)
+      expect(yield* read(...scans)).toMatch(/query Read exceeded maxQueryRows.*more than 8 slow/)
       expect(yield* read("SELECT sum(twice(sum)) FROM accounts")).toContain("the machine's functions")
       expect(yield* read(scan, ...Array<string>(2000).fill(`${scan} WHERE id < 4000`))).toContain(
         "at most 5000 rows"
@@ -109,7 +109,7 @@ describe.each([
       const { ledger } = yield* start(makeLedger("500 millis"))
       // Which of the two depends on the load of the host. The package's own tests cover that rule.
       expect(yield* messageOf(ledger.Read({ texts: [runaway] }))).toMatch(
-        /The query Read has exceeded queryTimeout, which is 500 ms|too little CPU time to finish within 500 ms/
+        /The query Read exceeded queryTimeout, which is 500 ms|too little CPU time to finish within 500 ms/
       )
       expect(Children.of()).toEqual([])
       yield* ledger.Move()
@@ -257,10 +257,10 @@ it.live("even without maxQueryRows, endless queries that find the child busy lea
     const { ledger } = yield* withFiles(makeLedger("2 seconds", [], Infinity))
     const calls = [1, 2, 3].map((digit) => messageOf(ledger.Read({ texts: [`${runaway}${digit}`] })))
     const [first, ...waiting] = yield* Effect.all(calls, { concurrency: 3 })
-    expect(first).toMatch(/has exceeded queryTimeout|slowQueryCpuShare/)
+    expect(first).toMatch(/exceeded queryTimeout|slowQueryCpuShare/)
     // Their waits end at about the time when the child is free again.
     for (const message of waiting)
-      expect(message).toMatch(/slowQueryWaitMillis|slowQueryCpuShare|has exceeded queryTimeout/)
+      expect(message).toMatch(/slowQueryWaitMillis|slowQueryCpuShare|exceeded queryTimeout/)
   })
 )
 

@@ -82,19 +82,19 @@ it.live("a call warns at 80 % of a limit, at a bounded rate, and beyond it the l
     yield* visit(9_500)
     expect(logged(/its limit/)).toEqual([])
     for (let calls = 0; calls < 5; calls++) yield* visit(10_000)
-    expect(logged(/Read has used 83 % of its limit maxQueryRows.*SEARCH accounts.*id <= \?$/)).toHaveLength(2)
+    expect(logged(/Read used 83 % of its limit maxQueryRows.*SEARCH accounts.*id <= \?$/)).toHaveLength(2)
     expect(yield* readMetric("raft_limit_warnings_total", 'method="Read"', 'node="n1"')).toEqual([5])
     yield* Effect.flip(visit(13_000))
-    expect(logged(/Read has exceeded its limit maxQueryRows.*id <= \?$/)).toHaveLength(1)
+    expect(logged(/Read exceeded its limit maxQueryRows.*id <= \?$/)).toHaveLength(1)
 
     const fetch = (rows: number) =>
       ledger.Read({ texts: [`SELECT 1 FROM accounts a, accounts b LIMIT ${rows}`] })
     yield* fetch(90_000)
     expect((yield* Effect.flip(fetch(100_001))).message).toContain("in Read, the result has more than")
-    expect(logged(/Read has (used 90 % of|exceeded) its limit resultSize.*LIMIT \?$/)).toHaveLength(2)
+    expect(logged(/Read (used 90 % of|exceeded) its limit resultSize.*LIMIT \?$/)).toHaveLength(2)
 
     yield* ledger.Write({ text: "INSERT INTO filler SELECT id, zeroblob(1e6) FROM accounts LIMIT 56" })
-    expect(logged(/Write has used 8\d % of its limit commandGrowth/)).toHaveLength(1)
+    expect(logged(/Write used 8\d % of its limit commandGrowth/)).toHaveLength(1)
   })
 )
 
@@ -109,7 +109,7 @@ it.live(
       })
       yield* Effect.flip(Effect.withTracer(ledger.Read({ texts: [runaway] }), tracer))
       expect(logged(/a statement of Read took \d+ ms. Plan: SCAN a; SCAN b; SCAN c/)).not.toEqual([])
-      expect(logged(/Read has exceeded its limit queryTimeout.*c\.sum = \?$/)).toHaveLength(1)
+      expect(logged(/Read exceeded its limit queryTimeout.*c\.sum = \?$/)).toHaveLength(1)
       const span = spans.findLast(({ name }) => name === "Ledger.statement")!
       expect(Option.getOrThrow(span.parent)).toMatchObject({ name: "Ledger.Read" })
       expect(span.attributes.get("db.query.text")).toBe(runaway.replace("7", "?"))

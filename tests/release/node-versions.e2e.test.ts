@@ -197,7 +197,7 @@ Command.scenario(
       yield* call(1, "Visit", { holder: "bernard" })
 
       expect(yield* cluster.awaitFailure(0, 5)).toMatch(
-        /a majority.*\(3\).*directory away.*\(4\).*member add.*\(5\).*"check its rows"/
+        /a majority.*\(3\).*directory aside.*\(4\).*member add.*\(5\).*"check its rows"/
       )
       NodeFs.renameSync(directory, `${directory}.damaged`)
       yield* cluster.launch(0, current)

@@ -161,7 +161,7 @@ describe("a client", () => {
         )
       const refused = (role: string, needed: string): ReadonlyArray<unknown> => [
         2,
-        expect.stringContaining(`has the role ${role}, and the request needs the role ${needed}`)
+        expect.stringContaining(`has the role ${role}, but the request needs the role ${needed}`)
       ]
       expect(yield* at("writer", ["put", "k", "v"])).toEqual([0, ""])
       expect(yield* at("reader", ["get", "k"])).toEqual([0, ""])

@@ -75,7 +75,7 @@ const restartOnFailure = Effect.fnUntraced(function* <A, E, R>(
     if (Exit.isSuccess(exit)) return
     if (Duration.toMillis(duration) >= backoffResetMillis) backoffMillis = initialBackoffMillis
     yield* logFailure(
-      `The leader's task ${name} has failed, and restarts in ${backoffMillis / 1000} s`,
+      `The leader's task ${name} failed and will restart in ${backoffMillis / 1000} s`,
       exit.cause
     )
     yield* Effect.sleep(backoffMillis)
@@ -89,7 +89,7 @@ const stopAttempt = Effect.fnUntraced(function* <A, E>(name: string, fiber: Fibe
   yield* Fiber.interrupt(fiber)
   const exit = yield* Fiber.await(fiber)
   if (Exit.isFailure(exit) && !Cause.hasInterruptsOnly(exit.cause))
-    yield* logFailure(`The leader's task ${name} has failed while it was being stopped`, exit.cause)
+    yield* logFailure(`The leader's task ${name} failed while it was being stopped`, exit.cause)
 })
 
 const logFailure = <E>(message: string, cause: Cause.Cause<E>) =>

@@ -49,7 +49,7 @@ const start = Effect.fnUntraced(function* (
   }
 })
 
-const restarts = "The leader's task poller has failed, and restarts in 1 s"
+const restarts = "The leader's task poller failed and will restart in 1 s"
 
 it.effect.each<readonly [string, () => Effect.Effect<unknown, unknown>, RegExp]>([
   ["fails", () => Effect.fail(new Error("refused")), new RegExp(`^Warn: ${restarts}: Error: refused`)],
@@ -128,7 +128,7 @@ it.effect(
       yield* become("Follower", 2)
       yield* become("Leader", 3)
       assert.deepStrictEqual(logs, [
-        "Error: The leader's task poller has failed while it was being stopped: Error: bug"
+        "Error: The leader's task poller failed while it was being stopped: Error: bug"
       ])
       assert.lengthOf(starts, 2)
     })

@@ -114,7 +114,7 @@ describe("a restore", () => {
         NodeFs.writeFileSync(file, bytes.subarray(0, -1))
         expectRefused(yield* run(restoreArgs(file, other!)), 1, /it is incomplete/)
         NodeFs.writeFileSync(file, "a letter")
-        expectRefused(yield* run(restoreArgs(file, other!)), 1, /this is not a backup of effect-raft/)
+        expectRefused(yield* run(restoreArgs(file, other!)), 1, /this is not an effect-raft backup/)
         expectRefused(yield* run(restoreArgs(`${file}.none`, other!)), 1, /cannot be read/)
         expect(NodeFs.existsSync(other!.directory)).toBe(false)
       })

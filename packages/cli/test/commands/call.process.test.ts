@@ -89,7 +89,7 @@ scenario("call prints answers as JSON, and a mistake is explained and does not r
       [["Add", '{"by":"2"}'], "by: Expected"],
       [["Add", '{"by":2,"when":1}'], "when: "],
       [["Add", "{by:2}"], "must be a JSON object"],
-      [["Add", '{"by":2}', "--follow"], "only a query"],
+      [["Add", '{"by":2}', "--follow"], "only subscribe to a query"],
       [["toString"], "test/Counter has Add, Reset, Throw, Total; test/Vault has Lock, Reset, IsLocked"],
       [["Total", "--machine", Vault.key], "no such command or query in test/Vault"],
       [["Reset"], "one of: test/Counter, test/Vault"]

@@ -110,7 +110,7 @@ describe("inspect", () => {
       expect(code).toBe(1)
       expect(text).toMatch(/verdict: damaged: .*00000001\.wal at byte \d+: /)
       expect(errorLines).toMatch(
-        /^effect-raft: damaged: .*start it again with an empty directory.*member add/
+        /^effect-raft: damaged: .*restart the node with an empty directory.*member add/
       )
       const json = yield* inspect(directory, "--json")
       expect(json.code).toBe(1)
@@ -164,7 +164,7 @@ describe("inspect", () => {
         expect(missing.errorLines).toContain("there is no such file or directory (ENOENT)")
         const file = yield* inspect(NodePath.join(empty, "letter.txt"))
         expect(file.code).toBe(1)
-        expect(file.errorLines).toContain("this is not a backup of effect-raft")
+        expect(file.errorLines).toContain("this is not an effect-raft backup")
       })
   )
 })

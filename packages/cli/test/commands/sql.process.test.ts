@@ -42,7 +42,7 @@ scenario("sql writes rows, and prints them as an escaped table or as JSON", () =
     const { log, sql, url } = yield* start
     const insert = "INSERT INTO notes VALUES (1, 'a' || char(10, 27)), (2, NULL);\n"
     expect((yield* run(["sql", "--write", "-e", url], insert)).stdout).toBe("2 rows changed\n")
-    expect(log).toContain("test/Notes: an anonymous operator has requested sql --write")
+    expect(log).toContain("test/Notes: an anonymous operator requested sql --write")
     expect(yield* sql("SELECT * FROM notes")).toEqual([0, "id  text\n1   a\\n\\u001b\n2   NULL"])
     expect(yield* sql("--json", "SELECT 1.5 a, x'00ff' b, 9007199254740993 c, 1e999 d, NULL e")).toEqual([
       0,

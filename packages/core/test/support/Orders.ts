@@ -96,7 +96,7 @@ export const invalidCalls: ReadonlyArray<readonly [ReadonlyArray<unknown>, strin
   ...["2030-01-01", Number.NaN, new Date(Number.NaN), null, 1e300].map(
     (at) => [fire({ at }), "expected a DateTime, a Date or milliseconds"] as const
   ),
-  [fire({ at: 1, after: 1 }), "give after or at, not both"],
+  [fire({ at: 1, after: 1 }), "set after or at, not both"],
   [fire({ key: "~cron/a" }), "reserved for crons"],
   [fire({ key: 1 }), "key: invalid value 1: expected string"],
   [fire({ key: "\ud800" }), "the key must be a well-formed string"],

@@ -40,7 +40,7 @@ describe("a slow statement without files", () => {
   it.effect("ends when the stopwatch passes queryTimeout, although virtual time stands still", () =>
     Effect.gen(function* () {
       const { rowsRead, scan } = yield* makeDatabase(1)
-      expect(scan).toThrow("The query Report has exceeded queryTimeout")
+      expect(scan).toThrow("The query Report exceeded queryTimeout")
       // The abandoned run reads 5,000 rows, and the deadline is checked every 1,000.
       expect(rowsRead()).toBeGreaterThanOrEqual(15_000)
       expect(rowsRead()).toBeLessThan(16_100)
@@ -49,7 +49,7 @@ describe("a slow statement without files", () => {
 
   it.effect.each([
     { cpuShare: 0.2, message: "Overloaded: the node is so busy that this query got too little CPU time" },
-    { cpuShare: 0.3, message: "The query Report has exceeded queryTimeout" }
+    { cpuShare: 0.3, message: "The query Report exceeded queryTimeout" }
   ])("with $cpuShare of a core fails with: $message", ({ cpuShare, message }) =>
     Effect.map(makeDatabase(1, cpuShare), ({ scan }) => expect(scan).toThrow(message))
   )

@@ -70,7 +70,7 @@ describe("on the event loop", () => {
       Effect.gen(function* () {
         const { ask, files } = yield* start
         const statfs = shrinkDisk(diskReserveBytes + 10 * mebibyte, mebibyte)
-        expect(() => ask(text)).toThrow(/The query Report was ended.*64 MiB are reserved for the log/)
+        expect(() => ask(text)).toThrow(/The query Report was aborted.*64 MiB are reserved for the log/)
         expect(statfs).toHaveBeenCalledTimes(12)
         statfs.mockRestore()
         expect(ask(text)).toEqual([{ n: 100 }])

@@ -99,7 +99,7 @@ describe("the files", () => {
       const path = NodePath.join(directory, "state.0.db")
       NodeFs.writeFileSync(path, NodeFs.readFileSync(path).fill(0, 10 * 4096, 11 * 4096))
       const files = yield* open(directory)
-      const message = /state\.0\.db is damaged.*start it again with an empty directory/
+      const message = /state\.0\.db is damaged.*restart the node with an empty directory/
       if (reader === "a copy") assert.match((yield* Effect.flip(files.export(Effect.void))).message, message)
       else assert.throws(() => files.state.read((sql) => sql.all`SELECT value FROM rows`), message)
       assert.match((yield* Effect.flip(files.failure!)).message, message)
@@ -224,7 +224,7 @@ describe("the files", () => {
       NodeFs.writeFileSync(path, "x".repeat(8192))
       assert.match(
         (yield* Effect.flip(open(directory))).message,
-        /state\.1\.db is damaged.*not a database.*Move the node's directory away/
+        /state\.1\.db is damaged.*not a database.*Move the node's directory aside/
       )
       NodeFs.writeFileSync(path, CopyFormat.unwrap([snapshotOf(1)]))
       assert.include((yield* Effect.flip(open(directory))).message, "no position in the log")

@@ -83,7 +83,7 @@ describe.concurrent("a node with a directory", () => {
       assert.strictEqual((yield* FileAdmin.inspect(directory)).verdict._tag, "Damaged")
       assert.include(
         (yield* Effect.flip(addDurably(directory))).message,
-        "files of the state are missing or too old"
+        "state files are missing or too old"
       )
     })
   )

@@ -136,7 +136,7 @@ it.effect("allow reads the database, and denies access if it fails", () =>
     const clear = (name: string | null) =>
       Effect.provideService(leader.Clear(), Caller.Current, { kind: "client", id: name })
     expect((yield* Effect.flip(clear("ann"))).message).toContain("not an admin")
-    expect((yield* Effect.flip(clear(null))).message).toContain("allow.operate of Guarded has failed")
+    expect((yield* Effect.flip(clear(null))).message).toContain("allow.operate of Guarded failed")
     yield* clear("root")
     expect((yield* Effect.flip(clear("root"))).message).toContain("not an admin")
   })

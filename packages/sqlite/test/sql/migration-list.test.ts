@@ -82,7 +82,7 @@ it.effect("a failing migration stops only its node, and runs again only at an op
     const { cluster, countRunsOnLeader, follower, leader, notes, statusAt } = yield* start()
     const refused = Effect.flip(cluster.deploy(follower, Unique))
     expect((yield* refused).message).toMatch(
-      /migration 2 \(by_text\) has failed.*UNIQUE constraint failed: notes.text/
+      /migration 2 \(by_text\) failed.*UNIQUE constraint failed: notes.text/
     )
     expect(yield* notes.Clear()).toBe(2)
     expect((yield* refused)._tag).toBe("MigrationFailed")
@@ -134,7 +134,7 @@ describe("a release with several migrations", () => {
       ]
       for (const release of [define(rename, unique, "SELECT 1"), define(rename, unique)])
         expect((yield* Effect.flip(cluster.deploy(follower, release))).message).toContain(
-          "migration 3 has failed"
+          "migration 3 failed"
         )
       expect(yield* statusAt(leader)).toMatchObject({ applied: 1, failed: [{ position: 3 }] })
       expect([yield* notes.Add(), countRunsOnLeader()]).toEqual([1, 1])

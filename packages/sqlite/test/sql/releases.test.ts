@@ -328,7 +328,8 @@ it.effect(
 
 it.effect("scheduled items wait for their release, and after a rollback are failed with a warning", () => {
   const logged: Array<string> = []
-  const countWarnings = () => logged.filter((line) => line.includes("does not fit this release")).length
+  const countWarnings = () =>
+    logged.filter((line) => line.includes("is incompatible with this release")).length
   return Effect.gen(function* () {
     const { cluster, deploy, lead, notes } = yield* start("n3")
     yield* cluster.at("n3").Plan()
@@ -338,7 +339,7 @@ it.effect("scheduled items wait for their release, and after a rollback are fail
     assert.deepEqual([yield* notes, countWarnings()], [["a"], 2])
     yield* Effect.all([deploy("n3", New), lead("n3"), cluster.advance("1 second")])
     assert.deepEqual(yield* notes, ["a"])
-    const misfit = { lastError: expect.stringContaining("does not fit this release") as string }
+    const misfit = { lastError: expect.stringContaining("is incompatible with this release") as string }
     expect(yield* cluster.node("n3").scheduled()).toMatchObject([misfit, misfit])
   }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void logged.push(String(message)))])))
 })

@@ -110,10 +110,10 @@ it.effect(
         const { cluster, finish, healthOf } = yield* rollBack()
         const count = (pattern: RegExp) => lines.filter((line) => pattern.test(line)).length
         expect(count(/^test\/Notes: running migration 2 \(by_text\)/)).toBe(4)
-        expect(count(/stops after .* of migration 2 .*begins it again/)).toBe(1)
+        expect(count(/is stopping after .* of migration 2 .*will run it again/)).toBe(1)
         yield* cluster.advance("12 seconds")
         expect(
-          count(/migration 2 .* has been running for 10\.\d s on this node.*restart begins it again/)
+          count(/migration 2 .* has been running for 10\.\d s on this node.*restart runs it again/)
         ).toBe(3)
         expect(count(/for 10\.\d s on this node\. Writes wait until it has finished/)).toBe(1)
         expect(count(/for 10\.\d s on this node\. Writes wait only while the leader runs it too/)).toBe(2)
@@ -144,9 +144,9 @@ it.effect("each node logs that a migration has failed, although no node has its 
   withLog((lines) =>
     Effect.gen(function* () {
       yield* (yield* rollBack(Unique)).finish(...ids)
-      const ends = lines.filter((line) => /finished migration|has failed/.test(line))
+      const ends = lines.filter((line) => /finished migration|failed after/.test(line))
       expect(ends).toEqual(
-        ids.map(() => expect.stringMatching(/migration 2 \(by_text\) has failed.*UNIQUE/) as unknown)
+        ids.map(() => expect.stringMatching(/migration 2 \(by_text\) failed.*UNIQUE/) as unknown)
       )
     })
   )

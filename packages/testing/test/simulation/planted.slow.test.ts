@@ -54,9 +54,9 @@ const mistakes: ReadonlyArray<readonly [name: string, apply: Apply, report: RegE
     mutation
   ],
   [
-    "a state that its Schema refuses",
+    "a state that its Schema rejects",
     (state, n) => add(state, n === 7 ? NaN : n),
-    /handler of Add returned a state that its Schema refuses[^]*items/
+    /handler of Add returned a state that its Schema rejects[^]*items/
   ],
   ["an exception", (state, n) => (n === 7 ? assert.fail("oops") : add(state, n)), /oops/]
 ]

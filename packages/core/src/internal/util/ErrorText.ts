@@ -47,6 +47,6 @@ export const hasSteps = (message: string): boolean => message.includes(listSteps
 
 /** The steps for a node whose own data is wrong. Raft knows no command line, so the floors above it pass their `how`. */
 export const replaceNodeSteps = (how = "as docs/guides/operate/repair.md shows") => [
-  "Move the node's directory away, and start it again with an empty directory",
+  "Move the node's directory aside, and restart the node with an empty directory",
   `Unless the autopilot makes it a voter again, do that ${how}`
 ]

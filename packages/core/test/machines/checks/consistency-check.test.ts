@@ -167,7 +167,7 @@ it.effect("a single member with another state is logged by name and counted, onc
     assert.lengthOf(lines, 1)
     assert.match(
       lines[0]!,
-      /^At index 6 the state of Bank on n3 differs from that on n1: .* Do not stop or roll back/
+      /^At index 6 the state of Bank on n3 differs from the state on n1: .* Do not stop or roll back/
     )
     assert.strictEqual((yield* Metric.value(MachineMetrics.stateDifferences)).count, 1)
   }).pipe(

@@ -169,7 +169,10 @@ describe.each([
       yield* bank.start(n3, WithFee)
       const reason = yield* bank.failureOf(n3)
       assert.deepInclude(specificOf(reason), { _tag: "HistoryChanged", machine: "test/Bank" })
-      assert.match(reason.message, /a different state than on n[12], n[12], a majority: a handler was edited/)
+      assert.match(
+        reason.message,
+        /a different state than on n[12], n[12] \(a majority\): a handler was edited/
+      )
 
       yield* bank.deposit(1)
       yield* bank.cluster.stop(n3)
@@ -383,7 +386,7 @@ test(
   (bank) =>
     Effect.gen(function* () {
       const advice =
-        /n[12], n[12], a majority: .* Leave those nodes running.* Start this node with their binary/
+        /n[12], n[12] \(a majority\): .* Leave those nodes running.* Start this node with their binary/
       yield* diverge(bank, [
         [n1, WithFee],
         [n2, WithFee]

@@ -179,7 +179,7 @@ it.each<readonly [message: string, state: Schema.Top]>([
   ["state.count has a different Schema", Schema.Struct({ items: oldFields.items })],
   ["state.items[] has a different Schema", Schema.Struct({ ...oldFields, items: Schema.Array(makeItem()) })],
   ["state has a different Schema", Schema.Struct(oldFields).check(Schema.makeFilter(() => true))],
-  ["is no Schema.Struct or Schema.Class", Schema.NullOr(Schema.Struct(oldFields))]
+  ["is not a Schema.Struct or Schema.Class", Schema.NullOr(Schema.Struct(oldFields))]
 ])("after any other change, no handler is inherited or can be called: %s", (message, state) => {
   assert.throws(defineAfterItems({ state }), "would lose Touch")
   assert.throws(defineAfterItems({ state }), message)

@@ -90,7 +90,7 @@ const defineAfterMail = (definition: object) => {
 }
 
 it.each<readonly [message: string, definition: object]>([
-  ["Remove it from without", { without: ["Mail"] }],
+  ["Remove it from the without list", { without: ["Mail"] }],
   ["payload.language differs", withMail({ to, lang: Schema.optional(to), language: Schema.String })],
   ["payload.to differs", withMail({ to: Schema.Int })],
   ['payload.to("bob") differs', withMail({ to: Schema.Literals(["ann", "carol"]) })]

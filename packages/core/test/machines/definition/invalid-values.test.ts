@@ -205,7 +205,7 @@ it.effect.each(["Descend", "Plan"] as const)(
       const { message } = yield* Effect.flip(cluster.node(only!).failure)
       assert.match(
         message,
-        new RegExp(`the handler of ${command} used up the stack .* others may have applied the command`)
+        new RegExp(`the handler of ${command} ran out of stack .* other nodes may have applied the command`)
       )
       assert.include(message, "start all nodes with the fixed binary")
     })

@@ -47,7 +47,7 @@ it.effect("a payload that the previous Schema refuses fails the command, and lea
     assert.strictEqual(error.reason._tag, "CommandFailed")
     assert.include(
       error.message,
-      "the previous handler of Add was called with a payload that its Schema refuses"
+      "the previous handler of Add was called with a payload that its Schema rejects"
     )
     assert.deepStrictEqual(yield* machine.state(), [])
   }).pipe(Effect.provide(V1.layerMemory))

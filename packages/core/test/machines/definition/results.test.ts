@@ -152,7 +152,7 @@ it.effect("a node stops if the handler of a Structure returns a Promise, which m
         machine.layerMemory
       )
     )
-    assert.match(String(exit), /returned a Promise.*The node stops/)
+    assert.match(String(exit), /returned a Promise.*The node is stopping/)
   })
 )
 
@@ -180,7 +180,7 @@ it.effect.each<readonly [message: string, allow: () => unknown]>([
   ["returned a number", () => 1],
   ["returned null", () => null],
   ["returned a Promise", rejected],
-  ["has failed: a slip", () => assert.fail("a slip")]
+  ["failed: a slip", () => assert.fail("a slip")]
 ])("access is denied, and the node continues, if allow $0", ([message, allow]) =>
   Effect.gen(function* () {
     const Add = { apply: (same: State) => ({ state: same }) }

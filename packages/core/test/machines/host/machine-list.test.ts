@@ -122,7 +122,7 @@ describe("a machine that is added", () => {
       }
       assert.strictEqual((yield* cluster.machineNode(Pears, "n1").status).state, "Waiting")
       for (const [machine, expected] of [
-        [Pears, "is not created yet"],
+        [Pears, "has not been created yet"],
         [Apples, "the only state machine"]
       ] as const)
         assert.include(
@@ -186,7 +186,7 @@ describe("a machine that is removed", () => {
         yield* Effect.flip(cluster.client(Orders).Cancel({ key: "a" })),
         yield* Effect.flip(cluster.client(Orders).Fired())
       ]
-      for (const { message } of errors) assert.include(message, "test/Orders was removed for good")
+      for (const { message } of errors) assert.include(message, "test/Orders was permanently removed")
       for (const error of errors) assert.propertyVal(error, "isRetryable", false)
       assert.isEmpty(yield* leader.scheduled())
       assert.include(

@@ -43,7 +43,7 @@ it.each([{ caller: ann }, { key }])(
   (header) => {
     const bytes = Envelope.encode({ ...header, body: new Uint8Array() })
     for (let end = 4; end < bytes.byteLength; end++)
-      expect(() => Envelope.parse(bytes.subarray(0, end))).toThrow("is cut off")
+      expect(() => Envelope.parse(bytes.subarray(0, end))).toThrow("is truncated")
   }
 )
 

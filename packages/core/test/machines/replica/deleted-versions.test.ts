@@ -144,7 +144,7 @@ it.each([
 })
 
 it.each([
-  ["give version or previous, not both", { previous: V0, version: 1 }],
+  ["set version or previous, not both", { previous: V0, version: 1 }],
   ["version is -1, but must be an integer", { state, initial: 0, version: -1 }]
 ])("a wrong version throws: %s", (message, definition) =>
   assert.throws(() => define(name, definition as never), message)

@@ -301,9 +301,9 @@ it.effect(
       yield* cluster.start(third!)
       yield* cluster.advance("3 seconds")
       assert.isUndefined(pending())
-      const waits = lines.filter((line) => line.includes("waits for"))
+      const waits = lines.filter((line) => line.includes("is waiting for"))
       assert.lengthOf(waits, 2)
-      assert.include(waits[0], "Version 1 of the state machine test/Versioned waits for n3.")
+      assert.include(waits[0], "Version 1 of the state machine test/Versioned is waiting for n3.")
     })
     return virtually("1", Effect.provide(test, Logger.layer([logger])))
   }

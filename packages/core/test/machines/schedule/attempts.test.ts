@@ -86,11 +86,8 @@ it.effect(
       yield* add("stuck", "next")
       yield* TestClock.adjust("70 seconds")
       const [item] = yield* items
-      assert.deepEqual(
-        [runs, item!.lastError],
-        [["stuck 1", "next 1", "stuck 2"], "it has timed out after 60 s"]
-      )
-      assert.include(lines.join("\n"), `the job Work (${item!.id}) ignores its interruption`)
+      assert.deepEqual([runs, item!.lastError], [["stuck 1", "next 1", "stuck 2"], "it timed out after 60 s"])
+      assert.include(lines.join("\n"), `the job Work (${item!.id}) did not respond to interruption`)
     }).pipe(inMemory)
   )
 )
@@ -152,7 +149,7 @@ it.each<readonly [StateMachine.JobOptions, string]>([
   [{ timeout: Infinity }, "expected a positive duration"],
   [{ backoff: -1 }, "expected a positive duration"],
   [{ onFailure: "Mrak" }, "expected the name of a command"],
-  [{ onFailure: "Mark" }, 'cannot give the field "order"']
+  [{ onFailure: "Mark" }, 'cannot pass the field "order"']
 ])("a job with the options %o is refused", (options, message) => {
   const define = () =>
     StateMachine.Service<object>()("test/Invalid", {

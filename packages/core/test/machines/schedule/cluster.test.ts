@@ -122,7 +122,7 @@ it.effect("a version that could not run a scheduled item waits until that is can
     yield* cluster.advance("10 seconds")
     const [item] = yield* cluster.node("n1").scheduled()
     assert.strictEqual(yield* version, 0)
-    assert.include(lines.join("\n"), `the scheduled item ${item!.id} could not run`)
+    assert.include(lines.join("\n"), `the scheduled item ${item!.id} would be unable to run`)
     yield* cluster.drive(cluster.node("n1").cancelScheduled(item!.id))
     yield* cluster.advance("1 minute")
     assert.strictEqual(yield* version, 1)

@@ -43,7 +43,7 @@ it.effect(
       assert.deepEqual(badRuns(), ["bad 1", "bad 1", "bad 2", "bad 3"])
       assert.deepEqual(yield* cluster.client(Tasks).state(), [`bad: ${crashError}`])
       expect(yield* items).toMatchObject([{ key: "bad", attempts: 3 }])
-      assert.include(lines.join("\n"), `the job Work (${(yield* items)[0]!.id}) begins alone`)
+      assert.include(lines.join("\n"), `the job Work (${(yield* items)[0]!.id}) is starting alone`)
     })
   )
 )
@@ -200,7 +200,7 @@ it.effect(
       assert.deepEqual(runs, ["quick 1", "slow 1", "slow 1", "slow 1"])
       assert.include(
         lines.join("\n"),
-        `(${(yield* items)[0]!.id}) is interrupted after the grace period of 5 s`
+        `(${(yield* items)[0]!.id}) was interrupted after the grace period of 5 s`
       )
     })
   )

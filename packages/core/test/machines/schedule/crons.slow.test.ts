@@ -214,7 +214,7 @@ it.effect(
         yield* cluster.deploy("n1", makeRelease(cron))
         yield* cluster.advance(minute)
       }
-      const changes = lines.flatMap((line) => line.match(/(?<=the cron regular is )\w+/g) ?? [])
+      const changes = lines.flatMap((line) => line.match(/(?<=the cron regular was )\w+/g) ?? [])
       assert.deepEqual(changes, ["added", "changed", "removed"])
     })
   )

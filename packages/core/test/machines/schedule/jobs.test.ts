@@ -173,6 +173,6 @@ it.effect("a missing or misspelt handler does not compile, and fails the layer",
     assert.include(yield* messageOf(Orders.layerJobs({ Pay, Mail: Pay, Male: Pay })), "there is no job Male")
     assert.include(yield* messageOf(Orders.layerJobs({ Pay, Mail: Pay }, { concurrency: 0 })), "concurrency")
     yield* Layer.build(Orders.layerJobs({ Pay, Mail: Pay }))
-    assert.include(yield* messageOf(Orders.layerJobs({ Pay, Mail: Pay })), "runs the jobs already")
+    assert.include(yield* messageOf(Orders.layerJobs({ Pay, Mail: Pay })), "is already running the jobs")
   }).pipe(inMemory)
 )

@@ -231,7 +231,7 @@ clientTest(
       const { message } = yield* cluster.drive(Effect.flip(client.Append({ text: "y" })), {
         within: "30 seconds"
       })
-      assert.include(message, "belongs to no cluster yet")
+      assert.include(message, "does not belong to a cluster yet")
     })
 )
 

@@ -38,7 +38,7 @@ export const run = (plan: Plan, trace = false) => {
   const { links, workload } = ChainWorkload.make()
   let handovers = 0
   const logger = Logger.make(({ message }) => {
-    if (String(message).startsWith("Transferring the leadership to")) handovers += 1
+    if (String(message).startsWith("Transferring leadership to")) handovers += 1
   })
   const report = TestStopwatch.whileStopped(() =>
     Simulation.runApplication(

@@ -79,7 +79,7 @@ const checkCommands = ({ machine, schedule, version }: Replica): void => {
     } catch (cause) {
       if (!(cause instanceof CommandDefect))
         throw new Error(
-          `the scheduled item ${item.id} of ${machine.name} is no command: ${messageOf(cause)}`,
+          `the scheduled item ${item.id} of ${machine.name} is not a valid command: ${messageOf(cause)}`,
           { cause }
         )
     }

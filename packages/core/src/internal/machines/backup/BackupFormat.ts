@@ -133,8 +133,7 @@ export const open = <E, R>(
       }
       if (viewOf(contents).getFloat64(0, true) !== contentsBytes)
         return yield* damaged(atByte, "the total length recorded at its end does not match its contents")
-      if (yield* source.hasMore)
-        return yield* damaged(source.atByte(), "there are further bytes after its end")
+      if (yield* source.hasMore) return yield* damaged(source.atByte(), "there are extra bytes after its end")
       return undefined
     })
 
@@ -300,7 +299,7 @@ const toSource = <E>(pull: Pull.Pull<ReadonlyArray<Uint8Array>, E>) => {
 /** The first bytes are not those of a backup. */
 class NotABackup extends Schema.TaggedError<NotABackup>()("NotABackup", {}) {
   override get message() {
-    return "this is not a backup of effect-raft"
+    return "this is not an effect-raft backup"
   }
 }
 

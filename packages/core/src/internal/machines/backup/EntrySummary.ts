@@ -48,7 +48,7 @@ export const summarize = (entry: LogEntry, machine: Machine | undefined): EntryS
 }
 
 const describeOther = ({ kind, payload }: LogEntry): string | undefined => {
-  if (kind === "Configuration") return "change of members"
+  if (kind === "Configuration") return "membership change"
   if (kind === Kind.Schedule) return `schedule: ${ScheduleEntry.decode(payload)._tag}`
   if (kind === Kind.Upgrade) {
     const version = UpgradeEntry.fromPayload(payload)

@@ -175,8 +175,9 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     const cause = isDatabase ? databaseCause : describeCause(options.compareV8(unlogged))
     if (unlogged.length > 0)
       yield* Effect.logError(
-        `At index ${index} the state of ${machine} on ${unlogged.join(", ")} differs from that on ${self}: ${cause}. ` +
-          "Do not stop or roll back a running node, which can end the quorum. A node that differs from a majority stops by itself, and says what to do"
+        `At index ${index} the state of ${machine} on ${unlogged.join(", ")} differs from the state on ` +
+          `${self}: ${cause}. Do not stop or roll back a running node: the cluster could lose its quorum. ` +
+          "A node that differs from a majority stops automatically and says what to do"
       )
   })
 

@@ -104,7 +104,7 @@ export const make = (node: Host, replica: DatabaseReplica) => {
     checkUsage(tag, "replySize", bytes / maxBytes)
     if (bytes > maxBytes)
       throw new LimitExceeded(
-        `the reply of ${tag} and what it schedules take ${bytes} bytes; at most ${maxBytes} are allowed. Read large results with a query`
+        `the reply of ${tag} and the items it schedules take ${bytes} bytes; at most ${maxBytes} are allowed. Read large results with a query`
       )
     if (!isError) return { ...noEffects, _tag: tag, reply, steps }
     const detail = kind === Kind.Schedule ? Formatter.format(value).slice(0, maxDetailLength) : ""

@@ -137,7 +137,7 @@ export const make = (node: Host, disk: DiskState) => {
     const finding = node.health.isDiverged() && files.checkIntegrity ? yield* files.checkIntegrity : undefined
     if (finding !== undefined)
       return yield* disk.reportDamage(
-        `the database differs from that of another node, and its check reports "${finding}"`
+        `the database differs from another node's, and its check reports "${finding}"`
       )
     return toReader(snapshot.meta, yield* Stream.runCollect(Snapshotter.toStream(snapshot).chunks), files)
   })

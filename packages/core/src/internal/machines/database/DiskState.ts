@@ -257,7 +257,7 @@ export const open = Effect.fnUntraced(function* (
   const files = yield* machine.onDisk!.open(directory)
   const disk = yield* Effect.try({
     try: () => new DiskState(machine.name, files, snapshots, directory, identity?.storeId),
-    catch: (cause) => damaged(`the files of the state have an invalid position: ${messageOf(cause)}`)
+    catch: (cause) => damaged(`the state files have an invalid position: ${messageOf(cause)}`)
   })
   const owner = disk.position?.meta.machines?.[0]?.name ?? machine.name
   if (owner !== machine.name) {
@@ -268,7 +268,7 @@ export const open = Effect.fnUntraced(function* (
   }
   if (snapshot?.onDiskBytes !== undefined && isIn(snapshot, machine.name) && disk.index < snapshot.lastIndex)
     return yield* damaged(
-      `the files of the state are missing or too old: they end at index ${disk.index}, but were durable up to ${snapshot.lastIndex}`
+      `the state files are missing or too old: they end at index ${disk.index}, but were durable up to ${snapshot.lastIndex}`
     )
   return disk
 })

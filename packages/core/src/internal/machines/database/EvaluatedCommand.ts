@@ -99,7 +99,9 @@ export const stepBytes = (step: Item | string): number =>
 const open = (body: Uint8Array): Reader => {
   const reader = new Reader(body, 0, body.byteLength)
   if (reader.uint32() !== evaluatedMarker)
-    throw new Error("the entry is of a state machine in memory, but this binary keeps that machine on disk")
+    throw new Error(
+      "the entry belongs to an in-memory state machine, but this binary keeps that machine on disk"
+    )
   return reader
 }
 

@@ -69,6 +69,6 @@ export const checkImported = Effect.fnUntraced(function* (
 export const checkPosition = (store: Store, { lastIndex, lastTerm }: SnapshotMeta, snapshotIndex = 0) => {
   if (lastIndex <= snapshotIndex || hasEntry(store.recovered, { index: lastIndex, term: lastTerm }))
     return Effect.void
-  const detail = `the files of the state end with the entry at index ${lastIndex} of term ${lastTerm}, which the log lacks`
+  const detail = `the state files end with the entry at index ${lastIndex} of term ${lastTerm}, which is not in the log`
   return toDamageError(store.directory!, detail)
 }

@@ -125,7 +125,7 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
       handovers += 1
       lastMillis = nowMillis()
       yield* Effect.logInfo(
-        `Transferring the leadership to ${voter}, because a command of ${machine.name} needs the release on that node`
+        `Transferring leadership to ${voter}, because a command of ${machine.name} needs the release on that node`
       )
       yield* Effect.catch(transferLeadership(voter), ({ message }) => Effect.logWarning(message))
     }

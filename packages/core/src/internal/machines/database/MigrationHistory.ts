@@ -128,8 +128,9 @@ export const findChanged = (
 export const explainFault = (migration: string, cause: StorageError): StorageError => {
   if (cause.reason._tag !== "IoFailed") return cause
   const detail =
-    `${cause.reason.detail}. The migration is committed and cannot be skipped: every node runs it, whichever release it has. ` +
-    "Give each node enough space for it, and keep its text; a later migration can undo it. Or restore a backup from before it as a new cluster"
+    `${cause.reason.detail}. The migration is committed and cannot be skipped: every node runs it, ` +
+    "whichever release it has. Give each node enough space for it, and leave its text unchanged; a later " +
+    "migration can undo it. Or restore a backup from before it as a new cluster"
   return new StorageError({
     reason: new IoFailed({ operation: migration, location: cause.reason.location, detail })
   })

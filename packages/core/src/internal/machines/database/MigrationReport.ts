@@ -57,7 +57,8 @@ export const wrap = (
         if (nowMillis - warnedMillis < warningIntervalMillis) continue
         warnedMillis = nowMillis
         isLogged = true
-        const advice = "Let it finish: a restart begins it again, and a rollback does not stop it"
+        const advice =
+          "Let it finish: a restart runs it again from the start, and a rollback does not stop it"
         yield* log(
           "Warn",
           `${name} has been running for ${elapsed()} on this node. ${describeWrites()}. ${advice}`
@@ -76,7 +77,7 @@ export const wrap = (
         isLogged && node.health.runningMigration() !== undefined
           ? log(
               "Warn",
-              `this node stops after ${elapsed()} of ${name}, and begins it again at its next start`
+              `this node is stopping after ${elapsed()} of ${name}, and will run it again at its next start`
             )
           : Effect.void
       ),
@@ -88,7 +89,7 @@ export const wrap = (
     if (failure !== undefined)
       yield* log(
         "Warn",
-        `${describeMigration(failure)} has failed after ${elapsed()}, and changed nothing: ${failure.error}`
+        `${describeMigration(failure)} failed after ${elapsed()} and changed nothing: ${failure.error}`
       )
     else if (isLogged) yield* log("Info", `finished ${name} after ${elapsed()}`)
   })

@@ -61,7 +61,7 @@ export class ReplayCheck {
       throw this.toMismatch(`the entry at index ${index} runs ${migration}, whose result could differ`)
     const { name, runtime } = this.saved.engine!
     this.report(
-      `the cluster ran ${migration} at index ${index} on ${name}, but it is run here on ${this.ownEngine.name}, and its result could differ. To be sure, use ${runtime}`
+      `the cluster ran ${migration} at index ${index} on ${name}, but it is being run here on ${this.ownEngine.name}, and its result could differ. To be sure, use ${runtime}`
     )
   }
 
@@ -74,8 +74,9 @@ export class ReplayCheck {
     if (this.suspectIndex === index) return
     this.suspectIndex = index
     this.report(
-      `${finding}. Both ran ${this.ownEngine.name}, so one of the two databases is damaged, and the node that differs from the majority stops. ` +
-        "If that is the leader, this command may have had a different effect than its caller was told: check its rows"
+      `${finding}. Both ran ${this.ownEngine.name}, so one of the two databases is damaged, and the node ` +
+        "that differs from the majority will stop. If that is the leader, this command may have had a " +
+        "different effect than its caller was told: check its rows"
     )
   }
 

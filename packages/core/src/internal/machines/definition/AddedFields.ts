@@ -18,7 +18,7 @@ type State = AnyDefinition["state"]
 /** Describes how `later` differs from `earlier` other than by added top-level fields; `undefined` if it does not. */
 export const findOtherChange = (earlier: State, later: State): string | undefined => {
   if (!Classes.hasFields(earlier) || !Classes.hasFields(later))
-    return "the old or the new state is no Schema.Struct or Schema.Class"
+    return "the old or the new state is not a Schema.Struct or Schema.Class"
   // Old handlers create instances of the old classes. A node that restores a snapshot would have those of the new ones.
   const nameClass = Classes.makeNamer()
   const toSignature = (state: AnyStruct): Signature.Signature => ({

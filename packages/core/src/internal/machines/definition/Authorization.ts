@@ -63,7 +63,7 @@ export const admit = (
   const { _tag: tag, "~caller": _, ...payload } = call
   const rule = (commands[tag] ?? queries?.[tag] ?? streams?.[tag])?.allow
   if (rule === undefined)
-    return operates || deny(caller, `${tag} has no allow, so only an operator may call it`)
+    return operates || deny(caller, `${tag} has no allow rule, so only an operator may call it`)
   const verdict = rule(state, payload, caller)
   return verdict === true ? caller : verdict || deny(caller, `${tag} is not allowed for this caller`)
 }

@@ -105,18 +105,18 @@ const checkJobs = (name: string, { commands, jobs = {} }: AnyDefinition): void =
       ([key, value]) => key !== "payload" && typeof value === "function"
     )
     if (handler !== undefined)
-      throw new Error(`${subject} has the function "${handler[0]}", but its handler belongs in layerJobs`)
+      throw new Error(`${subject} defines the function "${handler[0]}", but its handler belongs in layerJobs`)
     const { onFailure } = JobPolicy.resolve(`${name}: jobs.${tag}`, job)
     if (onFailure === undefined) continue
     if (!Object.hasOwn(commands, onFailure))
       throw new Error(
-        `${subject} has the onFailure "${onFailure}"; expected the name of a command of this machine`
+        `${subject} sets onFailure to "${onFailure}"; expected the name of a command of this machine`
       )
     const offered = ["error", ...Object.keys(Codecs.payloadOf(job).fields)]
     for (const [field, { ast }] of Object.entries(Codecs.payloadOf(commands[onFailure]!).fields))
       if (!offered.includes(field) && !AST.isOptional(ast))
         throw new Error(
-          `${subject} cannot give the field "${field}" to its onFailure ${onFailure}; it has: ${offered.join(", ")}`
+          `${subject} cannot pass the field "${field}" to its onFailure ${onFailure}; available fields: ${offered.join(", ")}`
         )
   }
 }
@@ -124,9 +124,10 @@ const checkJobs = (name: string, { commands, jobs = {} }: AnyDefinition): void =
 /** The previous version schedules its jobs until the switch, and a leader with this version's handlers must run them. */
 const checkPreviousJobs = (name: string, { jobs = {}, previous }: AnyDefinition): void => {
   for (const [tag, earlier] of Object.entries(previous?.internals.machine.definition.jobs ?? {})) {
-    const problem = `${name}: this version could not run the job "${tag}", which the previous one schedules until the switch`
+    const problem = `${name}: this version would be unable to run the job "${tag}", which the previous one schedules until the switch`
     const later = jobs[tag]
-    if (later === undefined) throw new Error(`${problem}. Remove it from without, and keep its handler`)
+    if (later === undefined)
+      throw new Error(`${problem}. Remove it from the without list, and keep its handler`)
     const path = Variants.findBreakingChange(earlier, later)
     if (path !== undefined)
       throw new Error(
@@ -147,7 +148,9 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
       `${name}: migrate needs a previous version. Set previous to the class of that version, or remove migrate`
     )
   if (version !== undefined && previous !== undefined)
-    throw new Error(`${name}: give version or previous, not both; the version is that of previous plus one`)
+    throw new Error(
+      `${name}: set version or previous, not both; the version is the previous version plus one`
+    )
   if (version !== undefined && !(Number.isInteger(version) && version >= 0 && version <= maxFirstVersion))
     throw new Error(
       `${name}: version is ${String(version)}, but must be an integer from 0 to ${maxFirstVersion}`
@@ -182,7 +185,7 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
       )
     if ("~caller" in Codecs.payloadOf(schemas).fields)
       throw new Error(
-        `${name}: the payload of "${tag}" has a field ~caller, which holds the caller; rename it`
+        `${name}: the payload of "${tag}" has a field ~caller, which is reserved for the caller; rename it`
       )
     if (tag === "state")
       throw new Error(
@@ -194,7 +197,7 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
       )
     if ("_tag" in Codecs.payloadOf(schemas).fields)
       throw new Error(
-        `${name}: the payload of "${tag}" has a field _tag, which holds the name; rename it, or use a Struct or Class without a tag`
+        `${name}: the payload of "${tag}" has a field _tag, which is reserved for the method's name; rename it, or use a Struct or Class without a tag`
       )
   }
   checkJobs(name, definition)

@@ -20,7 +20,7 @@ export interface Options {
 
 const alternatives: Record<Nondeterminism.Source["kind"], string> = {
   time: "Use meta.timestampMillis, the third argument of apply",
-  randomness: "Let the caller put the random value into the payload"
+  randomness: "Have the caller put the random value into the payload"
 }
 
 /**
@@ -65,7 +65,7 @@ export const withChecks = (
 
   /** Returns the check for a mutation of the current state. */
   const watchForMutation = (handler: string): (() => void) => {
-    const before = encodeOrReport(backend.snapshot(), `the Schema refuses the state before ${handler}`)
+    const before = encodeOrReport(backend.snapshot(), `the Schema rejects the state before ${handler}`)
     // A snapshot is encoded when it is read, so this one will show what has become of the previous state.
     const previous = backend.snapshot()
     return () => {
@@ -85,7 +85,7 @@ export const withChecks = (
       return run()
     } finally {
       checkUnchanged()
-      const after = encodeOrReport(backend.snapshot(), `${handler} returned a state that its Schema refuses`)
+      const after = encodeOrReport(backend.snapshot(), `${handler} returned a state that its Schema rejects`)
       stride = 2 ** Math.max(0, Math.ceil(Math.log2((after?.byteLength ?? 0) / fullCheckBytes)))
       if (after !== undefined) onChecked?.(command, meta)
     }

@@ -65,7 +65,7 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
   const inherited =
     own.state === undefined || change !== undefined ? before : AddedFields.adapt(before, own.state)
   const { allow, commands, jobs = {}, queries = {}, streams = {} } = inherited
-  const reason = `Handlers are inherited only if the state just gains top-level fields, but ${change}`
+  const reason = `Handlers are inherited only if the state merely gains top-level fields, but ${change}`
   const lost = handlers.filter((each) => !listHandlers(own).includes(each) && !without.includes(each))
   if (change !== undefined && lost.length > 0)
     throw new Error(

@@ -39,6 +39,6 @@ export const checkMigrations = (machine: string, list: ReadonlyArray<Migration>)
         `${where} takes ${bytes} bytes; at most ${maxBatchBytes} are allowed. Split it, or load data with commands`
       )
     if (name !== undefined && name.length > maxNameLength)
-      throw new Error(`${where} has a name of more than ${maxNameLength} characters; shorten it`)
+      throw new Error(`${where} has a name longer than ${maxNameLength} characters; shorten it`)
   }
 }

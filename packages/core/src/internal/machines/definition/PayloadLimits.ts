@@ -29,7 +29,7 @@ const maxRepeatedCharacters = 16 * 1024 * 1024
 
 export const tooManyDigits = `a number may have at most ${maxDigits} digits`
 const tooDeep = `a value may be nested at most ${maxDepth} levels deep`
-const tooRepetitive = `repeated strings may have at most ${maxRepeatedCharacters} characters in all`
+const tooRepetitive = `repeated strings may have at most ${maxRepeatedCharacters} characters in total`
 
 export class LimitExceeded extends Error {
   readonly field: string

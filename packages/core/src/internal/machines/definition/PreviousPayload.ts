@@ -47,8 +47,8 @@ export const makeConverter = (
     const result = copy(payload)
     if (Result.isSuccess(result)) return result.success as object
     throw new CommandDefect(
-      `the previous handler of ${tag} was called with a payload that its Schema refuses: ${formatIssue(result.failure.issue)}. ` +
-        "Pass it a payload of the previous version"
+      `the previous handler of ${tag} was called with a payload that its Schema rejects: ` +
+        `${formatIssue(result.failure.issue)}. Pass it a payload of the previous version`
     )
   }
 }

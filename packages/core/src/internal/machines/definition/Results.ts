@@ -25,7 +25,7 @@ export const checked = (name: string, definition: AnyDefinition): AnyDefinition 
   const structure = schema === undefined ? (state as Structure<unknown>) : undefined
   const isOnDisk = structure?.onDisk !== undefined
   const checkedAllow = (tag: string, method: Pick<AnyCommand, "allow">) =>
-    method.allow && { allow: failingClosed(`the allow of ${tag}`, method.allow, isOnDisk) }
+    method.allow && { allow: failingClosed(`the allow rule of ${tag}`, method.allow, isOnDisk) }
   return {
     ...definition,
     ...(allow && {
@@ -38,9 +38,9 @@ export const checked = (name: string, definition: AnyDefinition): AnyDefinition 
     ...(structure && { state: checkedStructure(name, structure) }),
     ...(structure &&
       typeof initial === "function" && {
-        initial: returningState(`the initial of ${name}`, initial as () => unknown, undefined)
+        initial: returningState(`the initial function of ${name}`, initial as () => unknown, undefined)
       }),
-    ...(migrate && { migrate: returningState(`the migrate of ${name}`, migrate, schema) }),
+    ...(migrate && { migrate: returningState(`the migrate function of ${name}`, migrate, schema) }),
     queries: Record.map(queries, (query, tag) => ({
       ...query,
       ...checkedAllow(tag, query),
@@ -116,8 +116,8 @@ export const prepareHandler = (tag: string, command: AnyCommand, form: AnyDefini
     const message = explain(`${where} returned${what}`, value, fix)
     if (schema !== undefined) return new CommandDefect(message)
     return mayContinue
-      ? new Error(`${message}. The node stops, because the Promise may change the Structure at any time`)
-      : new MissingReply(`${message}. What the handler has changed in the Structure stays`)
+      ? new Error(`${message}. The node is stopping because the Promise may change the Structure at any time`)
+      : new MissingReply(`${message}. The handler's changes to the Structure are kept`)
   }
 
   const checkOutcome = (state: unknown, outcome: unknown): Outcome => {
@@ -155,9 +155,9 @@ const isSameKind = (a: unknown, b: unknown): boolean =>
 export const toHandlerFailure = (command: string, cause: unknown): Error =>
   isShortage(cause)
     ? new Error(
-        `the handler of ${command} used up the stack or the memory of this process (${cause.message}). The node stops, ` +
-          "because others may have applied the command. Look for a recursion without end, and start all nodes with the " +
-          "fixed binary: their data is intact, and they apply the command again",
+        `the handler of ${command} ran out of stack or memory (${cause.message}). The node is stopping ` +
+          "because other nodes may have applied the command. Look for infinite recursion, and start all " +
+          "nodes with the fixed binary: their data is intact, and they will apply the command again",
         { cause }
       )
     : new CommandDefect(cause)
@@ -181,12 +181,14 @@ const checkedOpen = (where: string, stream: AnyStream): AnyStream["open"] => {
   const isItem = matcher(stream.success)
   return (state, payload, onReady, meta) => {
     const cursor = open(state, payload, onReady, meta)
-    checkFunctions(`the open of ${where}`, cursor, ["next", "close"])
+    checkFunctions(`the open function of ${where}`, cursor, ["next", "close"])
     return {
       next: () => {
         const item = cursor.next()
         if (isLazy(item) && !isItem(item))
-          throw new Error(explain(`the next of ${where} returned`, item, "Return an item, or undefined"))
+          throw new Error(
+            explain(`the next function of ${where} returned`, item, "Return an item, or undefined")
+          )
         return item
       },
       close: () => cursor.close()
@@ -227,7 +229,7 @@ const failingClosed = <Args extends Array<unknown>>(
       if (cause instanceof AccessDenied) return cause
       if (isShortage(cause) || (isOnDisk && !(cause instanceof CommandDefect))) throw cause
       return LocalCause.attach(
-        deny(`${where} has failed: ${messageOf(cause)}`),
+        deny(`${where} failed: ${messageOf(cause)}`),
         cause instanceof CommandDefect ? cause.cause : cause
       )
     }
@@ -271,11 +273,15 @@ const checkedStructure = (name: string, structure: Structure<unknown>): Structur
     },
     restore: (origin) => {
       const restoration = structure.restore(origin)
-      checkFunctions(`the restore of ${name}`, restoration, ["add", "finish"])
+      checkFunctions(`the restore function of ${name}`, restoration, ["add", "finish"])
       return {
         ...restoration,
         add: (chunk) => restoration.add(chunk),
-        finish: returningState(`the finish of ${name}`, (current) => restoration.finish(current), undefined)
+        finish: returningState(
+          `the finish function of ${name}`,
+          (current) => restoration.finish(current),
+          undefined
+        )
       }
     },
     ...(structure.digest && {

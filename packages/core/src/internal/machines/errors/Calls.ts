@@ -76,12 +76,12 @@ export class QueryTooExpensive extends Permanent<QueryTooExpensive>()("QueryTooE
   override get message() {
     const query = this.method === undefined ? "The query" : `The query ${this.method}`
     if (this.bound === "diskReserveBytes")
-      return `${query} was ended because this node's disk is nearly full, and the last ${this.limit / 2 ** 20} MiB are reserved for the log. Large sorts and temporary tables take disk space. Add an index, ask for fewer rows or columns, or free disk space`
+      return `${query} was aborted because this node's disk is nearly full, and the last ${this.limit / 2 ** 20} MiB are reserved for the log. Large sorts and temporary tables take disk space. Add an index, ask for fewer rows or columns, or free disk space`
     if (this.bound === "liveQueriesTime")
-      return `${query} was ended because it is the most expensive live query of its page. While the state keeps changing, all of them must run together within ${this.limit} ms (${this.bound}). Show fewer live queries at once, or make them cheaper`
+      return `${query} was stopped because it is the most expensive live query on its page. While the state keeps changing, the page's live queries must finish within a total of ${this.limit} ms (${this.bound}). Show fewer live queries at once, or make them cheaper`
     const limit = this.bound === "queryTimeout" ? `${this.limit} ms` : this.limit
     const why = this.detail === undefined ? "" : ` That limit applies because ${this.detail}.`
-    return `${query} has exceeded ${this.bound}, which is ${limit}.${why} Check its join conditions, add an index, or ask for less`
+    return `${query} exceeded ${this.bound}, which is ${limit}.${why} Check its join conditions, add an index, or ask for less data`
   }
 }
 
@@ -89,7 +89,7 @@ const quotaAdvice = {
   disk: "The state on disk is over its quota. Delete data, or raise diskQuotaBytes",
   memory:
     "The leader's heap is over its quota, so only commands with freesSpace run. Delete data with such a command and wait half a minute, or raise the quota (--max-old-space-size, memoryQuotaBytes). Adding freesSpace needs a new version",
-  schedule: "The schedule is full. Check that jobs are run and succeed, or cancel items",
+  schedule: "The schedule is full. Check that jobs are running and succeeding, or cancel items",
   store:
     "The write does not fit into the store's quota. Delete keys, write smaller values, or raise the quota"
 }
@@ -124,7 +124,7 @@ export class Forbidden extends Denial<Forbidden>()("Forbidden", {
 }) {
   override get message() {
     const role = this.role === null ? "no role" : `the role ${this.role}`
-    return `The certificate of this client has ${role}, and the request needs the role ${this.needed}`
+    return `This client's certificate has ${role}, but the request needs the role ${this.needed}`
   }
 }
 

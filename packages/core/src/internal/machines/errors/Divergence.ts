@@ -18,7 +18,7 @@ export const describeCause = (v8: V8Difference | undefined): string =>
 
 /** Every step concerns only the node that has stopped, because the quorum may now need all the others. */
 const majoritySteps = [
-  "Leave those nodes running as they are: their state is the cluster's, even if an edited handler has made it, and a rollback of one can end the quorum",
+  "Leave those nodes running as they are: their state is the cluster's, even if an edited handler produced it, and rolling one back can break the quorum",
   "Start this node with their binary and version of Node.js",
   "If it already ran with those, or if it stops again, its saved state is wrong or damaged: rebuild it on an empty directory (docs/guides/operate/repair.md)",
   "Keep a copy of its directory. If another node's volume was rolled back, it may have the only copy of some writes"
@@ -42,10 +42,10 @@ export class StateDiverged extends Stop<StateDiverged>()("StateDiverged", {
   v8: Schema.optional(V8Difference)
 }) {
   override get message() {
-    const finding = `At index ${this.index} the database of ${this.machine} on this node differs from that on ${this.others.join(", ")}`
+    const finding = `At index ${this.index} the database of ${this.machine} on this node differs from the one on ${this.others.join(", ")}`
     if (this.database?.isOutvoted === true)
       return withSteps(
-        `${finding}, a majority, so it is damaged or was written differently by its version of SQLite`,
+        `${finding} (a majority), so it is damaged or was written differently by its version of SQLite`,
         "Leave the other nodes running",
         "Check this node's disk, and give it their version of Node.js. If one of them has just been copied from the other, the damage may be theirs: keep this node's files",
         ...replaceNodeSteps('with "effect-raft member add"'),
@@ -56,10 +56,10 @@ export class StateDiverged extends Stop<StateDiverged>()("StateDiverged", {
         `${finding}, and no majority has confirmed either: ${databaseCause}`,
         "Leave the running nodes as they are, and keep all directories",
         "Start all nodes that are down at the same time, this one too, with the version of Node.js of the running ones",
-        "The node that differs from the majority then stops. Follow the instructions in its message"
+        "The node that differs from the majority will then stop. Follow the instructions in its message"
       )
     return withSteps(
-      `At index ${this.index} the state of ${this.machine} on this node differs from that on ${this.others.join(", ")}, a majority: ${describeCause(this.v8)}`,
+      `At index ${this.index} the state of ${this.machine} on this node differs from the state on ${this.others.join(", ")} (a majority): ${describeCause(this.v8)}`,
       ...majoritySteps
     )
   }
@@ -87,7 +87,7 @@ export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
     const finding = `The entries ${this.fromIndex} to ${this.toIndex} give ${this.machine} a different state than`
     const cause = describeCause(this.v8)
     const others = this.others.join(", ")
-    if (this.isOutvoted) return withSteps(`${finding} on ${others}, a majority: ${cause}`, ...majoritySteps)
+    if (this.isOutvoted) return withSteps(`${finding} on ${others} (a majority): ${cause}`, ...majoritySteps)
     if (this.others.length > 0)
       return withSteps(
         `${finding} on ${others}: ${cause}`,
@@ -97,7 +97,7 @@ export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
       )
     return withSteps(
       `${finding} before this start: ${cause}`,
-      "Start this node with the binary and version of Node.js with which it last ran, even if this start was a rollback, and leave any other nodes running as they are",
+      "Start this node with the binary and version of Node.js that it last ran with, even if this start was a rollback, and leave any other nodes running as they are",
       "Change a handler only in a new version that names this one as previous",
       "As a last resort, a cluster that is down anyway can start once with acceptHistory on all nodes, which changes what clients were told"
     )

@@ -53,7 +53,7 @@ export class AnswerTooLarge extends Permanent<AnswerTooLarge>()("AnswerTooLarge"
 }) {
   override get message() {
     const what = this.isApplied ? "The command was applied, but its reply" : "The answer"
-    return `${what} takes ${this.bytes} bytes; at most ${this.maxBytes} are sent to a remote client. Define a query that returns a part of it, or raise maxAnswerBytes at the nodes`
+    return `${what} takes ${this.bytes} bytes; at most ${this.maxBytes} are sent to a remote client. Define a query that returns a part of it, or raise maxAnswerBytes on the nodes`
   }
 
   override get outcome(): Outcome {

@@ -38,8 +38,8 @@ export class MachineNotActive extends Rollout<MachineNotActive>()("MachineNotAct
 }) {
   override get message() {
     return this.isRemoved
-      ? `The state machine ${this.machine} was removed for good. Take it out of the list of each node`
-      : `The state machine ${this.machine} is created when every member has it in its list and is connected. Missing: ${this.lacking.join(", ")}`
+      ? `The state machine ${this.machine} was permanently removed. Take it out of each node's list of machines`
+      : `The state machine ${this.machine} will be created once every member has it in its list and is connected. Missing: ${this.lacking.join(", ")}`
   }
 
   override get isRetryable(): boolean {
@@ -62,8 +62,8 @@ export class MigrationPending extends Rollout<MigrationPending>()("MigrationPend
     const advice =
       this.migration === undefined
         ? "Use another node, or try again later"
-        : `${describeWait(this.migration)}. Read at a node of the previous release, or try again later`
-    return `This node waits for the migrations of ${this.machine}. ${advice}`
+        : `${describeWait(this.migration)}. Read from a node that runs the previous release, or try again later`
+    return `This node is waiting for the migrations of ${this.machine}. ${advice}`
   }
 }
 
@@ -80,6 +80,6 @@ export class ApiMismatch extends Rollout<ApiMismatch>()("ApiMismatch", {
   detail: Schema.String
 }) {
   override get message() {
-    return `The members run different releases of ${this.machine}, and the release on ${this.nodeId} cannot decode the call exactly: ${this.detail}. Try again when the deploy is finished`
+    return `The members are running different releases of ${this.machine}, and the release on ${this.nodeId} cannot decode the call exactly: ${this.detail}. Try again when the deploy is finished`
   }
 }

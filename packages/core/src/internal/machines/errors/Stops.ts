@@ -57,10 +57,10 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
       return withSteps(
         `The data needs version ${this.version} of ${this.machine}, but this binary begins with version ${this.firstVersion}`,
         "Start a binary that still has the earlier versions; the data is intact",
-        'Deploy this binary again when "effect-raft status" says that they are not needed'
+        'Deploy this binary again when "effect-raft status" says that they are no longer needed'
       )
     return withSteps(
-      `The Schemas of version ${this.version} of ${this.machine} differ from those of the stored data: ${this.detail}`,
+      `The Schemas of version ${this.version} of ${this.machine} differ from the ones the data was stored with: ${this.detail}`,
       "Start the previous release on this node; the data is intact",
       "Undo the change, and make it in a new version that names this one as previous"
     )
@@ -89,7 +89,7 @@ export class MigrationFailed extends Stop<MigrationFailed>()("MigrationFailed", 
         "Deploy this release again"
       )
     return withSteps(
-      `${this.machine}: ${this.migration} has failed, and changed nothing: ${this.detail}`,
+      `${this.machine}: ${this.migration} failed and changed nothing: ${this.detail}`,
       "Start the previous release on this node; none of the new migrations was applied",
       `Correct the migration; or correct the data, and run "effect-raft machine retry-migration ${this.machine}"`,
       "Deploy the new release again"

@@ -121,7 +121,7 @@ const describeMachines = (replicas: Replicas) =>
     const files = replica.isInFiles
       ? ', and then delete the files in the node\'s directory whose names begin with "state"'
       : ""
-    return `The state machine ${name} was removed. Take it out of the list of each node${files}`
+    return `The state machine ${name} was removed. Take it out of each node's list of machines${files}`
   })
 
 /** Every node logs failed commands, not only the leader, because their callers may have disconnected. */

@@ -99,7 +99,7 @@ export const make = (maxBytes: number, runFork: (effect: Effect.Effect<void>) =>
     runFork(
       warn(
         "refused",
-        `A live query was ended, because the answers cached for live queries have reached ${bound} (${limit}). Make the answers smaller, or raise maxLiveQueryBytes`
+        `A live query was stopped because the answers cached for live queries have reached ${bound} (${limit}). Make the answers smaller, or raise maxLiveQueryBytes`
       )
     )
   })

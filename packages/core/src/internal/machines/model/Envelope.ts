@@ -78,7 +78,7 @@ export const markers: ReadonlyArray<number> = [callerMarker, keyMarker]
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 const noBytes = new Uint8Array()
-const idTooLong = `the id of a caller has at most ${maxIdBytes} bytes`
+const idTooLong = `a caller's id may have at most ${maxIdBytes} bytes`
 
 export const viewOf = (bytes: Uint8Array): DataView =>
   new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
@@ -256,7 +256,7 @@ const fromNumbers = (_tag: SessionHeader["_tag"], numbers: ReadonlyArray<number>
 const readCaller = (bytes: Uint8Array): { readonly caller: Sender; readonly rest: Uint8Array } => {
   const field = (bytes[4] ?? 0) | ((bytes[5] ?? 0) << 8)
   const end = idStart + (field % reserveFlag)
-  if (end > bytes.byteLength) throw withoutStack(new Error("the id of the caller is cut off"))
+  if (end > bytes.byteLength) throw withoutStack(new Error("the caller's id is truncated"))
   if (end > idStart + maxIdBytes) throw withoutStack(new Error(idTooLong))
   const id = end === idStart ? null : decoder.decode(bytes.subarray(idStart, end))
   const rest = bytes.subarray(end)
@@ -266,7 +266,7 @@ const readCaller = (bytes: Uint8Array): { readonly caller: Sender; readonly rest
 
 const readKey = (bytes: Uint8Array): { readonly key: IdempotencyKey; readonly rest: Uint8Array } => {
   const end = keyStart + (bytes[4] ?? 0)
-  if (end > bytes.byteLength) throw withoutStack(new Error("the idempotency key is cut off"))
+  if (end > bytes.byteLength) throw withoutStack(new Error("the idempotency key is truncated"))
   const digest = viewOf(bytes).getFloat64(digestStart, true)
   return { key: { key: decoder.decode(bytes.subarray(keyStart, end)), digest }, rest: bytes.subarray(end) }
 }

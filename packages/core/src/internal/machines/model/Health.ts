@@ -41,8 +41,8 @@ export const describeHealth = (health: Health): string => {
 
 const describeState = (health: Health, state: Health["state"]): string => {
   if (state === "MigrationPending")
-    return "it answers no call until the migrations of its release are applied"
-  if (state === "Migrating") return "it runs a migration"
+    return "it will not answer calls until the migrations of its release are applied"
+  if (state === "Migrating") return "it is running a migration"
   const ofRaft = NodeStatus.describeHealth({ ...health, state })
   return state === "WrongStore" ? `${ofRaft} with "effect-raft member add"` : ofRaft
 }

@@ -4,7 +4,7 @@ import { boundsSeconds } from "../../raft/trace/Durations.ts"
 
 export const runningMigration = Metric.gauge("raft_running_migration", {
   description:
-    "Position in its list of the SQL migration that the node is running, or 0. Writes wait for the leader's"
+    "List position of the SQL migration that the node is running, or 0. Writes wait while the leader runs one"
 })
 
 export const migrationSeconds = Metric.gauge("raft_running_migration_seconds", {
@@ -13,7 +13,7 @@ export const migrationSeconds = Metric.gauge("raft_running_migration_seconds", {
 
 export const backupDamaged = Metric.gauge("raft_backup_damaged", {
   description:
-    "After a backup of a database: 1 if the last integrity check has found damage, such as a wrong index"
+    "After a backup of a database: 1 if the last integrity check found damage, such as a wrong index"
 })
 
 export const commandFailures = Metric.counter("raft_command_failures_total", {
@@ -23,7 +23,7 @@ export const commandFailures = Metric.counter("raft_command_failures_total", {
 
 export const liveQueriesRefused = Metric.counter("raft_live_queries_refused_total", {
   description:
-    "Live queries that were ended because their answers exceeded maxLiveQueryBytes, or a caller's share of it",
+    "Live queries that were stopped because their answers exceeded maxLiveQueryBytes, or a caller's share of it",
   incremental: true
 })
 
@@ -39,7 +39,7 @@ export const stateDifferences = Metric.counter("raft_state_differences_total", {
 
 export const archiveLagSeconds = Metric.gauge("raft_archive_lag_seconds", {
   description:
-    "With an archive: age of the oldest write that is not archived, or of an upgrade that waits for its backup; 0 on followers, and an estimate until a new leader has read the archive"
+    "With an archive: age of the oldest write that is not archived, or of an upgrade that is waiting for its backup; 0 on followers, and an estimate until a new leader has read the archive"
 })
 
 export const archiveFailing = Metric.gauge("raft_archive_failing", {
@@ -82,7 +82,7 @@ export const querySeconds = Metric.histogram("raft_query_duration_seconds", {
 
 export const limitWarnings = Metric.counter("raft_limit_warnings_total", {
   description:
-    "Times that a call of a SQL machine has reached 80 % of a limit or exceeded it, by method and limit",
+    "Times that a call to a SQL machine reached 80 % of a limit or exceeded it, by method and limit",
   incremental: true
 })
 
@@ -99,5 +99,6 @@ export const scheduleOverdueSeconds = Metric.gauge("raft_schedule_overdue_second
 })
 
 export const failedItems = Metric.gauge("raft_failed_items", {
-  description: "Jobs and timers that get no more attempts, until they are retried, cancelled or 14 days old"
+  description:
+    "Jobs and timers that have run out of attempts; kept until they are retried, cancelled or 14 days old"
 })

@@ -111,8 +111,8 @@ export const make = (
     onNearLimit: (method, limit, share, statement) => {
       const isExceeded = share > 1
       const usage = isExceeded
-        ? `has exceeded its limit ${limit}`
-        : `has used ${Math.floor(100 * share)} % of its limit ${limit}, and will fail beyond it`
+        ? `exceeded its limit ${limit}`
+        : `used ${Math.floor(100 * share)} % of its limit ${limit}, and will fail if it exceeds it`
       const detail = statement === undefined ? "" : `. Plan: ${statement.plan}. Statement: ${statement.text}`
       runFork(
         Effect.andThen(

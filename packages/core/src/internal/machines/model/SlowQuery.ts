@@ -28,7 +28,7 @@ export class SlowQuery extends Error {
   readonly finish: FinishQuery
 
   constructor(finish: FinishQuery) {
-    super("the query continues beside the event loop")
+    super("the query continues off the event loop")
     this.finish = finish
   }
 }

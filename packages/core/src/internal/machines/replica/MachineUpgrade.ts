@@ -65,8 +65,9 @@ export const run = Effect.fnUntraced(function* (node: UpgradingNode, replica: Re
       if (Result.isFailure(checked)) {
         replica.upgradeFailure = { version: common, error: checked.failure }
         yield* Effect.logError(
-          `The group stays at version ${version()} of ${machine.name}, because the upgrade to version ${common} has failed: ` +
-            `${ErrorText.escape(checked.failure)}. Nothing was changed. Deploy a binary with a corrected version, or the previous one`
+          `The group stays at version ${version()} of ${machine.name}, because the upgrade to version ` +
+            `${common} failed: ${ErrorText.escape(checked.failure)}. Nothing was changed. Deploy a binary ` +
+            "with a corrected version, or the previous one"
         )
         yield* Effect.sleep(retryMillis)
         continue
@@ -82,9 +83,9 @@ const describeWait = ({ admission }: UpgradingNode, replica: Replica.Replica): s
   const pending = admission.pendingUpgrade(replica)
   return (
     pending &&
-    `Version ${pending.version} of the state machine ${replica.machine.name} waits for ${pending.waitingFor.join(", ")}. ` +
-      "Every member must be up, with a binary that has this version and without a lower maxMachineVersion. " +
-      "Remove a member that will not come back"
+    `Version ${pending.version} of the state machine ${replica.machine.name} is waiting for ` +
+      `${pending.waitingFor.join(", ")}. Every member must be up, with a binary that has this version and ` +
+      "without a lower maxMachineVersion. Remove any member that will not come back"
   )
 }
 
@@ -109,7 +110,7 @@ const checkSchedule = ({ machine, schedule }: Replica.Replica, to: number): void
       Versions.checkItem(machine, to, item.kind === "Job", item.payload)
     } catch (cause) {
       throw new Error(
-        `the scheduled item ${item.id} could not run: ${messageOf(cause)}. Keep its command or job, or cancel it`,
+        `the scheduled item ${item.id} would be unable to run: ${messageOf(cause)}. Keep its command or job, or cancel it`,
         { cause }
       )
     }

@@ -91,6 +91,6 @@ export const make = (self: NodeId, config: MachineConfig, replicas: Pick<Replica
     if (kind === "Command" || kind === Kind.Session) return checkCall(replica, proposal)
     return kind === Kind.Schedule && ScheduleEntry.isReport(payload)
       ? proposal
-      : new InvalidCommand({ detail: "expected the end of a scheduled item's attempt" })
+      : new InvalidCommand({ detail: "expected the result of a scheduled item's attempt" })
   }
 }

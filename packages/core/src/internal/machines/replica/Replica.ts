@@ -203,7 +203,7 @@ export const make = (machine: Machine, options: Options = {}): Replica => {
           return EntryResult.done
         case Kind.Migration:
           throw new Error(
-            "the entry is of a state machine on disk, but this binary keeps that machine in memory"
+            "the entry belongs to an on-disk state machine, but this binary keeps that machine in memory"
           )
         case Kind.Alarm:
           setFull(payload[0] === 1)

@@ -162,7 +162,7 @@ export class Replicas {
       if (replica === undefined) throw new Error(describeMissing(`the state machine ${section.name}`))
       if (replica.isInFiles && section !== machines.at(-1))
         throw new Error(
-          `the snapshot has ${section.name} as a state in memory, but this binary keeps it on disk`
+          `the snapshot has ${section.name} as an in-memory state, but this binary keeps it on disk`
         )
       return replica.isInFiles && lastIndex <= replica.openedIndex
         ? { add: constVoid, finish: constVoid }
@@ -192,4 +192,4 @@ export class Replicas {
 }
 
 const describeMissing = (what: string): string =>
-  `the cluster runs ${what} that this binary lacks. The data is intact: add that machine to the list of this node`
+  `the cluster runs ${what} that this binary lacks. The data is intact: add that machine to this node's list`

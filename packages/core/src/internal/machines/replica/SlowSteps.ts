@@ -30,7 +30,7 @@ export const make = (
   const report = (name: string, millis: number, cure: string): void => {
     if (throttle(name, nowMillis()) === undefined) return
     warn(
-      `${name} blocked the event loop for ${Math.round(millis)} ms. Blocks near the election timeout ` +
+      `${name} blocked the event loop for ${Math.round(millis)} ms. Stalls close to the election timeout ` +
         `(${electionTimeoutMillis} ms) cause elections: ${cure}, or raise electionTimeout`
     )
   }

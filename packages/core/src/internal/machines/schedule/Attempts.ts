@@ -161,7 +161,7 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
     const note = Result.isFailure(command) ? `. Its onFailure cannot run: ${messageOf(command.failure)}` : ""
     // The next leader may have begun another attempt, and then a late report does not fail the item.
     const unless = node.state().role._tag === "Leader" ? "" : ", unless the next leader is already running it"
-    const text = `${describe(item)} is failed after attempt ${attempt}${unless}: ${error}${note}`
+    const text = `${describe(item)} is marked as failed after attempt ${attempt}${unless}: ${error}${note}`
     yield* warn(`failed ${item.name}`, text, cause)
     const { dueMillis, id } = item
     yield* report({ _tag: "Failed", id, dueMillis, term, attempt, error, ...Result.getOrUndefined(command) })
@@ -191,7 +191,7 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
       return yield* fail(item, item.startedTerm ?? term, crashError)
     yield* proposeAsLeader(term, { _tag: "AttemptStarted", id: item.id })
     // Not rate-limited, because this may be the last line of the process. Only a change of the leader causes it.
-    const text = `${machine.name}: attempt ${attempts + 1} of ${describe(item)} begins`
+    const text = `${machine.name}: attempt ${attempts + 1} of ${describe(item)} is starting`
     if (crashes === 0) yield* Effect.logInfo(`${text}; the previous leader may have been running it`)
     else if (crashes < crashesBeforeAlone) yield* Effect.logWarning(`${text}; a leader was lost while it ran`)
     else yield* Effect.logWarning(`${text} alone, because ${crashes} leaders were lost while it ran`)
@@ -234,4 +234,4 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
 export type Attempts = ReturnType<typeof make>
 
 const describeMisfit = (cause: unknown): string =>
-  `it does not fit this release. Deploy one that accepts it and retry it, or cancel it: ${messageOf(cause)}`
+  `it is incompatible with this release. Deploy one that accepts it and retry it, or cancel it: ${messageOf(cause)}`

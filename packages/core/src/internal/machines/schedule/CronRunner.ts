@@ -101,11 +101,11 @@ const plan = (table: ScheduleTable, crons: ReadonlyArray<CompiledCron>, nowMilli
 const describeChange = (table: ScheduleTable, entry: ScheduleEntry.ScheduleEntry): string | undefined => {
   if (entry._tag === "Cancel") {
     const key = table.get(entry.id)?.key
-    return key && `the cron ${key.slice(cronKeyPrefix.length)} is removed`
+    return key && `the cron ${key.slice(cronKeyPrefix.length)} was removed`
   }
   if (entry._tag !== "SetCron") return undefined
   const verb = table.withKey(cronKeyPrefix + entry.label) === undefined ? "added" : "changed"
-  return `the cron ${entry.label} is ${verb}, and runs ${entry.name} at ${entry.text}`
+  return `the cron ${entry.label} was ${verb}, and runs ${entry.name} at ${entry.text}`
 }
 
 const isRecordOf = (cron: CompiledCron, item: Item): boolean =>

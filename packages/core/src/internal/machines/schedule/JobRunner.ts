@@ -119,7 +119,7 @@ export const make = Effect.fnUntraced(function* (
     if (thrown instanceof PermanentFailure || attempt >= run.job.maxAttempts)
       return yield* attempts.fail(item, term, error, defect)
     const backoffMillis = JobPolicy.toBackoffMillis(run.job, attempt, yield* Random.next)
-    const text = `attempt ${attempt} of ${Attempts.describe(item)} has failed, and the next is in ${backoffMillis / 1000} s`
+    const text = `attempt ${attempt} of ${Attempts.describe(item)} failed; retrying in ${backoffMillis / 1000} s`
     yield* attempts.warn(`attempt ${item.name}`, `${text}: ${error}`, defect)
     const { dueMillis, id } = item
     yield* attempts.report({ _tag: "AttemptFailed", id, dueMillis, term, attempt, error, backoffMillis })
@@ -152,19 +152,19 @@ export const make = Effect.fnUntraced(function* (
     if (reason === "GraceExpired")
       yield* attempts.warn(
         `grace ${item.name}`,
-        `${Attempts.describe(item)} is interrupted after the grace period of ${gracePeriodMillis / 1000} s, and will run again`
+        `${Attempts.describe(item)} was interrupted after the grace period of ${gracePeriodMillis / 1000} s, and will run again`
       )
     if (reason === "HandedOver" || reason === "GraceExpired") yield* reportInterruption(run)
     // The job may have caused the election by blocking the event loop, so the attempt counts. Without a report it would be a crash.
     if (reason === "LeadershipLost" && run.isRecorded && node.stopped() === undefined)
       yield* reportFailure(run, item, Cause.fail(deposedError))
     if (reason === "TimedOut")
-      yield* reportFailure(run, item, Cause.fail(`it has timed out after ${timeoutMillis / 1000} s`))
+      yield* reportFailure(run, item, Cause.fail(`it timed out after ${timeoutMillis / 1000} s`))
     yield* Effect.timeoutOption(Fiber.await(fiber), interruptionMillis)
     if (fiber.pollUnsafe() === undefined)
       yield* attempts.warn(
         `stuck ${item.name}`,
-        `${Attempts.describe(item)} ignores its interruption, and is left running. Check its finalizers and acquisitions`
+        `${Attempts.describe(item)} did not respond to interruption and was left running. Check its finalizers and acquisitions`
       )
   })
 

@@ -183,7 +183,7 @@ const toDueMillis = (
   nowMillis: number
 ): number => {
   if (at === undefined) return nowMillis + Math.max(0, afterMillis ?? 0)
-  if (afterMillis !== undefined) throw new Error("give after or at, not both")
+  if (afterMillis !== undefined) throw new Error("set after or at, not both")
   const millis = DateTime.isDateTime(at)
     ? DateTime.toEpochMillis(at)
     : Predicate.isDate(at)

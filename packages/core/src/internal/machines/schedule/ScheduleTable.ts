@@ -190,7 +190,7 @@ export class ScheduleTable {
     }
     const reader = makeReader((item) => {
       if (next.get(item.id) !== undefined)
-        throw new RangeError(`a second item with the id ${item.id} is invalid`)
+        throw new RangeError(`the schedule is invalid: two items have the id ${item.id}`)
       next.add(item)
     })
     return { ...reader, install: () => this.replace(next) }

@@ -23,7 +23,7 @@ import type { Deadline } from "./Deadline.ts"
 const maxWaitingCommands = 65_536
 
 const describeCause = () =>
-  "This process sends more commands than the cluster answers. Send fewer, make them cheaper, or look for the cause in the leader's log"
+  "This process is sending commands faster than the cluster can answer them. Send fewer, make them cheaper, or look for the cause in the leader's log"
 
 type Turn = Place<Deferred.Deferred<void, RaftError>>
 

@@ -213,7 +213,7 @@ const skipped: Level = { child: () => undefined, addChild: constVoid, add: const
 const levelOf = (ast: AST.AST | undefined, id: string): Level => {
   if (ast === undefined) return skipped
   const found = findContainer(ast, (container) => container.id === id)
-  if (found === undefined) throw invalid(`it has a "${id}" where the Schema expects another type`)
+  if (found === undefined) throw invalid(`it has a "${id}" where the Schema expects a different type`)
   const { container, finish } = found
   const level = container._tag === "Fields" ? levelOfFields(container) : levelOfItems(container)
   return { ...level, finish: () => finish(level.finish()) }

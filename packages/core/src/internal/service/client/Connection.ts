@@ -136,7 +136,7 @@ export class Connection implements ConnectionHandler {
     }
     this.pending.take(id)
     if (excess !== undefined) Deferred.doneUnsafe(call.answer, Effect.fail(excess))
-    else this.retire({ problem: `the connection with ${this.endpoint} is closing`, state: "Down" })
+    else this.retire({ problem: `the connection to ${this.endpoint} is closing`, state: "Down" })
     return excess !== undefined
   }
 
@@ -175,7 +175,7 @@ export class Connection implements ConnectionHandler {
   }
 
   onLost(detail: string, options?: Parameters<ConnectionHandler["onLost"]>[1]): void {
-    const problem = `the connection with ${this.endpoint} was lost: ${detail}`
+    const problem = `the connection to ${this.endpoint} was lost: ${detail}`
     if (options?.isEvicted !== true) return this.close(problem, options?.isSilent)
     this.retire({ problem, state: "Declined" })
     // The router sends a call again after this reason, also a command.

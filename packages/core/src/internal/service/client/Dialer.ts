@@ -69,7 +69,7 @@ export const make = (settings: Settings) => {
   const checkCluster = (endpoint: string, { handshake }: ClientConnection) => {
     // It may create another cluster while the connection is open.
     if (handshake.clusterId === null) {
-      const detail = `node ${handshake.nodeId} belongs to no cluster yet. Its log and its status say what it waits for`
+      const detail = `node ${handshake.nodeId} does not belong to a cluster yet. Its log and its status say what it is waiting for`
       return Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
     }
     const clusterId = MutableRef.updateAndGet(settings.clusterId, (id) => id ?? handshake.clusterId)
@@ -103,7 +103,7 @@ export const make = (settings: Settings) => {
       Effect.scoped,
       Effect.onError((cause) => Deferred.failCause(opened, cause)),
       Effect.tapCauseIf(Cause.hasDies, (cause) =>
-        Effect.logError(`The connection with ${endpoint} failed`, cause)
+        Effect.logError(`The connection to ${endpoint} failed`, cause)
       ),
       Effect.forkScoped({ startImmediately: true })
     )

@@ -150,11 +150,11 @@ export class Endpoints {
   }
 
   /** Why requests fail. That other nodes cannot be reached is not the reason while one answers. */
-  explain(problem = this.lastProblem ?? "no node was asked yet"): string {
+  explain(problem = this.lastProblem ?? "no node has been contacted yet"): string {
     if (this.leaderless !== undefined)
-      return `${this.leaderless} answers, but knows of no leader. Start the other nodes: a majority of the members must be up and connected. If this node is not a member any more, use other endpoints`
+      return `${this.leaderless} answers, but knows of no leader. Start the other nodes: a majority of the members must be up and connected. If this node is no longer a member, use other endpoints`
     return this.leaderProblem === undefined || this.leaderProblem === problem
       ? problem
-      : `${problem}; the leader was not reached: ${this.leaderProblem}`
+      : `${problem}; the leader could not be reached: ${this.leaderProblem}`
   }
 }

@@ -35,7 +35,8 @@ export const around = (
           // A node that has lost its disk accepts any count.
           Effect.filterOrFail(
             ({ handshake }) => handshake.clusterId !== null,
-            () => new ConnectFailed({ endpoint, detail: "it belongs to no cluster yet", isRefusal: false })
+            () =>
+              new ConnectFailed({ endpoint, detail: "it does not belong to a cluster yet", isRefusal: false })
           ),
           Effect.tapError((error) => Effect.sync(() => (refusal ??= error.isRefusal ? error : undefined))),
           Effect.scoped

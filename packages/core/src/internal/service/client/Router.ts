@@ -253,7 +253,7 @@ export class Router {
   stop(cause: Cause.Cause<SpecificReason>): void {
     this.stopped ??= cause
     const calls = this.calls.takeWhile(() => true)
-    this.abort(calls, "the client was closed before the answer came", cause)
+    this.abort(calls, "the client was closed before the answer arrived", cause)
   }
 
   /** The one timer for all calls. */

@@ -62,7 +62,7 @@ const ask = (other: Connection, stalled: Connection, otherThan: NodeId, dialer: 
     }
     if (!other.send(query)) return
     const leaderAt = new TextDecoder().decode(yield* Deferred.await(query.answer))
-    const problem = `${stalled.endpoint} does not respond and is no longer the leader`
+    const problem = `${stalled.endpoint} is not responding and is no longer the leader`
     const next = leaderAt === "" ? { successor: other } : { leaderAt }
     isSuccessor = stalled.retire({ problem, state: "Down", ...next }) && leaderAt === ""
   }).pipe(Effect.ensuring(Effect.sync(() => isSuccessor || other.close("the probe has ended"))))

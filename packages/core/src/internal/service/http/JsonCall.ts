@@ -93,13 +93,13 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
     return yield* invalid(name, `there is no such command or query${where}. ${known.join("; ")}`)
   }
   if (others.length > 0)
-    return yield* invalid(name, `name its machine, one of: ${[found, ...others].map(nameOf).join(", ")}`)
+    return yield* invalid(name, `specify its machine, one of: ${[found, ...others].map(nameOf).join(", ")}`)
   const schemas = schemasOf(found)[name]!
   const payload = yield* decodePayload(found, request)
   if (isBuiltIn(name) && Object.hasOwn(found.machine.definition.commands, name)) {
     // The statement may contain secrets, so only the Raft log has it.
     const caller = (yield* Caller.Current)?.id ?? "an anonymous operator"
-    yield* Effect.logInfo(`${nameOf(found)}: ${ErrorText.escape(caller)} has requested sql --write`)
+    yield* Effect.logInfo(`${nameOf(found)}: ${ErrorText.escape(caller)} requested sql --write`)
   }
   const toAnswer = (isError: boolean, value: unknown): Answer => {
     const schema = isError ? schemas.error : schemas.success
@@ -147,6 +147,6 @@ export const follow = (
         ? Stream.catch(Stream.map(method.changes(payload), onSuccess), (error) =>
             Stream.fromEffect(onFailure(error))
           )
-        : Stream.fail(invalid(request.name, "it is a command, and only a query can be followed"))
+        : Stream.fail(invalid(request.name, "it is a command, and you can only subscribe to a query"))
     )
   )

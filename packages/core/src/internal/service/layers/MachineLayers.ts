@@ -166,7 +166,8 @@ const layerJobs = (
         return yield* invalid(`there is no job ${unknown}; expected one of: ${names.join(", ")}`)
       const { concurrency, gracePeriodMillis } = yield* OptionSchema.decode(jobsSchema, options)
       const node = yield* Node
-      if (withJobs.has(node)) return yield* invalid("this node runs the jobs already; provide the layer once")
+      if (withJobs.has(node))
+        return yield* invalid("this node is already running the jobs; provide the layer only once")
       yield* Effect.acquireRelease(
         Effect.sync(() => withJobs.add(node)),
         () => Effect.sync(() => withJobs.delete(node))

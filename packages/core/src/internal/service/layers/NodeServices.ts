@@ -141,10 +141,10 @@ export const toRaftNode = (
       if (node.admission.isWaiting(found))
         return yield* invalid(
           "removeMachine",
-          `${name} is not created yet, so it has no data: remove it from each node's list of state machines`
+          `${name} has not been created yet, so it has no data: remove it from each node's list of state machines`
         )
       if (present().filter((replica) => !node.admission.isWaiting(replica)).length === 1)
-        return yield* invalid("removeMachine", `${name} is the only state machine of the cluster`)
+        return yield* invalid("removeMachine", `${name} is the only state machine in the cluster`)
       const payload = UpgradeEntry.toPayload(UpgradeEntry.removed)
       yield* Effect.mapError(node.propose({ kind: Kind.Upgrade, machine: id, payload }), fromReason)
     }, Semaphore.withPermit(removals)),

@@ -63,7 +63,7 @@ export const checkMachines = Effect.fnUntraced(function* (machines: ReadonlyArra
   const onDisk = machines.filter((machine) => machine.onDisk !== undefined).map(({ name }) => name)
   if (onDisk.length > 1)
     return yield* invalid(
-      `${onDisk.join(" and ")} keep their states on disk, but only one machine of a node can. Put their tables into one machine`
+      `${onDisk.join(" and ")} keep their states on disk, but only one machine per node can. Put their tables into one machine`
     )
 })
 

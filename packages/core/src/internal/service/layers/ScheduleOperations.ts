@@ -51,7 +51,7 @@ export const make = (
         (replica) => replica.lifecycle() !== "Removed" && !node.admission.isWaiting(replica)
       )
       if (replicas.length === 0)
-        return yield* invalid(method, "the state machine was removed, or is not created yet")
+        return yield* invalid(method, "the state machine was removed, or has not been created yet")
       const fullyPaused = replicas.find(({ schedule }) => schedule.pauses.current === "All")
       if (!isPaused && name !== undefined && fullyPaused !== undefined)
         return yield* invalid(

@@ -72,7 +72,7 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
       const refuse = (detail: string, isRefusal: boolean) =>
         new ConnectFailed({ endpoint, detail, isRefusal })
       const clientService = services.get(endpoint)
-      if (clientService === undefined) return yield* refuse("no node listens there", false)
+      if (clientService === undefined) return yield* refuse("no node is listening there", false)
       const handshake = clientService.handshake()
       const refusal = checkHello(options, handshake)
       if (refusal !== undefined) return yield* refuse(refusal, true)

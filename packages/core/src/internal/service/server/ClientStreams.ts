@@ -161,7 +161,7 @@ export class ConnectionStreams {
     const { maxClientStreams } = this.owner
     const { update } = stream.subscription!
     if (update === undefined)
-      return this.end(stream, new InvalidQuery({ detail: `stream ${stream.id} takes no updates` }))
+      return this.end(stream, new InvalidQuery({ detail: `stream ${stream.id} does not accept updates` }))
     try {
       const queries = update(request)
       this.queriesInSets += queries - stream.queries
@@ -190,7 +190,7 @@ export class ConnectionStreams {
 
   private checkCapacity(id: number): SpecificReason | undefined {
     const { maxClientStreams } = this.owner
-    if (this.streams.has(id)) return new InvalidQuery({ detail: `stream ${id} is open already` })
+    if (this.streams.has(id)) return new InvalidQuery({ detail: `stream ${id} is already open` })
     return this.streams.size + this.queriesInSets < maxClientStreams
       ? this.owner.refusal()
       : new Overloaded({ bound: "maxClientStreams", limit: maxClientStreams })

@@ -71,7 +71,7 @@ export class PendingRequests {
   /** Logs a defect, and limits the time that a batch spends on malformed requests. The client's streams also report here. */
   onFailure(reason: SpecificReason): void {
     if (isDefect(reason)) {
-      const message = `A client's call to ${this.client.machineName} has failed: ${reason.message}`
+      const message = `A client's call to ${this.client.machineName} failed: ${reason.message}`
       this.node.runFork(this.warn(this.client.machineName, message, reason.cause))
     }
     if (reason._tag !== "InvalidCommand" && reason._tag !== "InvalidQuery" && reason._tag !== "ApiMismatch")
