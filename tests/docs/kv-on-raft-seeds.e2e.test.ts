@@ -45,7 +45,7 @@ Command.scenario(
       const { message, seed, start } = yield* plant(10, "if (isApplied(write)) return\n", "")
       assert.match(
         message,
-        /^History: Not linearizable[^]*to repeat it, add the options { seed: \d+, runs: 1 }/
+        /^History: Not linearizable[^]*to reproduce it, add the options { seed: \d+, runs: 1 }/
       )
       const [, value] = /get → "[^"]*?(\[\d+\.\d+\])[^"]*\1/.exec(message) ?? assert.fail(message)
       const explaining = yield* start("explain.ts", `${seed}`, value!)

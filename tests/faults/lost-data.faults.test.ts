@@ -113,7 +113,7 @@ describe("a node", () => {
 
       node.kill("SIGTERM")
       expect(yield* node.ended).toBe("SIGKILL")
-      expect(node.stderr()).toContain("exits without closing its files")
+      expect(node.stderr()).toContain("exiting without closing its files")
     })
   )
 

@@ -39,7 +39,7 @@ const manageUsers = Effect.fnUntraced(function* (nextBlock: () => string) {
   yield* Shell.kill(started)
   writeFileSync(join(directory, "new-password.txt"), "new\n")
   const node = (yield* paste(nextBlock().replace("...", flags))).started[0]!
-  yield* until(Effect.sync(() => node.stderr().includes("The password of root is set")))
+  yield* until(Effect.sync(() => node.stderr().includes("The root password has been set")))
   expect((yield* paste("curl -u root:new 127.0.0.1:7101/kv/shop/name")).output).toBe("teashop")
 }, Effect.scoped)
 

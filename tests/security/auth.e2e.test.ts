@@ -363,7 +363,7 @@ scenario("a lost password of root is replaced when a node starts, and the other 
     const file = join(yield* temporaryDirectory, "password")
     writeFileSync(file, "new\n")
     const { errorLines } = yield* InProcess.serve(place, ["--reset-root-password", file])
-    yield* until(Effect.map(errorLines, (lines) => lines.join().includes("The password of root is set")))
+    yield* until(Effect.map(errorLines, (lines) => lines.join().includes("The root password has been set")))
     const statuses = Effect.forEach(["root:r:t", "root:new", "ann:änn"], (user) =>
       statusOf(`${place.url}/kv/k`, basic(user))
     )

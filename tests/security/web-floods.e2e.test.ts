@@ -106,7 +106,7 @@ it.effect.each(["messages", "control frames"])(
       expect(yield* honest.subscribe("Mine")).toMatchObject({ value: [] })
       expect([last.pollUnsafe(), warnings]).toEqual([
         undefined,
-        [expect.stringContaining("slowed down a socket")]
+        [expect.stringContaining("throttled a socket")]
       ])
       yield* cluster.advance("1 second")
       expect(yield* Fiber.join(last)).toEqual({ _tag: "Pong" })

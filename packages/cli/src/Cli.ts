@@ -67,7 +67,7 @@ const refuseChanged = (args: ReadonlyArray<string>): Effect.Effect<void, Command
   if (changed === undefined) return Effect.void
   const error = misuse(
     `The argument "${changed}" is not UTF-8, or contains U+FFFD, the character that replaces invalid bytes. ` +
-      "Nothing was done. Give such a value with --file FILE, or with - on standard input, and such a key with --keys json"
+      "Nothing was done. Pass a binary value with --file FILE or on standard input (-), and a binary key with --keys json"
   )
   return Effect.andThen(
     Console.error(errorText(error.message)),

@@ -86,7 +86,7 @@ export const untilStopped = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.E
 /** For `--help` of the commands that write a key. */
 export const writerCodesHelp =
   "Exit codes: 0 done; 1 the key does not exist, or the condition did not hold; 2 wrong usage, or the nodes refuse this client; " +
-  "3 no node could do it, and nothing was written; 4 the write may or may not have taken effect."
+  "3 no node could serve the request, and nothing was written; 4 the write may or may not have taken effect."
 
 /** The reason of a file error, in the same words as in a node's log. */
 export const fileErrorText = (error: PlatformError.PlatformError): string =>

@@ -18,5 +18,5 @@ export const check = (
   if (deno !== undefined) return `this is Deno ${deno}, and Node ${needed}`
   const [major = 0, minor = 0] = node.split(".").map(Number)
   if (major > oldest.major || (major === oldest.major && minor >= oldest.minor)) return undefined
-  return `this is Node ${node}, and ${needed}. In the repository, \`npx -y pnpm@12 effect-raft\` uses its own`
+  return `this is Node ${node}, and ${needed}. In the repository, \`npx -y pnpm@12 effect-raft\` uses its own Node`
 }

@@ -30,7 +30,7 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     ["a count that is not a number", ["up", "--nodes", "many"], "--nodes"],
     ["too many nodes", ["up", "--nodes", "10"], "at most 9 nodes"],
     ["a base port that is too high", ["up", "--base-port", "65500"], "--base-port"],
-    ["a page at a port that browsers refuse", ["learn", "--port", "6000"], "to which browsers connect"],
+    ["a page at a port that browsers refuse", ["learn", "--port", "6000"], "that browsers do not block"],
     ["an endpoint without a scheme", ["get", "k", "--endpoint", "localhost:7101"], "--endpoint"],
     ["neither a key nor a prefix", ["get"], "Give either KEY or --prefix TEXT"],
     ["a key that is not a JSON string", ["get", "k", "--keys", "json"], "expected a JSON string"],
@@ -75,7 +75,7 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     [
       "a value that is not UTF-8",
       ["put", "k", "caf\u{FFFD}", "-e", "http://127.0.0.1:1"],
-      "Give such a value with --file FILE, or with - on standard input"
+      "Pass a binary value with --file FILE or on standard input"
     ],
     ["a missing flag", ["serve"], "--node-id"],
     ["no members", node, "--member"],
@@ -111,7 +111,7 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     [
       "a wildcard address in the URL for other nodes",
       [...alone, "--http-url", "http://0.0.0.0:2"],
-      "to which others can connect"
+      "that others can connect to"
     ],
     [
       "an address for native clients that they cannot use",
@@ -136,7 +136,7 @@ describe("a mistake is refused with exit code 2 and one line that names it", () 
     [
       "a URL for a host name",
       [...alone, "--allowed-host", "https://kv.example"],
-      "a host name without scheme and port, such as kv.example"
+      "a host name without a scheme or port, such as kv.example"
     ],
     ["a node id with a space", [...alone, "--member", "n 2=127.0.0.1:3"], '"n 2=127.0.0.1:3"'],
     [
@@ -212,7 +212,7 @@ describe("help", () => {
   ])("of %s explains how to pass a %s that looks like a flag", ([command, part]) =>
     Effect.gen(function* () {
       const { outputLines } = yield* InProcess.run([command!, "--help"])
-      expect(outputLines.join("\n")).toContain(`Write -- before a ${part} that starts with a dash`)
+      expect(outputLines.join("\n")).toContain(`Put -- before a ${part} that starts with a dash`)
     })
   )
 })
@@ -236,7 +236,7 @@ describe("a value that looks like a flag", () => {
       )
       expect(code).toBe(ExitCode.usage)
       expect(errorLines[0]).toMatch(
-        /^effect-raft: Standard input has more than \d+ bytes, the largest value allowed/
+        /^effect-raft: Standard input has more than \d+ bytes, the maximum size of a value/
       )
       expect(chunks).toBeLessThan(30)
     })

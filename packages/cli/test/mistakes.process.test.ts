@@ -133,7 +133,7 @@ describe("the HTTP address that a node announces to clients", () => {
       const place = yield* alone
       const node = yield* InProcess.serve(place, ["--http-url", "http://127.0.0.1:6000"])
       const isWarned = Effect.map(node.errorLines, (lines) =>
-        lines.join("\n").includes("but browsers and fetch do not connect to this port")
+        lines.join("\n").includes("but browsers and fetch refuse to connect to this port")
       )
       yield* until(isWarned)
     })
@@ -235,7 +235,7 @@ describe("a running node", () => {
       const file = `${yield* temporaryDirectory}/big`
       yield* fs.writeFile(file, big)
       const ended = yield* run(["put", "big", "--file", file, "--endpoint", place.url])
-      expectPlain(ended, 2, /--file .*big has more than \d+ bytes, the largest value allowed/)
+      expectPlain(ended, 2, /--file .*big has more than \d+ bytes, the maximum size of a value/)
       yield* fs.writeFile(file, big.subarray(0, 1536 * 1024))
       expect((yield* run(["put", "big", "--file", file, "--endpoint", place.url])).code).toBe(0)
     })

@@ -38,6 +38,6 @@ Command.scenario(
       )
       expect([code, stderr.match(/\[lookup]/g)?.length]).toEqual([3, 1])
       // The two waits add up to the timeout.
-      expect(stderr).toMatch(/within 1000 ms.*Before that, no endpoint named its cluster within 1000 ms/)
+      expect(stderr).toMatch(/within 1000 ms.*Before that, no endpoint reported its cluster within 1000 ms/)
     })
 )

@@ -171,7 +171,7 @@ const layerRunner = ({ keepFinished, maxBytes, runner, sharding }: Options) => {
     { keepFinished, maxBytes }
   ).pipe(
     Layer.catchTag("SocketServerError", ({ reason }) => {
-      const detail = `cannot listen at ${runner}: ${String(reason.cause)}`
+      const detail = `cannot listen on ${runner}: ${String(reason.cause)}`
       return Layer.effectContext<unknown, InvalidOptions, never>(
         Effect.fail(new InvalidOptions({ option: "runner", detail }))
       )

@@ -89,7 +89,7 @@ const make = Effect.gen(function* () {
           completedTtlMillis: toMillis(timeToLive),
           failedTtlMillis: failedTimeToLive === undefined ? null : toMillis(failedTimeToLive)
         })
-      ).pipe(Effect.mapError(failed("Cannot remove old elements of the queues")))
+      ).pipe(Effect.mapError(failed("Cannot remove old elements from the queues")))
   })
 })
 

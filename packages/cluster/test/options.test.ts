@@ -33,6 +33,6 @@ it.live("a runner whose port is in use fails with a typed error", () =>
     const { address } = yield* NodeSocketServer.make({ host: "127.0.0.1", port: 0 })
     const runner = `127.0.0.1:${(address as NetAddress.InetAddress).port}`
     const error = yield* failureOf({ runner })
-    assert.match(error.message, /^runner: cannot listen at 127.0.0.1:\d+: .*EADDRINUSE/)
+    assert.match(error.message, /^runner: cannot listen on 127.0.0.1:\d+: .*EADDRINUSE/)
   })
 )

@@ -146,7 +146,7 @@ export const make: (
     const untilAuthoritiesChange = Effect.suspend(() => {
       const trusted = files?.pem().ca
       const hasChanged = Effect.sync(() => files?.pem().ca !== trusted).pipe(Effect.delay("1 second"))
-      const message = "the trusted authorities have changed; open the stream again"
+      const message = "the trusted authorities have changed; reopen the stream"
       return files === undefined
         ? Effect.never
         : Effect.andThen(

@@ -152,7 +152,7 @@ export const read: (
       if (cause._tag === "ImportFailed") return cause
       const message =
         cause._tag === "EtcdError" && cause.kind === "Compacted"
-          ? "etcd was compacted during the copy. Stop what compacts it, such as kube-apiserver, and try again"
+          ? "etcd was compacted during the copy. Stop whatever is compacting it, such as kube-apiserver, and try again"
           : `Cannot copy from etcd: ${cause.message}`
       return new ImportFailed({ message, cause })
     })

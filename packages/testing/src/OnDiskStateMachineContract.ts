@@ -49,7 +49,7 @@ import * as Difference from "./internal/invariants/Difference.ts"
  */
 export interface ContractOptions<A = never, R = never> {
   /**
-   * The engine at the place with this name, which can be the name of a directory. A new place is empty, and one that is opened again has
+   * The engine at the place with this name, which can be the name of a directory. A new place is empty, and one that is reopened has
    * its data. The layer may ask for a `RaftTest.Disk`, which has the same name.
    */
   readonly open: (name: string) => Layer.Layer<A | OnDiskStateMachine, unknown, R>
@@ -87,7 +87,7 @@ export const cases = <A = never, R = never>(
       Effect.mapError((error) =>
         error instanceof ContractViolation
           ? error
-          : new ContractViolation({ detail: `the engine has failed: ${Cause.pretty(Cause.fail(error))}` })
+          : new ContractViolation({ detail: `the engine failed: ${Cause.pretty(Cause.fail(error))}` })
       )
     )
   }))
@@ -166,13 +166,13 @@ const readFailed = new StorageError({
   reason: new IoFailed({
     operation: "read",
     location: "the snapshot",
-    detail: "the contract suite has cut it off"
+    detail: "the contract suite truncated it"
   })
 })
 
 const requirements: Record<string, (session: Session, sample: Sample) => Effect.Effect<unknown, unknown>> = {
-  "a new engine is empty and has no position, also when it is opened again": (session) =>
-    Effect.forEach(["at first", "opened again"], (when) =>
+  "a new engine is empty and has no position, even after it is reopened": (session) =>
+    Effect.forEach(["at first", "reopened"], (when) =>
       session("new", (engine) =>
         Effect.andThen(expectPosition(when, engine, undefined), expectEmpty(when, engine, true))
       )
@@ -189,19 +189,16 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
       session("installed", (engine) => expectEmpty("after install", engine, false))
     ]),
 
-  "an engine that is opened again has its position, and continues from its state": (
-    session,
-    { first, second }
-  ) =>
+  "a reopened engine keeps its position, and continues from its state": (session, { first, second }) =>
     Effect.andThen(
       session("reopened", (engine) => Effect.andThen(applyInBatches(engine, first.commands), engine.flush)),
       session(
         "reopened",
         Effect.fnUntraced(function* (engine) {
-          yield* expectPosition("opened again", engine, positionAt(first.commands.length))
+          yield* expectPosition("reopened", engine, positionAt(first.commands.length))
           const results = yield* applyInBatches(engine, second.commands, 1, first.commands.length)
-          yield* expectSame("opened again", results, second.results, "results")
-          yield* expectState("opened again", engine, second)
+          yield* expectSame("reopened", results, second.results, "results")
+          yield* expectState("reopened", engine, second)
         })
       )
     ),
@@ -267,7 +264,7 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
     }
   ),
 
-  "what was flushed survives a power failure": (session, { all, second }) =>
+  "flushed data survives a power failure": (session, { all, second }) =>
     Effect.andThen(
       session("flushed", (engine) =>
         Effect.map(Effect.andThen(applyInBatches(engine, all), engine.flush), () => engine.crash("Lost"))
@@ -280,7 +277,7 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
       )
     ),
 
-  "each of several open exports has the state at which it was taken": Effect.fnUntraced(function* (
+  "each of several open exports keeps the state from when it was taken": Effect.fnUntraced(function* (
     session,
     { empty, first, second }
   ) {
@@ -323,15 +320,15 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
         session(`chunks${chunkBytes}`, replace),
         session(`chunks${chunkBytes}`, (engine) =>
           Effect.andThen(
-            expectPosition(`${what}, opened again`, engine, positionAt(99)),
-            expectState(`${what} of an empty state, opened again`, engine, empty)
+            expectPosition(`${what}, reopened`, engine, positionAt(99)),
+            expectState(`${what} of an empty state, reopened`, engine, empty)
           )
         )
       )
     }),
 
-  "an install fails if its stream does, and can be repeated when the engine is opened again":
-    Effect.fnUntraced(function* (session, { all, first }) {
+  "an install fails if its stream does, and can be repeated when the engine is reopened": Effect.fnUntraced(
+    function* (session, { all, first }) {
       const half = inChunks(first.bytes.subarray(0, Math.floor(first.bytes.byteLength / 2)), 64)
       const exit = yield* session("cut", (engine) =>
         Effect.andThen(
@@ -339,9 +336,10 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
           Effect.exit(engine.install(Stream.concat(half, Stream.fail(readFailed))))
         )
       )
-      if (Exit.isSuccess(exit)) return yield* violated("an install has succeeded, although its stream failed")
+      if (Exit.isSuccess(exit)) return yield* violated("an install succeeded even though its stream failed")
       yield* session("cut", (engine) => repeatInstall("after a failed install", engine, first))
-    }),
+    }
+  ),
 
   "after a crash in an install, the engine opens and the install can be repeated": Effect.fnUntraced(
     function* (session, { all, first }) {
@@ -362,8 +360,4 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
 
 /** A node reads the position at every start, whatever the install has left. */
 const repeatInstall = (when: string, engine: Engine, copy: Sample["first"]) =>
-  Effect.all([
-    engine.position,
-    install(engine, copy.bytes),
-    expectState(`${when} and its repetition`, engine, copy)
-  ])
+  Effect.all([engine.position, install(engine, copy.bytes), expectState(`${when} and a retry`, engine, copy)])

@@ -78,7 +78,7 @@ const requirements: ReadonlyArray<Requirement> = [
     })
   },
   {
-    name: "messages of a link arrive completely and in order",
+    name: "all messages on a link arrive, in order",
     test: Effect.fnUntraced(function* (site) {
       const { a: one, b: other } = yield* pair(site)
       for (let round = 0; round < 3000; round++) {
@@ -104,7 +104,7 @@ const requirements: ReadonlyArray<Requirement> = [
     })
   },
   {
-    name: "a message of two megabytes arrives, and small ones after it",
+    name: "a two-megabyte message arrives, and so do small ones after it",
     test: Effect.fnUntraced(function* (site) {
       const { a: one, b: other } = yield* pair(site)
       const large = append(1, 2 * 1024 * 1024)
@@ -160,11 +160,11 @@ const requirements: ReadonlyArray<Requirement> = [
       yield* other.loses(a)
       yield* expect(!one.send(b, numbered(1)), "a closed node could send")
       other.send(a, numbered(2))
-      yield* expect(one.waiting() === 0 && other.waiting() === 0, "a message went from or to a closed node")
+      yield* expect(one.waiting() === 0 && other.waiting() === 0, "a closed node sent or received a message")
     })
   },
   {
-    name: "peers are notified of their connection, also after one of them has closed and reopened",
+    name: "peers are notified of their connection, even after one of them has closed and reopened",
     test: Effect.fnUntraced(function* (site) {
       const { a: one, b: other, peers } = yield* pair(site)
       yield* Effect.all([one.finds(b), other.finds(a)])
@@ -205,7 +205,7 @@ const requirements: ReadonlyArray<Requirement> = [
         http === "http://127.0.0.1:8001/" && zone === "é",
         "b did not receive the attributes of a"
       )
-      yield* expect(Object.keys(one.attributesOf(b)).length === 0, "b has attributes that it did not give")
+      yield* expect(Object.keys(one.attributesOf(b)).length === 0, "b has attributes that it did not set")
     })
   },
   {
@@ -219,7 +219,7 @@ const requirements: ReadonlyArray<Requirement> = [
       ] as const) {
         yield* expect(
           to.introductionOf(from.id) === `${from.id} to ${to.id}, number 0`,
-          `${to.id} got a message of ${from.id}, but onIntroduced did not get what its introduce had returned`
+          `${to.id} got a message from ${from.id}, but onIntroduced did not get what its introduce had returned`
         )
         yield* from.changeIntroduction
         yield* send(from, to.id, numbered(1))
@@ -255,7 +255,7 @@ const requirements: ReadonlyArray<Requirement> = [
     })
   },
   {
-    name: "sending many messages to an unreachable peer neither waits nor delays the others",
+    name: "sending many messages to an unreachable peer neither blocks nor delays the others",
     test: Effect.fnUntraced(function* (site) {
       const { a: one, b: other, peers } = yield* pair(site)
       yield* one.setPeers(addresses({ ...peers, c: yield* site }))

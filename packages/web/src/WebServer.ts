@@ -178,7 +178,9 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
     server.close()
     yield* closing.open
     if (Option.isNone(yield* Effect.timeoutOption(idle.await, drainTimeoutMillis)))
-      yield* Effect.logWarning(`${requests} requests have not finished within drainTimeout, and are cut off`)
+      yield* Effect.logWarning(
+        `${requests} requests did not finish within drainTimeout and are being aborted`
+      )
     server.closeAllConnections()
   })
 

@@ -61,7 +61,7 @@ const restart = (signal: "SIGKILL" | "SIGTERM", done: string) =>
     yield* Effect.forEach(chosen, (member) => member.kill(signal), all)
     yield* lasting
     yield* start(chosen)
-    yield* log(`started ${names} again`)
+    yield* log(`restarted ${names}`)
   })
 
 const pauseProcesses = Effect.fnUntraced(function* (members: Members, log: Log) {
@@ -69,7 +69,7 @@ const pauseProcesses = Effect.fnUntraced(function* (members: Members, log: Log) 
   yield* log(`paused ${names}`)
   yield* Effect.forEach(chosen, (member) => member.pause, all)
   yield* lasting
-  yield* log(`continued ${names}`)
+  yield* log(`resumed ${names}`)
   yield* Effect.forEach(chosen, (member) => member.resume, all)
 })
 
@@ -83,15 +83,15 @@ const cutLinks = Effect.fnUntraced(function* (members: Members, log: Log) {
   })
   yield* lasting
   yield* Effect.forEach(members, ({ cut }) => SubscriptionRef.set(cut, []), all)
-  yield* log(`connected ${names} again`)
+  yield* log(`reconnected ${names}`)
 })
 
 const transfer = (members: Members, log: Log) =>
   Operator.use(nodesOf(members), (admin) => admin.transferLeadership()).pipe(
     Effect.matchEffect({
-      onSuccess: (leader) => log(`transferred the leadership to ${leader}`),
+      onSuccess: (leader) => log(`transferred leadership to ${leader}`),
       // The leader continues if no other node can take over in time.
-      onFailure: ({ message }) => log(`did not transfer the leadership: ${message}`)
+      onFailure: ({ message }) => log(`did not transfer leadership: ${message}`)
     })
   )
 
@@ -106,12 +106,12 @@ const changeMembers = Effect.fnUntraced(function* (members: Members, log: Log) {
 })
 
 export const faults = {
-  kill: { help: "end nodes with SIGKILL, and start them again", run: restart("SIGKILL", "killed") },
-  pause: { help: "stop processes with SIGSTOP, and continue them", run: pauseProcesses },
-  cut: { help: "lose all messages between some nodes and the others", run: cutLinks },
-  stop: { help: "end nodes with SIGTERM, and start them again", run: restart("SIGTERM", "stopped") },
-  transfer: { help: "transfer the leadership", run: transfer },
-  members: { help: "make a voter a learner, and a voter again", run: changeMembers }
+  kill: { help: "kill nodes with SIGKILL, then restart them", run: restart("SIGKILL", "killed") },
+  pause: { help: "pause processes with SIGSTOP, then resume them", run: pauseProcesses },
+  cut: { help: "drop all messages between some nodes and the others", run: cutLinks },
+  stop: { help: "stop nodes with SIGTERM, then restart them", run: restart("SIGTERM", "stopped") },
+  transfer: { help: "transfer leadership", run: transfer },
+  members: { help: "demote a voter to a learner, then promote it again", run: changeMembers }
 } satisfies Record<string, Fault>
 
 export type Name = keyof typeof faults

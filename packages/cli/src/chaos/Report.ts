@@ -110,7 +110,7 @@ export const describe = (report: Report): string => {
 /** Why the verdict is not good. */
 export const describeFailure = ({ counterexample, run, verdict }: Report): string => {
   if (verdict === "undecided") {
-    return "the history is too complex for the check. Try again with a shorter --duration"
+    return "the history is too complex to check. Try again with a shorter --duration"
   }
   return [
     `NOT LINEARIZABLE: these ${counterexample.length} operations on the key ${counterexample[0]?.input.key} have no valid order`,
@@ -135,7 +135,7 @@ const actionOf = ({ input, outcome }: Linearizability.KvOperation): string => {
     case "get":
       return output === null ? "found nothing" : `read ${output}`
     case "cas":
-      return `${output === false ? "did not replace" : "replaced"} ${input.expected ?? "nothing"} by ${input.value}${isLost}`
+      return `${output === false ? "did not replace" : "replaced"} ${input.expected ?? "nothing"} with ${input.value}${isLost}`
     default:
       return `wrote ${"value" in input ? input.value : "nothing"}${isLost}`
   }
@@ -144,7 +144,7 @@ const actionOf = ({ input, outcome }: Linearizability.KvOperation): string => {
 /** In most cases the last operation is a read of a value that is too old. */
 const explain = (counterexample: ReadonlyArray<Linearizability.KvOperation>): ReadonlyArray<string> => {
   const last = counterexample.at(-1)
-  return last?.input.op === "get" ? ["The last read is wrong: it does not see what was written before."] : []
+  return last?.input.op === "get" ? ["The last read is wrong: it does not see an earlier write."] : []
 }
 
 const inWords = (count: number): string => count.toLocaleString("en")

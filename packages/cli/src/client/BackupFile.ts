@@ -55,7 +55,7 @@ export const refuseOverwriting = Effect.fnUntraced(
   function* (file: string) {
     const fs = yield* FileSystem.FileSystem
     if (yield* fs.exists(file)) {
-      return yield* fail(`${file} exists already; nothing was changed. Use another name`)
+      return yield* fail(`${file} already exists; nothing was changed. Use another name`)
     }
   },
   (checked, file) =>

@@ -11,7 +11,7 @@ export const readStatus = ({ request }: Admin.Node, timeoutMillis: number) =>
   request(({ node }) => node.status({}), timeoutMillis, { preflight: false })
 
 const hint =
-  "Behind a firewall, a proxy or a forwarded port, run this command where that address leads to the node, " +
+  "Behind a firewall, a proxy or a forwarded port, run this command from a host that can reach that address, " +
   "or start the node with --clients and --clients-at"
 
 /**
@@ -78,8 +78,7 @@ export const makeTransport = (
             ({ detail, isRefusal }) =>
               new ConnectFailed({
                 endpoint,
-                detail:
-                  node === undefined ? detail : `at its address for clients, ${address}: ${detail}. ${hint}`,
+                detail: node === undefined ? detail : `at its client address, ${address}: ${detail}. ${hint}`,
                 isRefusal
               })
           )

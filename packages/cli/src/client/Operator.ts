@@ -50,7 +50,7 @@ export const failureOf = (
   if (error._tag !== "AdminError") return ExitCode.misuse(message)
   return error.kind === "OutcomeUnknown"
     ? new ExitCode.CommandFailed({
-        message: `It is not known whether the request has taken effect: ${message}. Check \`${lookAt}\` before you retry`,
+        message: `It is not known whether the request took effect: ${message}. Check \`${lookAt}\` before you retry`,
         exitCode: ExitCode.outcomeUnknown
       })
     : new ExitCode.CommandFailed({ message, exitCode: exitCodes[error.kind] })
@@ -84,7 +84,7 @@ const reportLearners = () => {
   return ({ members }: Admin.Status) => {
     const missing = members.reduce((sum, { missingBytes = 0 }) => sum + missingBytes, 0)
     totalBytes = Math.max(totalBytes, missing)
-    const label = missing === 0 ? "waiting until it has loaded and checked the state" : "copying"
+    const label = missing === 0 ? "waiting for it to load and check the state" : "copying"
     return Progress.report(
       missing === 0 ? { label, doneBytes: 0 } : { label, doneBytes: totalBytes - missing, totalBytes }
     )

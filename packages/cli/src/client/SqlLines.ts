@@ -38,10 +38,10 @@ export const write = Effect.fnUntraced(function* (
     const [first, last] = [batch[0]!.number, batch.at(-1)!.number]
     const rest =
       exitCode === outcomeUnknown
-        ? `Lines ${first} to ${last} are either all applied or not at all, and later lines are not`
-        : "This line and later ones are not"
+        ? `Lines ${first} to ${last} were applied either in full or not at all, and later lines were not applied`
+        : "This line and later ones were not"
     return new CommandFailed({
-      message: `Stopped at line ${first}; any earlier lines are applied (changed rows: ${changedRows}). ${rest}. ${message}`,
+      message: `Stopped at line ${first}; any earlier lines were applied (changed rows: ${changedRows}). ${rest}. ${message}`,
       // The code `unavailable` would promise that the whole input can be run again.
       exitCode: exitCode === unavailable && changedRows > 0 ? failed : exitCode
     })

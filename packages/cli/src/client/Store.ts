@@ -57,7 +57,7 @@ export const run = <A, R>(
 const withSilence = (error: ExitCode.CommandFailed, millis: number): ExitCode.CommandFailed =>
   error.exitCode === ExitCode.unavailable
     ? new ExitCode.CommandFailed({
-        message: `${error.message}. Before that, no endpoint named its cluster within ${millis} ms`,
+        message: `${error.message}. Before that, no endpoint reported its cluster within ${millis} ms`,
         exitCode: error.exitCode
       })
     : error
@@ -125,7 +125,7 @@ const withTlsHint = (error: ExitCode.CommandFailed, { endpoints, tls }: Nodes): 
   endpoints.some((url) => url.startsWith("https:")) &&
   (tls === undefined || Option.isNone(tls.authority))
     ? new ExitCode.CommandFailed({
-        message: `${error.message}. If the nodes have certificates of your own authority, give --tls-cert, --tls-key and --tls-ca`,
+        message: `${error.message}. If the nodes use certificates from your own CA, give --tls-cert, --tls-key and --tls-ca`,
         exitCode: error.exitCode
       })
     : error

@@ -118,7 +118,7 @@ const read = Effect.fnUntraced(function* (file: string) {
   if (!(yield* fs.exists(file))) return undefined
   return yield* Schema.decodeEffect(SavedPlanJson)(yield* fs.readFileString(file)).pipe(
     Effect.mapError(() =>
-      fail(`${file} is not the plan of a cluster; nothing was changed. Use a different directory`)
+      fail(`${file} is not a cluster plan; nothing was changed. Use a different directory`)
     )
   )
 })
@@ -232,7 +232,7 @@ export const requireFreePorts = Effect.fnUntraced(function* (
 /** Returns `plan` with one more node, whose ports are free. {@link keep} stores it. */
 export const withAnother = Effect.fnUntraced(function* (plan: ClusterPlan) {
   if (plan.nodes.length === maxNodes) {
-    return yield* fail(`A cluster on one machine has at most ${maxNodes} nodes`)
+    return yield* fail(`A cluster on one machine can have at most ${maxNodes} nodes`)
   }
   const larger = layOut(yield* Path.Path, plan.directory, { ...plan, nodes: plan.nodes.length + 1 })
   yield* requireFreePorts({ nodes: larger.nodes.slice(-1) })

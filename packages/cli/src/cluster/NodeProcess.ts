@@ -202,7 +202,7 @@ const guard = (pid: number) =>
     }
   ).pipe(
     Effect.catch(({ message }) =>
-      Effect.logWarning(`If this process is killed, the process ${pid} remains: ${message}`)
+      Effect.logWarning(`If this process is killed, process ${pid} will keep running: ${message}`)
     )
   )
 

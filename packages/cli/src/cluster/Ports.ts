@@ -84,4 +84,4 @@ const blocked: ReadonlySet<number> = new Set([
 export const isBlocked = (port: number): boolean => blocked.has(port)
 
 /** What is wrong with an HTTP server at such a port. */
-export const consequence = "browsers and fetch do not connect to this port, because other protocols use it"
+export const consequence = "browsers and fetch refuse to connect to this port, because other protocols use it"

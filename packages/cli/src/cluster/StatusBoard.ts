@@ -77,7 +77,7 @@ const toleratedEntries = 10_000
 export const headlineOf = (views: ReadonlyArray<NodeView>): string => {
   const statuses = views.flatMap(({ status }) => (status === undefined ? [] : [status]))
   const leader = statuses.filter(({ role }) => role === "Leader").toSorted((a, b) => b.term - a.term)[0]
-  if (leader === undefined) return "No node leads."
+  if (leader === undefined) return "There is no leader."
   const voters = leader.members.filter(({ membership }) => membership === "voter")
   const following = voters.filter(({ id }) =>
     statuses.some(
@@ -89,7 +89,7 @@ export const headlineOf = (views: ReadonlyArray<NodeView>): string => {
     )
   )
   const spare = following.length - (Math.floor(voters.length / 2) + 1)
-  const rest = spare === 1 ? "One more node" : spare > 1 ? `${spare} more nodes` : "No more node"
+  const rest = spare === 1 ? "One more node" : spare > 1 ? `${spare} more nodes` : "No more nodes"
   return `${leader.nodeId} leads. ${rest} may fail.`
 }
 
@@ -171,7 +171,7 @@ const pollLeader = Effect.fnUntraced(function* (members: ReadonlyArray<Member>) 
 /** Names the nodes that have ended, because another process may have killed one. */
 export const noLeaderMessage = (nodes: ReadonlyArray<Pick<NodeView, "life" | "plan">>): string =>
   [
-    `${nodes.map(({ plan }) => plan.id).join(", ")} have no common leader after ${leaderTimeoutMillis / 1000} s`,
+    `${nodes.map(({ plan }) => plan.id).join(", ")} have not agreed on a leader after ${leaderTimeoutMillis / 1000} s`,
     ...nodes.flatMap(({ life, plan }) =>
       life._tag === "Ended" ? [`${plan.id} has ended: ${NodeProcess.describe(life.ending)}`] : []
     )

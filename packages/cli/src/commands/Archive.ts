@@ -36,7 +36,7 @@ const readFlags = {
   at: Flag.String("at").pipe(
     Flag.withMetavar("TIME|INDEX|latest"),
     Flag.withDescription(
-      "A time with its zone, such as 2026-03-01T14:30:00Z, an index of the log, or the last archived entry"
+      "A time with a time zone, such as 2026-03-01T14:30:00Z, a log index, or the last archived entry"
     )
   ),
   history: Flag.String("history").pipe(
@@ -47,7 +47,7 @@ const readFlags = {
   modules: Flag.String("module").pipe(
     Flag.withMetavar("FILE"),
     Flag.withDescription(
-      "A module that exports the classes of machines in memory; it is imported, so it must not start the application. " +
+      "A module that exports the classes of the in-memory machines; it is imported, so it must not start the application. " +
         "May be repeated. Not needed for a SQL database, the store or workflows"
     ),
     Flag.atLeast(0)
@@ -84,7 +84,7 @@ const importMachines = Effect.fnUntraced(function* (file: string) {
   const machines = Object.values(exported).flat().filter(isMachine)
   return machines.length > 0
     ? machines
-    : yield* misuse(`--module ${file} exports no class of a state machine`)
+    : yield* misuse(`--module ${file} does not export a state machine class`)
 })
 
 const toReadOptions = Effect.fnUntraced(function* (flags: {
@@ -179,7 +179,7 @@ const log = Command.make(
       Flag.withDescription("How far to look before and after --at; 1 minute by default"),
       Flag.optional
     ),
-    json: Flags.json("Print one JSON object for each entry")
+    json: Flags.json("Print one JSON object per entry")
   },
   Effect.fnUntraced(
     function* ({ json, url, within, ...flags }) {
@@ -197,10 +197,10 @@ const log = Command.make(
   )
 ).pipe(
   Command.withDescription(
-    "Show the entries around a time: index, time, machine, command, caller, and the rows that it has changed itself, without " +
+    "Show the entries around a given time: index, time, machine, command, caller, and the rows changed directly, not counting " +
       "triggers and cascades. A retried command may be listed twice. For the state before entry N, export at index N-1."
   ),
-  Command.withShortDescription("Show the entries around a time, to find a mistake")
+  Command.withShortDescription("Show the entries around a given time, to find a mistake")
 )
 
 /** Beside the new file, because the system's temporary directory is often small, or in memory. */
@@ -218,7 +218,7 @@ const exportCommand = Command.make(
     ...readFlags,
     file: Argument.String("file").pipe(Argument.withDescription("The new backup; it must not exist")),
     sqlOnly: Flag.Boolean("sql-only").pipe(
-      Flag.withDescription("Export only the SQL database, and leave out the machines in memory"),
+      Flag.withDescription("Export only the SQL database, and leave out the in-memory machines"),
       Flag.withDefault(false)
     ),
     json: Flags.json(
@@ -255,10 +255,10 @@ const exportCommand = Command.make(
         `replayed: ${replayedEntries} entries of the history ${history}`,
         checkedIndex === null
           ? "last checked index: none, because the archive has no digest for these entries"
-          : `last checked index: ${checkedIndex}, where the state has the digest that a majority had`,
+          : `last checked index: ${checkedIndex}, where the state's digest matches the majority's`,
         ...(omitted.length === 0
           ? []
-          : [`left out: ${omitted.join(", ")}; a restored cluster lacks their data`]),
+          : [`left out: ${omitted.join(", ")}; a restored cluster will not have their data`]),
         "next: `effect-raft restore` makes a cluster from it, and `effect-raft inspect --sqlite` a SQLite file"
       ].join("\n")
     },
@@ -270,16 +270,16 @@ const exportCommand = Command.make(
   )
 ).pipe(
   Command.withDescription(
-    "Write the state that the cluster had at a time to an ordinary backup. No job runs. A SQL database is replayed in a " +
-      "temporary directory beside the file, so that disk needs room for three times its size."
+    "Export the cluster's state at a point in time as an ordinary backup. No jobs are run. A SQL database is replayed in a " +
+      "temporary directory next to the file, so that disk needs room for three times its size."
   ),
-  Command.withShortDescription("Write the state at a time to an ordinary backup")
+  Command.withShortDescription("Export a point in time as an ordinary backup")
 )
 
 export const archive = Command.make("archive").pipe(
   Command.withDescription(
     "Read the archive of a cluster, which need not be running. " +
-      "Exit codes: 0 done; 1 the archive cannot give that time, or the file cannot be written; 2 wrong usage."
+      "Exit codes: 0 done; 1 that time cannot be restored from the archive, or the file cannot be written; 2 wrong usage."
   ),
   Command.withShortDescription("Get the state at any point in time from an archive"),
   Command.withSubcommands([list, log, exportCommand])

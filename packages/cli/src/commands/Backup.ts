@@ -31,9 +31,9 @@ export const backup = Command.make(
 ).pipe(
   Command.withDescription(
     "Save the state of a running cluster to a file. It contains every write that was acknowledged " +
-      "before the command started. The cluster continues to work. The file appears when it is complete and checked. " +
+      "before the command started. The cluster stays available. The file appears only once it is complete and verified. " +
       "`effect-raft restore` makes a new cluster from it. " +
       "Exit codes: 0 done; 1 interrupted, or the file cannot be written; 2 wrong usage; 3 no node could start the backup."
   ),
-  Command.withShortDescription("Save the data of a running cluster to a file")
+  Command.withShortDescription("Save a running cluster's data to a file")
 )

@@ -25,13 +25,15 @@ export const call = Command.make(
     ),
     machine: Flag.String("machine").pipe(
       Flag.withMetavar("NAME"),
-      Flag.withDescription("The state machine, as in `effect-raft status`. Needed if several have the name"),
+      Flag.withDescription(
+        "The state machine, as in `effect-raft status`. Required if several have a method with that name"
+      ),
       Flag.optional,
       Flag.map(Option.getOrUndefined<string>)
     ),
     follow: Flag.Boolean("follow").pipe(
       Flag.withAlias("f"),
-      Flag.withDescription("Print the answer of a query again whenever it changes, until Ctrl-C"),
+      Flag.withDescription("Print a query's result again whenever it changes, until Ctrl-C"),
       Flag.withDefault(false)
     )
   },
@@ -57,10 +59,10 @@ export const call = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    "Call a command or query of any state machine, and print its answer as one line of JSON; null if it has none. " +
-      "The client must be an operator, that is, it must pass `allow.operate` of every machine. The payload may have 64 KiB. " +
-      "Exit codes: 0 done; 1 the method has failed with an error that it declares, or has thrown; 2 an unknown name, an invalid " +
-      "payload, or this client may not do it; 3 there is no leader (or, during a deploy, none that understands the call), and nothing " +
+    "Call a command or query of any state machine, and print its result as one line of JSON; null if it has none. " +
+      "The client must be an operator, that is, it must pass `allow.operate` of every machine. The payload can be up to 64 KiB. " +
+      "Exit codes: 0 done; 1 the method failed with a declared error, or threw; 2 an unknown name, an invalid " +
+      "payload, or permission denied; 3 there is no leader (or, during a deploy, none that understands the call), and nothing " +
       "has changed; 4 the command may or may not have been applied."
   ),
   Command.withShortDescription("Call a command or query of your state machine"),

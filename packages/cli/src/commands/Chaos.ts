@@ -20,12 +20,12 @@ const parseFaults = (text: string): ReadonlyArray<Faults.Name> => {
   const names = new Set(text.split(",").map((name) => name.trim()))
   const known = Faults.names.filter((name) => names.has(name))
   if (known.length === names.size) return known
-  throw new Error(`names of faults, separated by commas: ${Faults.names.join(", ")}`)
+  throw new Error(`fault names, separated by commas: ${Faults.names.join(", ")}`)
 }
 
 const flags = {
   duration: Flags.duration("duration").pipe(
-    Flag.withDescription("How long to cause faults, such as 60s or 10m; 60s by default"),
+    Flag.withDescription("How long to inject faults, such as 60s or 10m; 60s by default"),
     Flag.withDefault(60_000)
   ),
   faults: Flag.String("faults").pipe(
@@ -51,7 +51,7 @@ const flags = {
   ),
   seed: Flags.intAtLeast("seed", 0).pipe(
     Flag.withDescription(
-      "Chooses the order of the faults, their nodes and what the clients do; random by default. The times differ from run to run"
+      "Determines the order of the faults, the nodes they hit and what the clients do; random by default. Timing still varies from run to run"
     ),
     Flag.optional
   ),
@@ -69,14 +69,14 @@ export const chaos = Command.make(
     )
     if (!json) yield* Console.log(`${nodes} nodes, seed ${seed}, faults: ${faults.join(", ")}`)
     const run = yield* Chaos.run({ api, plan, seed, faults, durationMillis: duration, isQuiet: json }).pipe(
-      Effect.mapError(({ message }) => fail(`${message}\nThe logs of the nodes are ${directory}/*.log`))
+      Effect.mapError(({ message }) => fail(`${message}\nThe nodes' logs are ${directory}/*.log`))
     )
     const report = Report.make(run)
     yield* Console.log(json ? Report.toJson(report) : Report.describe(report))
     if (report.verdict === "linearizable") return
     yield* saveHistory(`${directory}/history.ndjson`, run)
     return yield* fail(
-      `${Report.describeFailure(report)}\nThe calls of all clients are in ${directory}/history.ndjson, the logs of the nodes beside it`
+      `${Report.describeFailure(report)}\nAll client calls are in ${directory}/history.ndjson, next to the nodes' logs`
     )
   }, Effect.scoped)
 ).pipe(

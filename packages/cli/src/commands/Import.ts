@@ -38,7 +38,7 @@ const flags = {
   ),
   migrations: Flags.intAtLeast("migrations", 1).pipe(
     Flag.withDescription(
-      "With --sqlite: how many of the machine's migrations the database has had; they are not run again"
+      "With --sqlite: how many of the machine's migrations were already applied to the database; they are not run again"
     ),
     Flag.optional
   ),
@@ -61,7 +61,7 @@ const signIn = Effect.fnUntraced(function* (etcd: EtcdClient.EtcdClient, user: U
   const password = Redacted.value(yield* UserFlag.passwordOf(user))
   const { token } = yield* Effect.mapError(
     etcd.call("Authenticate", { name: user.name, password }),
-    ({ message }) => fail(`Cannot authenticate at etcd: ${message}`)
+    ({ message }) => fail(`Cannot authenticate with etcd: ${message}`)
   )
   yield* Console.error(
     "Users and roles are not copied: add them to the new cluster, and enable its authentication"
@@ -106,10 +106,10 @@ const importSqlite = Effect.fnUntraced(function* (database: string, input: Input
   const machine = Option.getOrElse(input.machine, () => "")
   const migrations = Option.getOrUndefined(input.migrations)
   if (machine === "")
-    return yield* misuse("--sqlite needs --machine NAME, the name that SqlMachine.Service gets")
+    return yield* misuse("--sqlite needs --machine NAME, the name passed to SqlMachine.Service")
   if (migrations === undefined)
     return yield* misuse(
-      "--sqlite needs --migrations N, the number of the machine's migrations that the database has had"
+      "--sqlite needs --migrations N, the number of the machine's migrations already applied to the database"
     )
   yield* BackupFile.refuseOverwriting(file)
   const directory = (yield* Path.Path).dirname(file)
@@ -152,7 +152,7 @@ export const importCommand = Command.make(
 ).pipe(
   Command.withDescription(
     "Copy the keys and leases of an etcd cluster, at one revision, or a SQLite database into a backup file. `effect-raft restore` makes a new " +
-      "cluster from it, in which keys keep their revisions and new ones are higher. Stop the writers first: later writes are not copied. The " +
+      "cluster from it, in which keys keep their revisions and new revisions are higher. Stop the writers first: later writes are not copied. The " +
       "source is not changed. Exit codes: 0 done; 1 the source cannot be read or is rejected, or the file cannot be written; 2 wrong usage."
   ),
   Command.withShortDescription("Copy an etcd cluster or a SQLite file into a backup")

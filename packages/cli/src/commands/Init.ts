@@ -136,8 +136,8 @@ const readFiles = Effect.fnUntraced(function* (packages: string | undefined, use
     const file = NodePath.resolve(packages, archive)
     if (!(yield* fs.exists(file)))
       return yield* fail(
-        `${file} does not exist; nothing was written. To make the archives, run \`pnpm packages\` in ` +
-          "the repository of effect-raft, or name its directory `packed` with --packages"
+        `${file} does not exist; nothing was written. To build the archives, run \`pnpm packages\` in ` +
+          "the effect-raft repository, or point --packages at its `packed` directory"
       )
     files.set(NodePath.join("vendor", archive), yield* fs.readFile(file))
   }
@@ -153,7 +153,7 @@ const handler = Effect.fnUntraced(
     const existing = yield* Effect.filter(files.keys(), (name) => fs.exists(NodePath.join(directory, name)))
     if (existing.length > 0)
       return yield* fail(
-        `${directory} already has ${existing.slice(0, 3).join(", ")}; nothing was written. Name a new or empty directory`
+        `${directory} already has ${existing.slice(0, 3).join(", ")}; nothing was written. Choose a new or empty directory`
       )
     for (const [name, bytes] of files) {
       const file = NodePath.join(directory, name)
@@ -167,7 +167,7 @@ const handler = Effect.fnUntraced(
       [
         `Wrote a ticket shop to ${directory}.`,
         ...(userNode === undefined ? [note] : []),
-        "Run there, with npm or pnpm:",
+        "In that directory, run (with npm or pnpm):",
         "",
         "  npm install",
         "  npm run dev       one node with hot reload, at http://127.0.0.1:3000",
@@ -189,12 +189,12 @@ export const init = Command.make(
   "init",
   {
     directory: Argument.String("DIRECTORY").pipe(
-      Argument.withDescription("Where to write it; created if needed")
+      Argument.withDescription("The project's directory; created if needed")
     ),
     packages: Flag.String("packages").pipe(
       Flag.withMetavar("DIRECTORY"),
       Flag.withDescription(
-        "Copy the archives that `pnpm packages` has made into the project. By default the packages come from where this command came from: a registry, or such archives"
+        "Copy the archives built by `pnpm packages` into the project. By default the packages come from the same source as this command: a registry, or such archives"
       ),
       Flag.optional
     )
@@ -202,8 +202,8 @@ export const init = Command.make(
   handler
 ).pipe(
   Command.withDescription(
-    "Write a small, complete application: a ticket shop with SQLite, a timer, jobs, sessions, an HTTP API, a live React page, tests and a Helm chart. " +
+    "Create a small, complete application: a ticket shop with SQLite, a timer, jobs, sessions, an HTTP API, a live React page, tests and a Helm chart. " +
       "It never overwrites a file. Exit codes: 0 written; 1 a file exists or cannot be written, or the packages are missing; 2 wrong usage."
   ),
-  Command.withShortDescription("Write a new application")
+  Command.withShortDescription("Create a new application")
 )

@@ -147,7 +147,7 @@ const about = ({ directory, owner, ids, lastOpenedBy, log }: InspectionReport): 
 const idsOf = ({ cluster, storeId }: NonNullable<InspectionReport["ids"]>): ReadonlyArray<string> => [
   `store id: ${storeId}`,
   ...(cluster === null
-    ? ["cluster id: none; the node belongs to no cluster yet"]
+    ? ["cluster id: none; the node does not belong to a cluster yet"]
     : [
         `cluster id: ${cluster.id}${cluster.isCreated ? "" : "; not all bootstrap members have confirmed it"}`,
         `first members: ${MembersText.of(cluster.membership)}`
@@ -176,7 +176,7 @@ const ofVerdict = ({ stateFiles, verdict }: InspectionReport): string => {
     case "Sound":
       return stateFiles.length === 0
         ? "intact; a node can start on it"
-        : "the log is intact; a node can start on it if the files of its state are too"
+        : "the log is intact; a node can start on it if its state files are intact too"
     case "TornTail":
       return `intact, except for an incomplete write, on which no acknowledged write depends: a node would remove ${verdict.bytes} bytes at byte ${verdict.offset} of ${verdict.file}`
     case "Damaged":

@@ -28,7 +28,7 @@ const parameters = {
   value: Argument.String("value").pipe(
     Argument.withDescription(
       "The value as text; - reads it from standard input. " +
-        "Write -- before a value that starts with a dash, after all flags: put -e URL KEY -- --help"
+        "Put -- before a value that starts with a dash, after all flags: put -e URL KEY -- --help"
     ),
     Argument.optional
   ),
@@ -95,7 +95,7 @@ const collect = (
 
 const tooLarge = (name: string) =>
   misuse(
-    `${name} has more than ${defaultMaxValueBytes} bytes, the largest value allowed; nothing was written`
+    `${name} has more than ${defaultMaxValueBytes} bytes, the maximum size of a value; nothing was written`
   )
 
 export const remove = Command.make(
@@ -104,7 +104,7 @@ export const remove = Command.make(
     ...EndpointFlags.httpNodes,
     ...KeyFlags.keyOrPrefix,
     all: Flag.Boolean("all").pipe(
-      Flag.withDescription('Needed with --prefix "", which removes all keys'),
+      Flag.withDescription('Required with --prefix "", which removes all keys'),
       Flag.withDefault(false)
     ),
     json: Flags.json('Print {"deleted":N}, the number of keys')
@@ -132,10 +132,10 @@ export const remove = Command.make(
       : KeyFlags.checkKeyOrPrefix(input)
   ),
   Command.withDescription(
-    "Remove a key and its value, or all keys with a prefix. More than some thousand keys are removed in several steps. " +
+    "Remove a key and its value, or all keys with a prefix. Ranges of more than a few thousand keys are removed in several steps. " +
       writerCodesHelp
   ),
-  Command.withShortDescription("Remove a key, or all with a prefix")
+  Command.withShortDescription("Remove a key, or all keys with a prefix")
 )
 
 export const get = Command.make(
@@ -145,7 +145,7 @@ export const get = Command.make(
     ...KeyFlags.keyOrPrefix,
     consistency: Flag.Literals("consistency", ["linearizable", "stale"]).pipe(
       Flag.withDescription(
-        "stale reads the state of the node that you ask, which may be old; linearizable by default"
+        "stale reads the contacted node's local state, which may be out of date; linearizable by default"
       ),
       Flag.withDefault("linearizable")
     ),
@@ -154,8 +154,8 @@ export const get = Command.make(
       Flag.withDefault(false)
     ),
     json: Flags.json(
-      "Print a JSON object with key, value, revisions, version and lease; with --prefix one on each line. " +
-        "A value that is not UTF-8 is in base64 instead of value"
+      "Print a JSON object with key, value, revisions, version and lease; with --prefix, one per line. " +
+        "A value that is not UTF-8 appears in the field base64 instead of value"
     )
   },
   Effect.fnUntraced(function* (input) {
@@ -178,11 +178,11 @@ export const get = Command.make(
       : KeyFlags.checkKeyOrPrefix(input)
   ),
   Command.withDescription(
-    "Print a value to standard output, without a line feed at the end. With --prefix, print all keys and values, one on each " +
-      `line, separated by a tab, as they were at one moment. ${EntryText.help} ` +
+    "Print a value to standard output, without a trailing newline. With --prefix, print all keys and values, one per " +
+      `line, separated by a tab, as of a single point in time. ${EntryText.help} ` +
       "Exit codes: 0 done; 1 the key does not exist; 2 wrong usage; 3 no answer."
   ),
-  Command.withShortDescription("Read a value, or all with a prefix"),
+  Command.withShortDescription("Read a key, or all keys with a prefix"),
   Command.withExamples([
     { command: "effect-raft get --prefix config/", description: "All keys that begin with config/" }
   ])

@@ -39,7 +39,7 @@ const port = Flags.intAtLeast("port", 0).pipe(
   Flag.withDescription("The port on 127.0.0.1, 0 for any free one; 7200 by default"),
   Flag.filter(
     (port) => port < 65_536 && !Ports.isBlocked(port),
-    () => "a port up to 65535 to which browsers connect"
+    () => "a port up to 65535 that browsers do not block"
   ),
   Flag.withDefault(7_200)
 )
@@ -56,7 +56,7 @@ const serverAt = (address: Host.HostPort) =>
     Effect.mapError(({ cause }: ServeError) => {
       const isUsed = (cause as NodeJS.ErrnoException).code === "EADDRINUSE"
       const reason = isUsed ? "the port is in use. Choose another one with --port" : String(cause)
-      return fail(`Cannot listen at ${Host.formatHostPort(address)}: ${reason}`)
+      return fail(`Cannot listen on ${Host.formatHostPort(address)}: ${reason}`)
     })
   )
 
@@ -85,7 +85,7 @@ export const learn = Command.make(
         )
       )
       const url = HttpServer.formatAddress(server.address)
-      yield* Console.log(`${url} (Ctrl-C ends it)`)
+      yield* Console.log(`${url} (Ctrl-C to stop)`)
       if (yield* (yield* Stdio.Stdio).stdoutIsTerminal) openInBrowser(url)
       return yield* Effect.never
     },
@@ -96,7 +96,7 @@ export const learn = Command.make(
   )
 ).pipe(
   Command.withDescription(
-    "Show a page that explains Raft with stories, and on which you can try a cluster yourself. It runs in the browser; this " +
+    "Show a page that explains Raft with stories and lets you experiment with a cluster. It runs in the browser; this " +
       "command only serves its files, on 127.0.0.1. On a terminal it also opens the browser. Exit codes: 0 stopped by Ctrl-C " +
       "or SIGTERM; 1 the port is in use; 2 wrong usage."
   ),

@@ -1,4 +1,4 @@
-/** `effect-raft lock`: runs a command while this process has a lock. */
+/** `effect-raft lock`: runs a command while holding a lock. */
 import * as NodeOs from "node:os"
 import * as Lock from "@effect-raft/kv/Lock"
 import * as Console from "effect/Console"
@@ -19,15 +19,13 @@ const parameters = {
   ...EndpointFlags.httpNodes,
   ttlSeconds: Flags.secondsAtLeast("ttl", 1).pipe(
     Flag.withDescription(
-      "How long others wait after this process was killed or has lost its connection; 10 by default"
+      "How long others wait if this process is killed or loses its connection; 10 by default"
     ),
     Flag.withDefault(10)
   ),
   value: Flag.String("value").pipe(
     Flag.withMetavar("TEXT"),
-    Flag.withDescription(
-      "What others see as the holder; by default the name of this machine and the process id"
-    ),
+    Flag.withDescription("What others see as the holder; by default the host name and the process id"),
     Flag.withDefault(`${NodeOs.hostname()} ${process.pid}`)
   ),
   name: Argument.String("name").pipe(Argument.withDescription("The name of the lock"))
@@ -86,15 +84,15 @@ const runLocked = ({ command, name, ttlSeconds, value, waitSeconds, ...nodes }: 
 }
 
 const commandHelp =
-  "The command gets the signals that this process gets, and decides the exit code. EFFECT_RAFT_FENCING_TOKEN has a number that " +
-  "is higher than that of every earlier holder: systems that the command changes should refuse a lower one (docs/guides/store/locks.md). " +
-  "If this process is killed with SIGKILL, the command continues, although others can get the lock. " +
-  "In a terminal, signals of this process do not reach what the command has started: it has to stop that itself. "
+  "Signals are forwarded to the command, and its exit code is passed on. EFFECT_RAFT_FENCING_TOKEN holds a number that " +
+  "is higher than any earlier holder's: systems that the command writes to should reject lower tokens (docs/guides/store/locks.md). " +
+  "If this process is killed with SIGKILL, the command keeps running even though others can acquire the lock. " +
+  "In a terminal, signals from this process do not reach the command's children: the command must stop them itself. "
 
 const codesHelp =
-  "Exit codes: the command's own, if it exited by itself; 123 the lock was lost, and the command was stopped. " +
+  "Exit codes: the command's own, if it exited on its own; 123 the lock was lost, and the command was stopped. " +
   "The command never ran: 124 the lock was not free within --wait; 126 it cannot be executed; 127 it was not found; " +
-  "130 a signal has ended the wait; 125 any other reason."
+  "130 a signal interrupted the wait; 125 any other reason."
 
 export const lock = Command.make(
   "lock",
@@ -114,12 +112,12 @@ export const lock = Command.make(
   runLocked
 ).pipe(
   Command.withDescription(
-    "Wait for a lock, run a command, and release the lock. If the lock is lost, because the nodes cannot be reached, the command is stopped: " +
+    "Wait for a lock, run a command, and release the lock. If the lock is lost because the nodes cannot be reached, the command is stopped: " +
       `with SIGTERM, and then with SIGKILL. ${commandHelp}${codesHelp}`
   ),
-  Command.withShortDescription("Run a command while this process has a lock"),
+  Command.withShortDescription("Run a command while holding a lock"),
   Command.withExamples([
     { command: "effect-raft lock deploy -- ./deploy.sh", description: "One deployment at a time" },
-    { command: "effect-raft lock backup --wait 0 -- ./backup.sh", description: "Skip it if another one runs" }
+    { command: "effect-raft lock backup --wait 0 -- ./backup.sh", description: "Skip if already running" }
   ])
 )

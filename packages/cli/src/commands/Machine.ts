@@ -22,7 +22,7 @@ const remove = Command.make(
       Flag.withDescription("Show what would be deleted, and change nothing"),
       Flag.withDefault(false)
     ),
-    force: Flag.Boolean("force").pipe(Flag.withDescription("Do it"), Flag.withDefault(false)),
+    force: Flag.Boolean("force").pipe(Flag.withDescription("Delete the machine"), Flag.withDefault(false)),
     json: Flags.json('Print {"removed":NAME}, or with --dry-run the machine as in `status --json`')
   },
   Effect.fnUntraced(function* ({ dryRun, json, name, nodes }) {
@@ -46,12 +46,12 @@ const remove = Command.make(
       : Effect.void
   ),
   Command.withDescription(
-    "Delete a state machine with its state and its schedule on all nodes, for good. Its calls fail from then on, and its " +
-      "name cannot be used again. Run this while all nodes still have the machine in their list. " +
-      "Exit codes: 0 done, or it was removed before; 2 wrong usage, the machine is unknown, waiting or the last one, or this " +
+    "Permanently delete a state machine, with its state and schedule, on all nodes. Calls to it fail from then on, and its " +
+      "name cannot be reused. Run this while all nodes still have the machine in their list. " +
+      "Exit codes: 0 done, or already removed; 2 wrong usage, the machine is unknown, waiting or the last one, or this " +
       "client is not an operator; 3 no leader, and nothing has changed; 4 it may or may not have taken effect."
   ),
-  Command.withShortDescription("Delete a state machine for good")
+  Command.withShortDescription("Permanently delete a state machine")
 )
 
 const preview = Effect.fnUntraced(function* (nodes: Operator.Nodes, name: string, json: boolean) {
@@ -63,7 +63,7 @@ const preview = Effect.fnUntraced(function* (nodes: Operator.Nodes, name: string
     return yield* misuse(
       `The cluster has no active state machine ${name}; expected one of: ${kept.join(", ")}`
     )
-  if (kept.length === 0) return yield* misuse(`${name} is the only state machine of the cluster`)
+  if (kept.length === 0) return yield* misuse(`${name} is the cluster's only state machine`)
   yield* Console.log(
     json
       ? JSON.stringify(found)
@@ -87,14 +87,14 @@ const retryMigration = Command.make(
   Effect.fnUntraced(function* ({ json, name, nodes }) {
     const hadFailed = yield* Operator.use(nodes, (admin) => admin.retryMigration(name))
     const text = hadFailed
-      ? `cleared: the failed migration of ${name}\nnext: start a node with the release that has it`
+      ? `cleared: the failed migration of ${name}\nnext: start a node with the release that includes it`
       : `unchanged: ${name} has no failed migration`
     yield* Console.log(json ? JSON.stringify({ hadFailed }) : text)
   })
 ).pipe(
   Command.withDescription(
-    "Let a failed migration run again, after you have corrected the data. It runs when a node with it next starts. An edited " +
-      "migration runs without this. Exit codes: 0 done, or none had failed; 2 wrong usage, no such SQL machine, or this client " +
+    "Let a failed migration run again, after you have corrected the data. It runs the next time a node that includes it starts. An edited " +
+      "migration is retried automatically. Exit codes: 0 done, or none had failed; 2 wrong usage, no such SQL machine, or this client " +
       "is not an operator; 3 no leader, and nothing has changed; 4 it may or may not have taken effect."
   ),
   Command.withShortDescription("Let a failed migration run again")

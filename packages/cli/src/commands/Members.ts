@@ -24,14 +24,14 @@ const nodes = {
   timeoutMillis: Flags.intAtLeast("timeout", 1).pipe(
     Flag.withMetavar("MILLIS"),
     Flag.withDescription(
-      "How long to wait for a leader, and then for new members to get the log; 60000 by default"
+      "How long to wait for a leader, and then for new members to catch up; 60000 by default"
     ),
     Flag.withDefault(60_000)
   )
 }
 
 const codesHelp =
-  "Exit codes: 0 done; 1 refused, or new members do not have the log yet; 2 wrong usage; 3 no leader, and nothing has " +
+  "Exit codes: 0 done; 1 refused, or new members have not caught up yet; 2 wrong usage; 3 no leader, and nothing has " +
   "changed; 4 it may or may not have taken effect."
 
 const lookAt = "effect-raft member list"
@@ -51,7 +51,7 @@ const withLearners = <A>(
   const afterChange = ({ message }: CommandFailed) =>
     new CommandFailed({
       exitCode: outcomeUnknown,
-      message: `${place.nodeId} was added as a learner, and then: ${message}`
+      message: `${place.nodeId} was added as a learner, but then: ${message}`
     })
   return Effect.flatMap(addLearner(nodes, place, autoPromote), (isAdded) =>
     Effect.catchIf(rest, ({ exitCode }) => isAdded && exitCode === unavailable, afterChange)
@@ -74,9 +74,7 @@ const addLearner = Effect.fnUntraced(function* (nodes: Nodes, place: Place, auto
   }
   if (member.hasWrongStore === true) {
     yield* change(nodes, { _tag: "Demote", nodeId: place.nodeId, autoPromote })
-    yield* Console.log(
-      `${place.nodeId} has a different directory than before, and was added with it as a learner`
-    )
+    yield* Console.log(`${place.nodeId} has a different directory than before, and was re-added as a learner`)
     return true
   }
   if (member.membership === "learner" && autoPromote) {
@@ -120,7 +118,7 @@ const list = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    "Show the members. A voter counts for the majority; a learner only gets the log. While one set of voters replaces " +
+    "Show the members. A voter counts toward the majority; a learner only receives the log. While one set of voters replaces " +
       "another, new voters are joining and old ones are leaving. " +
       codesHelp
   ),
@@ -128,7 +126,7 @@ const list = Command.make(
 )
 
 const place = Flags.argument("name=host:port", Flags.memberPlace).pipe(
-  Argument.withDescription("The node and its address for the other nodes, such as n4=127.0.0.1:7004")
+  Argument.withDescription("The node and its peer address, such as n4=127.0.0.1:7004")
 )
 
 const add = Command.make(
@@ -153,7 +151,7 @@ const add = Command.make(
     )
 ).pipe(
   Command.withDescription(
-    "Add a node that was started to join (`join: true`, or `effect-raft serve --join`), or a voter that has lost its directory. It gets the log as a learner and then becomes a voter; " +
+    "Add a node that was started to join (`join: true`, or `effect-raft serve --join`), or a voter that has lost its directory. It catches up as a learner and then becomes a voter; " +
       "the command waits for that. " +
       codesHelp
   ),
@@ -171,7 +169,7 @@ const awaitVoter = Effect.fnUntraced(function* (nodes: Nodes, { address, nodeId 
   if (!isUnheard(yield* Operator.leaderStatus(nodes))) return
   if (Option.isNone(yield* Operator.waitFor(nodes, (status) => !isUnheard(status))))
     return yield* fail(
-      `${nodeId} is a voter already, but has not connected to the leader in ${nodes.timeoutMillis} ms. Start it, and if it has lost its directory, run this command again`
+      `${nodeId} is already a voter, but has not connected to the leader in ${nodes.timeoutMillis} ms. Start it, and if it has lost its directory, run this command again`
     )
 })
 
@@ -185,14 +183,14 @@ const becomesVoter = Effect.fnUntraced(function* (nodes: Nodes, nodeId: NodeId) 
   if (typeof member?.refusal === "string") {
     const standing =
       member.membership === "learner"
-        ? "It stays a learner without a vote until that is put right"
-        : "It is a voter already, but does not count while the nodes refuse each other"
-    return yield* fail(`${nodeId} gets no data: ${member.refusal}. ${standing}`)
+        ? "It stays a learner without a vote until that is fixed"
+        : "It is already a voter, but does not count while the nodes refuse each other"
+    return yield* fail(`${nodeId} is not receiving data: ${member.refusal}. ${standing}`)
   }
   if (Option.isNone(status)) {
     return yield* fail(
-      `${nodeId} is not a voter after ${nodes.timeoutMillis} ms. Unless it was added with --learner, it becomes one when it has ` +
-        `the log and a majority of the voters answers. Check that it was started to join (--join) and can be reached at its address`
+      `${nodeId} is still not a voter after ${nodes.timeoutMillis} ms. Unless it was added with --learner, it becomes one once it has ` +
+        `caught up and a majority of the voters respond. Check that it was started to join (--join) and can be reached at its address`
     )
   }
   yield* Console.log(`${nodeId} is a voter`)
@@ -219,7 +217,7 @@ const promote = simple(
 
 const demote = simple(
   "demote",
-  "Make a voter a learner. It still gets the log, but has no vote.",
+  "Make a voter a learner. It still receives the log, but has no vote.",
   (nodeId) => ({
     _tag: "Demote",
     nodeId
@@ -228,8 +226,8 @@ const demote = simple(
 
 const remove = simple(
   "remove",
-  "Remove a node from the cluster. It may be dead; if it still runs, stop it afterwards. " +
-    "If it is the leader, another one is elected.",
+  "Remove a node from the cluster. It may be dead; if it is still running, stop it afterwards. " +
+    "If it is the leader, a new leader is elected.",
   (nodeId) => ({ _tag: "Remove", nodeId })
 )
 
@@ -288,7 +286,7 @@ const replace = Command.make(
   Command.withDescription(
     "Replace one or more voters in one step, with joint consensus. The listed nodes are the voters afterwards, and all " +
       "other voters leave the cluster: the command shows them first, and you confirm them or name them with --remove. " +
-      "New nodes get the log as learners first. " +
+      "New nodes catch up as learners first. " +
       codesHelp
   ),
   Command.withShortDescription("Replace voters in one step")
@@ -304,11 +302,11 @@ const okToStop = Command.make("ok-to-stop", { ...EndpointFlags.httpNodes, node }
   )
 ).pipe(
   Command.withDescription(
-    "Ask whether the other voters would remain a working majority without a node, before a script stops it. The nodes must run with " +
-      "the autopilot. It reserves nothing, so stop one node at a time. " +
+    "Before a script stops a node, check whether the other voters would still form a working majority. The nodes must run with " +
+      "the autopilot. The check reserves nothing, so stop one node at a time. " +
       "Exit codes: 0 it can stop; 1 it should not, or it has no autopilot; 2 wrong usage; 3 no leader, or the node does not answer."
   ),
-  Command.withShortDescription("Ask whether a node can stop")
+  Command.withShortDescription("Check whether a node can stop")
 )
 
 export const member = Command.make("member").pipe(
@@ -322,7 +320,7 @@ export const transfer = Command.make(
   {
     ...EndpointFlags.httpNodes,
     to: Flags.nodeIdFlag("to").pipe(
-      Flag.withDescription("The new leader; by default the voter that has applied the most"),
+      Flag.withDescription("The new leader; by default the voter that has applied the most entries"),
       Flag.optional
     ),
     json: Flags.json('Print {"leader":NAME}')
@@ -335,10 +333,10 @@ export const transfer = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    "Transfer the leadership to another voter. Writes wait for at most an election timeout; if the other node does not " +
-      "take over in that time, the leader continues. A leader that is stopped with SIGTERM does this by itself. " +
-      "Exit codes: 0 done, or it is the leader already; 1 refused; 2 wrong usage; 3 no leader, and nothing has changed; " +
+    "Transfer leadership to another voter. Writes wait for at most an election timeout; if the other node does not " +
+      "take over in that time, the current leader stays. A leader that is stopped with SIGTERM does this automatically. " +
+      "Exit codes: 0 done, or it is already the leader; 1 refused; 2 wrong usage; 3 no leader, and nothing has changed; " +
       "4 not done in time, but it may still take effect."
   ),
-  Command.withShortDescription("Transfer the leadership")
+  Command.withShortDescription("Transfer leadership")
 )

@@ -1,4 +1,4 @@
-/** `effect-raft recover`: continues with one remaining node after a majority of the voters was lost for good. */
+/** `effect-raft recover`: continues with one surviving node after a majority of the voters was lost for good. */
 import * as Membership from "@effect-raft/core/Membership"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Console from "effect/Console"
@@ -15,10 +15,10 @@ import * as MembersText from "../output/MembersText.ts"
 
 const flags = {
   directory: Flags.directory.pipe(
-    Flag.withDescription("The directory of the remaining node with the longest log; the node must be stopped")
+    Flag.withDescription("The directory of the surviving node with the longest log; the node must be stopped")
   ),
   address: Flags.place("address").pipe(
-    Flag.withDescription("The node's address for other nodes; needed if its log does not have it"),
+    Flag.withDescription("The node's peer address; required if it is not in the log"),
     Flag.map((address) => Host.formatHostPort(address)),
     Flag.optional
   ),
@@ -26,7 +26,7 @@ const flags = {
     Flag.withDescription("Show what would be done, and change nothing"),
     Flag.withDefault(false)
   ),
-  force: Flag.Boolean("force").pipe(Flag.withDescription("Do it"), Flag.withDefault(false)),
+  force: Flag.Boolean("force").pipe(Flag.withDescription("Perform the recovery"), Flag.withDefault(false)),
   named: RemoveFlag.flag
 }
 
@@ -45,7 +45,7 @@ export const recover = Command.make(
     // The directory is not locked while the operator thinks, so its node may have run.
     if (namesOf(yield* run(true)) !== namesOf(planned))
       return yield* fail(
-        "Nothing was changed, because the members have changed meanwhile. Run the command again"
+        "Nothing was changed, because the members have changed in the meantime. Run the command again"
       )
     const recovery = yield* run(false)
     yield* Console.log(textOf(recovery, directory, false))
@@ -62,12 +62,12 @@ export const recover = Command.make(
       : Effect.void
   ),
   Command.withDescription(
-    "Use this only if a majority of the voters is lost for good. It makes one remaining node the only member of a new " +
+    "Use this only if a majority of the voters is permanently lost. It makes one surviving node the only member of a new " +
       "cluster, to which you can add nodes. Acknowledged writes may be lost, and writes that were not acknowledged may take " +
-      "effect. Compare the remaining nodes with `effect-raft inspect` first: take the one with the highest last term, and " +
-      "if several have that term, the one with the longest log. Revisions and fencing tokens continue above all that the lost cluster has issued. " +
+      "effect. Compare the surviving nodes with `effect-raft inspect` first: take the one with the highest last term, and " +
+      "if several have that term, the one with the longest log. Revisions and fencing tokens continue above any that the lost cluster issued. " +
       "It shows the members that it removes, and you confirm them or name them with --remove. " +
-      "Exit codes: 0 done; 1 the directory is in use or cannot be used, or you have declined; 2 wrong usage."
+      "Exit codes: 0 done; 1 the directory is in use or cannot be used, or you declined; 2 wrong usage."
   ),
   Command.withShortDescription("Continue with one node after a majority was lost")
 )
@@ -83,7 +83,7 @@ const namesOf = (recovery: FileAdmin.Recovery): string =>
 const warnings = [
   "acknowledged writes that are not in this log are lost",
   "writes in this log take effect even if they were never acknowledged",
-  "the node is a new cluster afterwards, and refuses the previous members and their clients",
+  "the node forms a new cluster, and refuses the previous members and their clients",
   "copy this directory before you start the node"
 ]
 

@@ -33,7 +33,7 @@ const flags = {
   ),
   directory: Flags.directory.pipe(
     Flag.withDescription(
-      "The node's directory; it must be empty or not exist. With --dev, the option `directory` of layerDev"
+      "The node's directory; it must be empty or not exist. With --dev, layerDev's `directory` option"
     ),
     Flag.optional
   ),
@@ -43,22 +43,20 @@ const flags = {
   ),
   members: Flags.membersIfAny,
   clusterName: Flags.name("cluster-name").pipe(
-    Flag.withDescription(
-      "The new cluster's name, the same on every node; that of the old cluster by default"
-    ),
+    Flag.withDescription("The new cluster's name, the same on every node; the old cluster's name by default"),
     Flag.optional
   ),
   continueAfter: Flag.Int("continue-after").pipe(
     Flag.withMetavar("SECONDS"),
     Flag.withDescription(
-      "The current time, from which revisions and fencing tokens continue. Several members need the same value: take " +
-        "`$(date +%s)` once, and give it to each within 30 minutes. A single member, and an import, can omit it"
+      "The current time, from which revisions and fencing tokens continue. All members need the same value: run " +
+        "`$(date +%s)` once, and pass it to each within 30 minutes. Optional for a single member or an import"
     ),
     Flag.optional
   ),
   paused: Flag.Boolean("paused").pipe(
     Flag.withDescription(
-      "Run no job, timer or cron until `effect-raft schedule resume`, which is what a staging copy needs. Give it for every member"
+      "Pause all jobs, timers and crons until `effect-raft schedule resume`, as a staging copy requires. Pass it for every member"
     ),
     Flag.withDefault(false)
   ),
@@ -71,7 +69,8 @@ type Input = Command.Command.Config.Infer<typeof flags>
 
 const findMistake = ({ dev, directory, members, nodeId }: Input): string | undefined => {
   const hasMembers = Object.keys(members).length > 0
-  if (dev) return hasMembers || Option.isSome(nodeId) ? "--dev takes no --node-id and no --member" : undefined
+  if (dev)
+    return hasMembers || Option.isSome(nodeId) ? "--dev cannot be used with --node-id or --member" : undefined
   return Option.isSome(directory) && Option.isSome(nodeId) && hasMembers
     ? Flags.validateMembers({ nodeId: nodeId.value, members })
     : "Give --directory, --node-id and --member, or --dev"
@@ -197,7 +196,7 @@ export const restore = Command.make(
       : Effect.fail(new CliError.ValidationError({ message: mistake }))
   }),
   Command.withDescription(
-    "Create the directory of a node of a new cluster from a backup. Do this for every member, with the same file and " +
+    "Create a node's directory for a new cluster from a backup. Do this for every member, with the same file and " +
       "the same --member and --continue-after flags. The new cluster can have the old name; nodes of the old cluster are refused. " +
       "Exit codes: 0 done; 1 the file or the directory cannot be used; 2 wrong usage."
   ),

@@ -37,7 +37,7 @@ const itemFlags = {
 
 const noSuchItem = (id: string) =>
   fail(
-    `The schedule has no item with the ID ${id}. It may have run already; see the column ID of \`${lookAt}\``
+    `The schedule has no item with the ID ${id}. It may have already run; see the ID column of \`${lookAt}\``
   )
 
 const exitCodesOfChanges = "3 no leader, and nothing has changed; 4 it may or may not have taken effect."
@@ -71,7 +71,7 @@ const list = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    "Print the scheduled commands, jobs and crons, the earliest first. TIME is when an item is due or has failed, in UTC. " +
+    "Print the scheduled commands, jobs and crons, earliest first. TIME is when an item is due or when it failed, in UTC. " +
       "Exit codes: 0 done; 2 wrong usage, an unknown machine or name, or this client is not an operator; 3 no leader."
   ),
   Command.withShortDescription("List scheduled commands, jobs and crons")
@@ -102,7 +102,7 @@ const show = Command.make(
     "Print one item with its last error and its payload, in which Redacted fields and bytes are hidden. " +
       "Exit codes: 0 done; 1 there is no such item; 2 wrong usage, or this client is not an operator; 3 no leader."
   ),
-  Command.withShortDescription("Show the payload and the last error of an item")
+  Command.withShortDescription("Show an item's payload and last error")
 )
 
 const formatDetails = (item: ScheduledItemDetails): string => {
@@ -190,18 +190,18 @@ const makeSwitch = <const Verb extends "pause" | "resume">(verb: Verb, descripti
 
 const pause = makeSwitch(
   "pause",
-  "Keep items from starting until `resume`, also after restarts. Running jobs finish. Without --machine and --name it " +
+  "Keep items from starting until `resume`, even across restarts. Running jobs finish. Without --machine and --name it " +
     "pauses everything, including the expiry of a store's leases."
 ).pipe(Command.withShortDescription("Keep scheduled items from starting"))
 
 const resume = makeSwitch(
   "resume",
-  "End the pause of --name, or every pause. What has become due meanwhile runs now, and a cron runs once."
+  "Lift the pause on --name, or all pauses. Items that became due in the meantime run now, and each cron runs once."
 ).pipe(Command.withShortDescription("Let paused items run"))
 
 export const schedule = Command.make("schedule").pipe(
   Command.withDescription(
-    "The crons of state machines, and the commands and jobs that they have scheduled with `meta.schedule`."
+    "Manage the state machines' crons, and the commands and jobs that they have scheduled with `meta.schedule`."
   ),
   Command.withShortDescription("List, retry, cancel and pause timers and jobs"),
   Command.withSubcommands([list, show, retry, cancel, pause, resume])

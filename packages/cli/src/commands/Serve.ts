@@ -29,7 +29,7 @@ const addressFlag = (name: string) =>
 const flags = {
   nodeId: Flags.name("node-id").pipe(
     Flag.withDescription(
-      "This node's name. No other node of the cluster may have it, and a new machine gets a new name. --member must list it, " +
+      "This node's name. It must be unique in the cluster, and a new machine needs a new name. --member must list it, " +
         "unless --join is given"
     ),
     optional
@@ -41,10 +41,10 @@ const flags = {
     optional
   ),
   listen: addressFlag("listen").pipe(
-    Flag.withDescription("The address to listen at for the other nodes"),
+    Flag.withDescription("The address to listen on for the other nodes"),
     optional
   ),
-  http: addressFlag("http").pipe(Flag.withDescription("The address to listen at for HTTP clients"), optional),
+  http: addressFlag("http").pipe(Flag.withDescription("The address to listen on for HTTP clients"), optional),
   httpUrl: Flags.httpUrl("http-url").pipe(
     Flag.withDescription(
       "The URL at which other nodes and clients reach --http; by default http://HOST:PORT, or https://HOST:PORT with certificates"
@@ -54,13 +54,13 @@ const flags = {
   allowedHosts: Flags.hostName("allowed-host").pipe(
     Flag.withDescription(
       "A host name that HTTP clients use for this node, besides localhost, IP addresses and the name in --http-url; can be " +
-        "given several times. Requests for other host names are refused (docs/reference/operating.md)"
+        "repeated. Requests for other host names are refused (docs/reference/operating.md)"
     ),
     Flag.atLeast(0)
   ),
   clients: addressFlag("clients").pipe(
     Flag.withDescription(
-      "The address to listen at for native clients (docs/guides/machines/remote-clients.md), which include `put`, `get`, `delete`, `watch` and `lock`. " +
+      "The address to listen on for native clients (docs/guides/machines/remote-clients.md), which include `put`, `get`, `delete`, `watch` and `lock`. " +
         "By default any free port on the host of --http"
     ),
     optional
@@ -72,7 +72,7 @@ const flags = {
   ),
   etcd: addressFlag("etcd").pipe(
     Flag.withDescription(
-      "The address to listen at for etcd's clients, with gRPC and JSON (docs/guides/store/etcd-api.md); none by default"
+      "The address to listen on for etcd clients, over gRPC and JSON (docs/guides/store/etcd-api.md); none by default"
     ),
     optional
   ),
@@ -85,15 +85,15 @@ const flags = {
   historyMebibytes: Flags.intBetween("history", 1, 1024).pipe(
     Flag.withMetavar("MIB"),
     Flag.withDescription(
-      "The memory for recent changes, from which watches continue and older revisions are read; 16 by default, at most 1,024. It is allocated as it is used"
+      "The memory for recent changes, from which watches resume and older revisions are read; 16 by default, at most 1,024. It is allocated on demand"
     ),
     Flag.withDefault(16)
   ),
   quotaMebibytes: Flags.intBetween("quota", 1, 2048).pipe(
     Flag.withMetavar("MIB"),
     Flag.withDescription(
-      "The size of all keys and values above which the store refuses new and larger ones; at most 2,048. The cluster has one quota, " +
-        "which the leader sets, so give all nodes the same value. Without the flag it stays as it is: 2,048 in a new cluster"
+      "The total size of keys and values above which the store rejects new keys and larger values; at most 2,048. The cluster has one quota, " +
+        "which the leader sets, so give all nodes the same value. Without this flag the quota is unchanged: 2,048 in a new cluster"
     ),
     optional
   ),
@@ -101,7 +101,7 @@ const flags = {
     Flag.withMetavar("URL"),
     Flag.withDescription(
       "Archive every write, so that any point in time can be restored (docs/guides/operate/backup.md): s3://BUCKET/PREFIX, or file:DIRECTORY that all " +
-        "nodes share. Empty nodes then create no cluster while the archive has a history of one. Give all nodes the same URL; none by default"
+        "nodes share. Empty nodes then refuse to create a cluster if the archive already holds a cluster's history. Give all nodes the same URL; none by default"
     ),
     optional
   ),
@@ -113,7 +113,7 @@ const flags = {
   restore: Flag.String("restore").pipe(
     Flag.withMetavar("HISTORY[@TIME]"),
     Flag.withDescription(
-      "If all bootstrap members are empty, restore this history of --archive: its latest state, or that at a time such as " +
+      "If all bootstrap members are empty, restore this history from --archive: its latest state, or the state at a time such as " +
         "2026-03-01T14:30:00Z or at an index. The waiting nodes log the name. A history is restored only once, so the flag can stay " +
         "(docs/guides/operate/restore.md)"
     ),
@@ -121,7 +121,7 @@ const flags = {
   ),
   members: Flags.membersIfAny.pipe(
     Flag.withDescription(
-      "A bootstrap member of the cluster and its address for the other nodes; once for each, including this node. " +
+      "A bootstrap member of the cluster and its peer address; repeat for each member, including this node. " +
         "After the cluster is created, its log decides which nodes are members, and this flag only sets addresses"
     )
   ),
@@ -133,7 +133,7 @@ const flags = {
   ),
   autopilot: Flag.Boolean("autopilot").pipe(
     Flag.withDescription(
-      "Make a node that comes back with an empty or an old directory a voter again (docs/guides/operate/autopilot.md). Give it to all nodes"
+      "Reinstate a node as a voter when it comes back with an empty or outdated directory (docs/guides/operate/autopilot.md). Set it on all nodes"
     ),
     optional
   ),
@@ -156,7 +156,7 @@ const flags = {
   tls: TlsFlags.flags("This node's"),
   insecure: Flag.Boolean("insecure").pipe(
     Flag.withDescription(
-      "Allow plain text to other machines, where it can be read and changed on the way. Without certificates and this flag, " +
+      "Allow unencrypted traffic to other machines, which can be read and modified in transit. Without certificates and this flag, " +
         "--listen, --http, --clients, --etcd and --member must be addresses of this machine"
     ),
     optional
@@ -164,15 +164,13 @@ const flags = {
   ...Flags.timing({ electionTimeout: undefined, heartbeatInterval: undefined, requestTimeout: undefined }),
   rootPassword: Flag.FileText("reset-root-password").pipe(
     Flag.withMetavar("FILE"),
-    Flag.withDescription(
-      "Set the password of the user root to the line in FILE (docs/guides/store/etcd-api.md)"
-    ),
+    Flag.withDescription("Set the root user's password to the line in FILE (docs/guides/store/etcd-api.md)"),
     Flag.map((text) => Redacted.make(text.replace(/\r?\n$/, ""))),
     optional
   ),
   stopWithStdin: Flag.Boolean("stop-with-stdin").pipe(
     Flag.withDescription(
-      "Stop when standard input ends, so that the node exits with the process that started it"
+      "Stop when standard input is closed, so that the node exits with the process that started it"
     ),
     Flag.withDefault(false)
   ),
@@ -211,8 +209,8 @@ export const serve = Command.make(
       "can hold these and all other options of a node as JSON, and flags override it (docs/guides/operate/run-a-cluster.md). " +
       "The node prints a line when it is ready, logs to standard error, and stops on Ctrl-C or " +
       "SIGTERM. SIGHUP reloads the certificates; SIGUSR1, SIGUSR2 and SIGALRM are ignored. Exit codes: 0 stopped; 1 failed, and a restart " +
-      "may help; 2 wrong usage or a wrong setting, so a restart does not help; 5 its state differs from that of a majority, so do not " +
-      "start it again with the same data."
+      "may help; 2 wrong usage or an invalid setting, so a restart will not help; 5 its state differs from the majority's, so do not " +
+      "restart it with the same data."
   ),
   Command.withShortDescription("Run one node"),
   Command.withExamples([
@@ -313,7 +311,7 @@ const validateFlagsAlone = (input: Input) => {
   if (missing.length > 0)
     return `Missing ${missing.join(", ")}. Give the node's options as flags, or as JSON in RAFT_OPTIONS (see \`effect-raft serve --help\`)`
   if (input.clients === undefined && input.clientsAt !== undefined)
-    return "--clients-at needs --clients, the address to listen at"
+    return "--clients-at needs --clients, the address to listen on"
   return (
     Flags.validateTiming({
       electionTimeoutMillis: input.electionTimeoutMillis ?? Flags.defaultTiming.electionTimeout,
@@ -350,11 +348,10 @@ const validatePorts = (input: Input) => {
   const listeners = listenersOf(input)
   for (const [place, [flag, address]] of listeners.entries()) {
     const twin = listeners.slice(0, place).find(([, other]) => other === address)
-    if (twin !== undefined)
-      return `${twin[0]} and ${flag} are both ${address}, but each needs a port of its own`
+    if (twin !== undefined) return `${twin[0]} and ${flag} are both ${address}, but each needs its own port`
   }
   return input.etcd === undefined && input.etcdUrl !== undefined
-    ? "--etcd-url needs --etcd, the address to listen at"
+    ? "--etcd-url needs --etcd, the address to listen on"
     : undefined
 }
 
@@ -362,7 +359,7 @@ const validatePorts = (input: Input) => {
 const validateWildcardAddress = (input: Input, node: Node.NodeOptions) => {
   const check = (name: "clients" | "etcd" | "http", advertised: string | undefined, cure: string) =>
     input[name] !== undefined && advertised === undefined && Node.isWildcard(input[name])
-      ? `--${name} ${input[name]} stands for all addresses of this machine, but other nodes and clients need one that they can reach: ` +
+      ? `--${name} ${input[name]} is a wildcard address, but other nodes and clients need one that they can reach: ` +
         `give it with ${cure}:${Host.hostPortFromStringUnsafe(input[name]).port}`
       : undefined
   return (
@@ -382,7 +379,7 @@ const validatePlainText = (input: Input, node: Node.NodeOptions) => {
   const outside = places.find(([, address]) => !isOnThisMachine(address))
   return outside === undefined
     ? undefined
-    : `${outside.join("")} is not an address of this machine, and plain text can be read and changed on the network: ` +
+    : `${outside.join("")} is not an address of this machine, and unencrypted traffic can be read and modified in transit: ` +
         `give --tls-cert, --tls-key and --tls-ca (docs/guides/operate/tls.md), or --insecure if the network can be trusted`
 }
 

@@ -18,7 +18,7 @@ import * as SimSettings from "../sim/SimSettings.ts"
 
 const flags = {
   seed: Flags.intAtLeast("seed", 0).pipe(
-    Flag.withDescription("The seed of the first run; the next runs use the following numbers"),
+    Flag.withDescription("The seed of the first run; later runs count up from it"),
     Flag.withDefault(1)
   ),
   runs: Flags.intAtLeast("runs", 1).pipe(
@@ -38,30 +38,30 @@ const flags = {
     Flag.optional
   ),
   duration: Flags.duration("duration").pipe(
-    Flag.withDescription("Virtual time of a run before the faults end; 5 to 20 seconds by default"),
+    Flag.withDescription("How long each run injects faults, in virtual time; 5 to 20 seconds by default"),
     Flag.optional
   ),
   rate: Flags.intAtLeast("rate", 1).pipe(
     Flag.withDescription(
-      "Operations of all clients in a virtual second; 5 to 100 by default, depending on the seed"
+      "Total client operations per virtual second; 5 to 100 by default, depending on the seed"
     ),
     Flag.optional
   ),
   heartbeat: Flags.intAtLeast("heartbeat", 1).pipe(
     Flag.withMetavar("MILLIS"),
-    Flag.withDescription("The interval of heartbeats; 100 by default"),
+    Flag.withDescription("The heartbeat interval; 100 by default"),
     Flag.optional
   ),
   faults: Flag.Literals("faults", SimSettings.faultKinds).pipe(
     Flag.withDescription(
-      "swarm: faults that depend on the seed; overload: rushes, slow handlers, slow disks and pauses; " +
+      "swarm: faults that depend on the seed; overload: load spikes, slow handlers, slow disks and pauses; " +
         "none: no faults, to measure the speed of the simulator; swarm by default"
     ),
     Flag.withDefault("swarm" as const)
   ),
   storage: Flag.Literals("storage", SimSettings.kinds).pipe(
     Flag.withDescription(
-      "The storage of the nodes: memory, the write-ahead log on simulated files (wal), or one of them, depending on the " +
+      "The nodes' storage: memory, the write-ahead log on simulated files (wal), or either, depending on the " +
         "seed (mixed); mixed by default"
     ),
     Flag.withDefault("mixed" as const)
@@ -74,25 +74,25 @@ const flags = {
     Flag.withDefault("mixed" as const)
   ),
   jobs: Flags.intAtLeast("jobs", 1).pipe(
-    Flag.withDescription("The number of concurrent runs; one for each CPU core by default"),
+    Flag.withDescription("The number of concurrent runs; one per CPU core by default"),
     Flag.optional
   ),
   trace: Flag.String("trace").pipe(
     Flag.withMetavar("FILE"),
     Flag.withDescription(
-      "Write the trace of the last or the failed run to FILE, a line for each message and decision"
+      "Write the trace of the last or the failed run to FILE, one line per message and decision"
     ),
     Flag.optional
   ),
   history: Flag.String("history").pipe(
     Flag.withMetavar("FILE"),
     Flag.withDescription(
-      "Write the calls of its clients and their results to FILE, as ndjson (docs/concepts/linearizability.md)"
+      "Write that run's client calls and their results to FILE, as ndjson (docs/concepts/linearizability.md)"
     ),
     Flag.optional
   ),
   untilFailure: Flag.Boolean("until-failure").pipe(
-    Flag.withDescription("Continue until a run fails, or --time is over"),
+    Flag.withDescription("Continue until a run fails, or --time is up"),
     Flag.withDefault(false)
   )
 }
@@ -134,7 +134,7 @@ export const sim = Command.make(
     "Run the key-value store on simulated clusters: the real code on virtual time, with faults that depend on a seed. " +
       "It checks the safety properties of the Raft paper after every step, that the clients' results are linearizable, and " +
       "that the cluster recovers at the end. The same seed gives the same run on any machine. " +
-      "Exit codes: 0 all checks passed; 1 a check failed, with the seed and the shortest schedule of faults; 2 wrong usage."
+      "Exit codes: 0 all checks passed; 1 a check failed, with the seed and the shortest fault schedule; 2 wrong usage."
   ),
   Command.withShortDescription("Simulate clusters with faults")
 )
@@ -167,7 +167,7 @@ const explain = (
     Effect.andThen(
       Effect.die(
         new Error(
-          `seed ${seed} failed on another thread and passes on this one: the run is not deterministic`
+          `seed ${seed} failed on another thread but passes on this one: the run is not deterministic`
         )
       )
     ),

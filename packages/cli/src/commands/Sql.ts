@@ -99,8 +99,8 @@ const printTop = (url: string, statements: ReadonlyArray<typeof Statement.Type>)
   const { origin } = new URL(url)
   const title =
     statements.length === 0
-      ? `The node at ${origin} has run no statement since it started; ask another with --endpoint`
-      : `Statements of the node at ${origin} since it started, by total time, with their plans`
+      ? `The node at ${origin} has not run any statements since it started; ask another with --endpoint`
+      : `Statements run by the node at ${origin} since it started, by total time, with their plans`
   return StandardOutput.printLine(
     [title, ...statements.slice(0, shownStatements).map(formatStatement)].join("\n\n")
   )
@@ -142,11 +142,11 @@ export const sql = Command.make(
     ),
     machine: Flag.String("machine").pipe(
       Flag.withMetavar("NAME"),
-      Flag.withDescription("The SQL machine, as in `effect-raft status`. Needed if there are several"),
+      Flag.withDescription("The SQL machine, as in `effect-raft status`. Required if there are several"),
       Flag.optional,
       Flag.map(Option.getOrUndefined<string>)
     ),
-    write: makeSwitch("write", "Allow the statement to change rows, and print how many it has changed"),
+    write: makeSwitch("write", "Allow the statement to change rows, and print how many it changed"),
     lines: makeSwitch(
       "lines",
       "With --write: run each line as a statement, in batches. If a line fails, all lines before it are applied, and no others"
@@ -162,7 +162,7 @@ export const sql = Command.make(
     if (lines && !write) return yield* misuse("--lines needs --write")
     if (top) {
       if (write || schema || argument !== "-")
-        return yield* misuse("--top takes no statement, no --write and no --schema")
+        return yield* misuse("--top cannot be used with a statement, --write or --schema")
       const [url] = nodes.endpoints
       const statements = yield* Operator.use(nodes, (admin) =>
         call({ admin, machine, url }, "~SqlTop", {}, Schema.Array(Statement))
@@ -170,7 +170,8 @@ export const sql = Command.make(
       return yield* json ? printJson(statements) : printTop(url, statements)
     }
     if (schema) {
-      if (write || argument !== "-") return yield* misuse("--schema takes no statement and no --write")
+      if (write || argument !== "-")
+        return yield* misuse("--schema cannot be used with a statement or --write")
       const statements = yield* Operator.use(nodes, (admin) =>
         call({ admin, machine }, "~SqlSchema", {}, Schema.Array(Schema.String))
       )
@@ -197,9 +198,9 @@ export const sql = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    "Run one statement on a SQL machine, under the rules and limits of its handlers. It only reads unless --write is given; " +
-      "only a migration changes the schema. The client must be an operator. Blobs and integers beyond 2^53 are printed as text. " +
-      "Exit codes: 0 done; 1 the statement has failed; 2 wrong usage, too expensive a query, or this client may not do it; " +
+    "Run one statement on a SQL machine, under the rules and limits of its handlers. It is read-only unless --write is given; " +
+      "only a migration can change the schema. The client must be an operator. Blobs and integers beyond 2^53 are printed as text. " +
+      "Exit codes: 0 done; 1 the statement failed; 2 wrong usage, the query is too expensive, or permission denied; " +
       "3 no leader, and nothing has changed; 4 the statement may or may not have been applied."
   ),
   Command.withShortDescription("Read or correct the rows of a SQL machine"),

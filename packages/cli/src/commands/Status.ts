@@ -64,14 +64,14 @@ export const status = Command.make(
       }
       const clockProblem = status === null ? undefined : describeClock(status.health)
       if (clockProblem !== undefined)
-        yield* Console.error(`effect-raft: the time is wrong on ${status?.nodeId}: ${clockProblem}`)
+        yield* Console.error(`effect-raft: the clock is wrong on ${status?.nodeId}: ${clockProblem}`)
       if (typeof status?.archive?.problem === "string")
         yield* Console.error(
           `effect-raft: ${status.nodeId} has a problem with the archive: ${status.archive.problem}`
         )
       if (status?.archive?.continuedMarker !== undefined)
         yield* Console.error(
-          `effect-raft: ${status.nodeId} reports that another cluster has restored the history of this one. Stop one of the two clusters. If you keep this one, delete ${status.archive.continuedMarker} from the archive`
+          `effect-raft: ${status.nodeId} reports that another cluster has restored this cluster's history. Stop one of the two clusters. If you keep this one, delete ${status.archive.continuedMarker} from the archive`
         )
     }
     if (answers.some(({ status }) => status?.health.migration !== undefined)) {
@@ -79,10 +79,10 @@ export const status = Command.make(
         ({ status }) => status?.role === "Leader" && !status.health.migration
       )
       const writes = hasLeaderFinished
-        ? "the leader runs no migration, so writes do not wait for it"
+        ? "the leader is not migrating, so writes are not blocked"
         : "writes wait until the leader has finished the migration"
       yield* Console.error(
-        `effect-raft: ${writes}. Let it run: a restart begins it again, and a rollback does not stop it`
+        `effect-raft: ${writes}. Let it run: a restart makes it start over, and a rollback does not stop it`
       )
     }
     const nodes = answers.flatMap(({ endpoint, status }) =>
@@ -91,20 +91,20 @@ export const status = Command.make(
     yield* Effect.mapError(Admin.checkSameCluster(nodes, clusterId), (error) => Operator.failureOf(error))
     if (answers.every(({ status }) => status === null)) {
       return yield* new CommandFailed({
-        message: "no node answers at these endpoints; name other nodes with --endpoint",
+        message: "no node answers at these endpoints; try other nodes with --endpoint",
         exitCode: unavailable
       })
     }
   })
 ).pipe(
   Command.withDescription(
-    "Show the state of the nodes at the endpoints and of the other members that they know. FSYNC is the duration of the last write to the log. " +
+    "Show the state of the nodes at the endpoints and of the other members they know of. FSYNC is the duration of the last write to the log. " +
       "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating, MigrationPending, Joining, WrongStore, Diverged or Contradicted (docs/guides/operate/monitoring.md); " +
-      "a node that runs a migration in another state shows both, as in Migrating+Checking. " +
+      "a node that is migrating while in another state shows both, as in Migrating+Checking. " +
       "RELEASE is the label of the node's release, and API a hash of the methods and jobs of its SQL machine. " +
-      "Then, from the leader, the index up to which each other member has stored and applied the log, and how many entries it is behind. " +
-      "Then what the autopilot is doing or waiting for. " +
-      "Then each state machine with its version or migrations, and its schedule. Only an operator sees the error of a failing job or a failed upgrade. " +
+      "Next comes the leader's view of how far each other member has stored and applied the log, and how many entries it is behind. " +
+      "That is followed by what the autopilot is doing or waiting for. " +
+      "Finally, each state machine is listed with its version or migrations, and its schedule. Only an operator sees the error of a failing job or a failed upgrade. " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
   ),
   Command.withShortDescription("Show the state of the nodes and state machines")
@@ -222,18 +222,18 @@ const formatAutopilot = (statuses: ReadonlyArray<Admin.Status>): ReadonlyArray<s
   if (autopilot === undefined) return []
   if (role !== "Leader") return ["Autopilot: it acts only on a leader, and none has answered"]
   return [
-    `Autopilot: nothing to do${autopilot.declared === null ? "" : `; declared are ${autopilot.declared.join(", ")}`}`
+    `Autopilot: nothing to do${autopilot.declared === null ? "" : `; declared members: ${autopilot.declared.join(", ")}`}`
   ]
 }
 
 const formatArchive = ({ archive }: Admin.Status): ReadonlyArray<string> => {
   if (archive === undefined) return []
-  if (archive.lagMillis === null) return ["Archive: no leader reports on it"]
+  if (archive.lagMillis === null) return ["Archive: no report from a leader"]
   if (archive.lagMillis === 0) return ["Archive: all writes are archived"]
   const age = `${(archive.lagMillis / 1000).toFixed(1)} s`
   return archive.isLagEstimated === true
     ? [`Archive: the new leader has not read it yet, so the writes of the last ${age} or more may be missing`]
-    : [`Archive: the oldest write that is not archived is ${age} old`]
+    : [`Archive: the oldest unarchived write is ${age} old`]
 }
 
 const heading = [
@@ -280,7 +280,7 @@ const rowOf = ({ endpoint, member, status }: Answer, colours: Colours.Colours): 
   return [
     endpoint ?? "unknown",
     nodeId,
-    members.find(({ id }) => id === nodeId)?.membership ?? "no member",
+    members.find(({ id }) => id === nodeId)?.membership ?? "not a member",
     colours.ofRole(term, role),
     colours.ofTerm(term, String(term)),
     leader ?? "none",
@@ -298,8 +298,8 @@ const isWaitingEmpty = ({ creationObstacle, members }: Admin.Status): boolean =>
 const describeProblem = ({ autopilot, health, members, nodeId }: Admin.Status): string => {
   if (health.state !== "NoLeader" || members.some(({ id }) => id === nodeId)) return describeHealth(health)
   if (autopilot?.declared?.includes(nodeId) === true)
-    return "it waits for the autopilot of the leader to add it"
+    return "it is waiting for the leader's autopilot to add it"
   return members.length === 0
-    ? "it waits to be added to a cluster (`effect-raft member add`)"
-    : "it is not a member, and no leader contacts it. If it was removed, stop it"
+    ? "it is waiting to be added to a cluster (`effect-raft member add`)"
+    : "it is not a member, and no leader is contacting it. If it was removed, stop it"
 }

@@ -24,7 +24,7 @@ const flags = {
   ),
   directory: Flags.directory.pipe(
     Flag.withDescription(
-      "The directory for data and logs. If it has data of a cluster, that cluster continues. By default .effect-raft"
+      "The directory for data and logs. If it already holds a cluster's data, that cluster is restarted. By default .effect-raft"
     ),
     Flag.optional
   ),
@@ -115,8 +115,8 @@ export const up = Command.make("up", { ...flags, program }, upHandler).pipe(
   Command.validate((input) => validateTiming(input)),
   Command.withDescription(
     "Start a cluster of processes on this machine, and show the URL and the state of each node. Ctrl-C stops all of them. " +
-      "A dashboard at port P+100, 7100 by default, shows the cluster in a browser, with buttons that break it and a switch for sample load. " +
-      "All listen on 127.0.0.1 only, without TLS: every account on this machine can use them. Exit codes: 0 stopped by Ctrl-C or SIGTERM; " +
+      "A dashboard on port P+100, 7100 by default, shows the cluster in a browser, with buttons that break it and a switch for sample load. " +
+      "Everything listens on 127.0.0.1 only, without TLS, so any user on this machine can connect. Exit codes: 0 stopped by Ctrl-C or SIGTERM; " +
       "1 a port is in use, the directory cannot be used, or all nodes have exited; 2 wrong usage."
   ),
   Command.withShortDescription("Start a cluster on this machine")

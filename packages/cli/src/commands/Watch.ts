@@ -27,12 +27,12 @@ export const watch = Command.make(
     after: Flags.intAtLeast("after", 0).pipe(
       Flag.withMetavar("REVISION"),
       Flag.withDescription(
-        "Begin after this revision, such as the last one that was printed before. By default it begins now"
+        "Start after this revision, such as the last one an earlier watch printed. By default the watch starts now"
       ),
       Flag.optional
     ),
     json: Flags.json(
-      'Print one JSON object for each revision: {"revision":N,"changes":[{"put":entry},{"delete":{"key":KEY}}]}'
+      'Print one JSON object per revision: {"revision":N,"changes":[{"put":entry},{"delete":{"key":KEY}}]}'
     )
   },
   Effect.fnUntraced(function* ({ after, json, ...input }) {
@@ -47,14 +47,14 @@ export const watch = Command.make(
 ).pipe(
   Command.validate((input) => KeyFlags.checkKeyOrPrefix(input)),
   Command.withDescription(
-    "Print the changes of a key, or of all keys with a prefix, until it is stopped: revision, put or delete, key and value, " +
-      `separated by tabs. ${EntryText.help} If a node stops, the command continues at the next one of --endpoint and leaves nothing out. ` +
-      "Exit codes: 0 stopped by Ctrl-C or SIGTERM; 1 no node still has all changes since --after (or since the last change that a slow reader took), " +
+    "Print the changes of a key, or of all keys with a prefix, until interrupted: revision, put or delete, key and value, " +
+      `separated by tabs. ${EntryText.help} If a node stops, the command resumes at the next --endpoint without missing a change. ` +
+      "Exit codes: 0 stopped by Ctrl-C or SIGTERM; 1 no node still has all changes since --after (or since the last change that a slow reader consumed), " +
       "or the cluster has not reached that revision; 2 wrong usage, or the cluster was replaced; " +
       "3 no node with a leader was found within --timeout."
   ),
   Command.withShortDescription("Follow changes"),
   Command.withExamples([
-    { command: "effect-raft watch --prefix config/", description: "Every change below config/" }
+    { command: "effect-raft watch --prefix config/", description: "Every change under config/" }
   ])
 )

@@ -45,7 +45,7 @@ const codeOf = (error: ActionError | InvalidOptions): number => {
 }
 
 const codesHelp = (failed: string, rest = "") =>
-  `Exit codes: 0 done; ${failed}2 wrong usage, or the nodes refuse this client; 3 no node could do it${rest}.`
+  `Exit codes: 0 done; ${failed}2 wrong usage, or the nodes refuse this client; 3 no node could serve the request${rest}.`
 
 const optional = <A>(flag: Flag.Flag<A>, description: string) =>
   flag.pipe(Flag.withDescription(description), Flag.optional, Flag.map(Option.getOrUndefined<A>))
@@ -64,14 +64,14 @@ const list = Command.make(
     state: optional(Flag.Literals("state", State.literals), "Only workflows in this state"),
     olderThan: optional(
       Flags.duration("older-than"),
-      "Only those that started at least this long ago, such as 2h"
+      "Only workflows that started at least this long ago, such as 2h"
     ),
     newerThan: optional(
       Flags.duration("newer-than"),
-      "Only those that started at most this long ago, such as 10m"
+      "Only workflows that started at most this long ago, such as 10m"
     ),
-    limit: optional(Flags.intBetween("limit", 1, 500), "The size of the page, up to 500; 50 by default"),
-    cursor: optional(Flags.intAtLeast("cursor", 0), "Continue after the page that has printed this cursor")
+    limit: optional(Flags.intBetween("limit", 1, 500), "The page size, up to 500; 50 by default"),
+    cursor: optional(Flags.intAtLeast("cursor", 0), "Continue after the page that printed this cursor")
   },
   Effect.fnUntraced(function* ({ json, nodes, ...options }) {
     const page = yield* use(nodes, ({ list }) => list(options))
@@ -131,10 +131,10 @@ const retry = Command.make(
     )
 ).pipe(
   Command.withDescription(
-    "Continue a failed workflow at the step that has failed, without waiting for its result. Completed steps are not repeated: " +
+    "Resume a failed workflow at the step that failed, without waiting for its result. Completed steps are not repeated: " +
       `if compensations have undone them, use --from-start. ${actionCodesHelp}`
   ),
-  Command.withShortDescription("Continue a failed workflow")
+  Command.withShortDescription("Resume a failed workflow")
 )
 
 const interrupt = Command.make("interrupt", action, (flags) =>
@@ -152,7 +152,7 @@ const remove = Command.make(
     ...action,
     force: toggle(
       "force",
-      "Delete the workflow even if it, a child or its parent has not ended. No compensations run"
+      "Delete the workflow even if it, a child or its parent has not finished. No compensations run"
     )
   },
   (flags) =>
@@ -161,14 +161,14 @@ const remove = Command.make(
     )
 ).pipe(
   Command.withDescription(
-    `Delete a workflow that has ended, with its steps, timers and children. Its key can then run again. ${actionCodesHelp}`
+    `Delete a finished workflow, with its steps, timers and children. Its key can then run again. ${actionCodesHelp}`
   ),
   Command.withShortDescription("Delete a workflow")
 )
 
 export const workflows = Command.make("workflows").pipe(
   Command.withDescription(
-    "The durable workflows of an application with @effect-raft/cluster. Its nodes must listen for clients (the option `clients`)."
+    "Manage the durable workflows of an application that uses @effect-raft/cluster. Its nodes must listen for clients (the `clients` option)."
   ),
   Command.withShortDescription("List, show, retry, interrupt and delete Effect's workflows"),
   Command.withSubcommands([list, show, retry, interrupt, remove]),

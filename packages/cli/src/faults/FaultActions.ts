@@ -35,7 +35,7 @@ export const make = (cluster: Cluster) => {
     const found = cluster.members.find(({ plan }) => plan.id === id)
     const ids = cluster.members.map(({ plan }) => plan.id).join(", ")
     return found === undefined
-      ? Effect.fail(fail(`${JSON.stringify(id)} is not a node of this cluster; there are ${ids}`))
+      ? Effect.fail(fail(`${JSON.stringify(id)} is not a node of this cluster; its nodes are ${ids}`))
       : Effect.succeed(found)
   }
 

@@ -81,7 +81,7 @@ const open = (): LinkGate => {
         Stream.splitLines,
         Stream.mapEffect((line) => decodeLine(line)),
         Stream.runForEach((nodes) => Effect.sync(() => void (cut = new Set(nodes)))),
-        Effect.catch((error) => Effect.logError(`Standard input ends here: ${error.message}`))
+        Effect.catch((error) => Effect.logError(`Stopped reading standard input: ${error.message}`))
       )
     )
   }

@@ -62,7 +62,7 @@ export const httpNodes = {
     Flag.map(Option.getOrUndefined<string>)
   ),
   timeoutMillis: millisAtLeast("timeout", 1).pipe(
-    Flag.withDescription("How long to retry, for all endpoints together; 10000 by default"),
+    Flag.withDescription("How long to retry, across all endpoints; 10000 by default"),
     Flag.withDefault(10_000)
   ),
   tls: TlsFlags.flags("This client's"),
@@ -82,7 +82,7 @@ export const nativeNodes = {
         parseAll(
           text,
           ClientEndpoint.is,
-          "the addresses of the nodes' option `clients`, such as raft://127.0.0.1:7201"
+          "addresses from the nodes' `clients` option, such as raft://127.0.0.1:7201"
         ),
       messageOf
     )

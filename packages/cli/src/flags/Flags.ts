@@ -30,7 +30,7 @@ const parsePlace = (text: string): Host.HostPort => {
   const address = parseAddress(text)
   if (!isEveryAddress(address)) return address
   throw new Error(
-    `an address that others can connect to, not ${Host.formatHost(address.host)}, which stands for all addresses of a machine`
+    `an address that others can connect to, not ${Host.formatHost(address.host)}, which is a wildcard address`
   )
 }
 
@@ -117,7 +117,7 @@ export const millisAtLeast = (flag: string, least: number) =>
 
 const parseDuration = (text: string): number => {
   const [, amount, unit] = /^(\d+(?:\.\d+)?)(ms|s|m|h)$/.exec(text) ?? []
-  if (amount === undefined || unit === undefined) throw new Error("a time such as 90s, 10m or 2h")
+  if (amount === undefined || unit === undefined) throw new Error("a duration such as 90s, 10m or 2h")
   return Number(amount) * { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 }[unit as "ms" | "s" | "m" | "h"]
 }
 
@@ -132,7 +132,7 @@ export const json = (description: string) =>
 const parseHostName = (text: string): string => {
   const name = Host.domainNameFromString(text)
   if (Result.isSuccess(name)) return name.success
-  throw new Error(`a host name without scheme and port, such as kv.example (${name.failure.message})`)
+  throw new Error(`a host name without a scheme or port, such as kv.example (${name.failure.message})`)
 }
 
 /** A flag that takes a host name. */
@@ -145,7 +145,7 @@ export const httpUrl = (flag: string) =>
     Flag.withMetavar("URL"),
     Flag.filter(
       (text) => isHttpUrl(text) && !["0.0.0.0", "[::]"].includes(new URL(text).hostname),
-      () => "an HTTP address, such as http://127.0.0.1:7101, to which others can connect"
+      () => "an HTTP address, such as http://127.0.0.1:7101, that others can connect to"
     )
   )
 
@@ -155,8 +155,7 @@ export const isHttpUrl = (text: string): boolean =>
 /** Reads the id of a lease. */
 const leaseId = (text: string): Lease.Id => {
   const id = Lease.parseId(text)
-  if (id === undefined)
-    throw new Error("the id of a lease in hexadecimal, as `etcdctl lease grant` prints it")
+  if (id === undefined) throw new Error("a lease id in hexadecimal, as `etcdctl lease grant` prints it")
   return id
 }
 
@@ -167,7 +166,7 @@ export const lease = Flag.String("lease").pipe(Flag.withMetavar("ID"), Flag.mapT
 export const membersIfAny = Flag.String("member").pipe(
   Flag.withMetavar("NAME=HOST:PORT"),
   Flag.withDescription(
-    "A node of the cluster and its address for the other nodes; once for each node, including this one"
+    "A node of the cluster and its peer address; repeat for each node, including this one"
   ),
   Flag.atLeast(0),
   Flag.mapTryCatch((texts) => parseMembers(texts), messageOf)
@@ -180,7 +179,7 @@ const parseMembers = (texts: ReadonlyArray<string>): Readonly<Record<string, str
     if (members.has(name)) throw new Error(`every node once, but ${name} is listed twice`)
     const twin = [...members].find(([, other]) => other === address)
     if (twin !== undefined)
-      throw new Error(`an address of its own for every node, but ${twin[0]} and ${name} share ${address}`)
+      throw new Error(`a different address for each node, but ${twin[0]} and ${name} share ${address}`)
     members.set(name, address)
   }
   return Object.fromEntries(members)
@@ -221,12 +220,12 @@ export const timing = <A extends number | undefined>(
 ) => ({
   electionTimeoutMillis: millisAtLeast("election-timeout", 20).pipe(
     Flag.withDescription(
-      "How long a follower waits for its leader before it starts an election: at least this time, and less than twice as long; 500 by default"
+      "How long a follower waits for its leader before it starts an election: at least this long, and less than twice as long; 500 by default"
     ),
     Flag.withDefault(defaults.electionTimeout)
   ),
   heartbeatIntervalMillis: millisAtLeast("heartbeat", 1).pipe(
-    Flag.withDescription("The interval of heartbeats, at most half of --election-timeout; 100 by default"),
+    Flag.withDescription("The heartbeat interval, at most half of --election-timeout; 100 by default"),
     Flag.withDefault(defaults.heartbeatInterval)
   ),
   requestTimeoutMillis: millisAtLeast("request-timeout", 1).pipe(

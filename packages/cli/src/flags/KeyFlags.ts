@@ -10,7 +10,7 @@ import { type CommandFailed, misuse } from "../ExitCode.ts"
 
 const argument = Argument.String("key").pipe(
   Argument.withDescription(
-    "The key, 1 to 4096 bytes. Write -- before a key that starts with a dash, after all flags"
+    "The key, 1 to 4096 bytes. Put -- before a key that starts with a dash, after all flags"
   )
 )
 

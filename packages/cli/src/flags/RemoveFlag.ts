@@ -10,7 +10,7 @@ import * as Flags from "./Flags.ts"
 
 export const flag = Flags.nodeIdFlag("remove").pipe(
   Flag.withDescription(
-    "A member that this command may remove; once for each. For any other, it asks at a terminal, and refuses without one"
+    "A member that this command may remove; can be repeated. For any other member, the command asks for confirmation, or fails if there is no terminal"
   ),
   Flag.atLeast(0)
 )
@@ -28,8 +28,8 @@ export const confirm = Effect.fnUntraced(function* (
   if (unnamed === "") return
   if (!(yield* TerminalCapabilities).canPrompt)
     return yield* misuse(
-      `Nothing was changed, because the removal of ${unnamed} is not confirmed, and there is no terminal to ask at. ` +
-        `If you intend it, repeat the command with ${ids.map((id) => `--remove ${id}`).join(" ")}`
+      `Nothing was changed, because the removal of ${unnamed} is not confirmed, and there is no terminal to prompt on. ` +
+        `To confirm, repeat the command with ${ids.map((id) => `--remove ${id}`).join(" ")}`
     )
   const isConfirmed = yield* Prompt.run(Prompt.Confirm({ message: `Remove ${ids.join(", ")}?` })).pipe(
     Effect.catchTag("QuitError", () => Effect.succeed(false))

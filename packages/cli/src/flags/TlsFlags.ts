@@ -30,7 +30,7 @@ export const withoutVariables = Object.fromEntries(Object.values(variables).map(
 export const flags = (owner: string) => ({
   certificate: file("tls-cert", `${owner} certificate, in PEM (docs/guides/operate/tls.md)`),
   key: file("tls-key", "The private key of --tls-cert, in PEM, without a passphrase"),
-  authority: file("tls-ca", "The certificates of the authorities to trust, in PEM")
+  authority: file("tls-ca", "The CA certificates to trust, in PEM")
 })
 
 export interface Flags {

@@ -35,7 +35,7 @@ export const flag = Flag.String("user").pipe(
 )
 
 const fromEnvironment = Effect.mapError(Config.Redacted("EFFECT_RAFT_PASSWORD"), () =>
-  misuse("--user has no password: write NAME:PASSWORD, or set EFFECT_RAFT_PASSWORD")
+  misuse("--user has no password: use NAME:PASSWORD, or set EFFECT_RAFT_PASSWORD")
 )
 
 export const passwordOf = ({ password }: User): Effect.Effect<Redacted.Redacted, CommandFailed> =>

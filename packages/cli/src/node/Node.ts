@@ -146,8 +146,8 @@ const resetRootPassword = (password: Redacted.Redacted) =>
     }),
     Effect.matchEffect({
       onSuccess: () =>
-        Effect.logWarning("The password of root is set. Remove --reset-root-password and its file"),
-      onFailure: ({ message }) => Effect.logError(`The password of root is not set: ${message}`)
+        Effect.logWarning("The root password has been set. Remove --reset-root-password and its file"),
+      onFailure: ({ message }) => Effect.logError(`The root password could not be set: ${message}`)
     }),
     Effect.annotateLogs({ fiber: "rootPassword" }),
     Effect.forkScoped,

@@ -18,7 +18,7 @@ const untilFilesAreIdle = Effect.repeat(
 
 const killProcess = Effect.andThen(
   Effect.logError(
-    `A file operation has not returned for ${graceMillis} ms, so the node exits without closing its files. Check the disk`
+    `A file operation has not returned for ${graceMillis} ms, so the node is exiting without closing its files. Check the disk`
   ),
   Effect.sync(() => {
     process.kill(process.pid, "SIGKILL")

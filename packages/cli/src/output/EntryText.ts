@@ -22,4 +22,4 @@ export const ofChange = (change: Change): string =>
 
 /** For `--help` of the commands that print several entries. */
 export const help =
-  "Text with line breaks or tabs, and a key that is not UTF-8, is printed as a JSON string. For a value that is not UTF-8, only the size is printed. Use --json to see everything."
+  "Text with line breaks or tabs, or a key that is not UTF-8, is printed as a JSON string. For a value that is not UTF-8, only the size is printed. Use --json to see everything."

@@ -42,7 +42,7 @@ export const formatRunning = (nodes: ReadonlyArray<Node>): string => {
     )?.pendingUpgrade
     if (pending === undefined || (state !== "Waiting" && pending.version <= version)) return []
     return Table.sanitize(
-      `${name}: version ${pending.version} waits for ${pending.waitingFor.join(", ")}; every member must be up and support it`
+      `${name}: version ${pending.version} is waiting for ${pending.waitingFor.join(", ")}; every member must be up and support it`
     )
   }
   return [
@@ -80,7 +80,7 @@ const formatMigrations = ({ migrations, name, state }: MachineStatus): ReadonlyA
     `migrations applied: ${applied}${lastName === null ? "" : `, up to ${lastName}`}`,
     ...failed.map(
       (failure) =>
-        `migration ${failure.position}${failure.name === null ? "" : ` (${failure.name})`} has failed, and changed nothing: ` +
+        `migration ${failure.position}${failure.name === null ? "" : ` (${failure.name})`} failed and changed nothing: ` +
         (failure.error ?? "its error is not shown")
     )
   ].map((line) => Table.sanitize(`${name}: ${line}`))
@@ -96,7 +96,7 @@ const formatFailedUpgrade = ({ failedUpgrade: failed, name }: MachineStatus): Re
     ? []
     : [
         Table.sanitize(
-          `${name}: the upgrade to version ${failed.version} has failed, and changed nothing: ` +
+          `${name}: the upgrade to version ${failed.version} failed and changed nothing: ` +
             (failed.error ?? "the leader's log has the error")
         )
       ]
@@ -114,7 +114,7 @@ const formatFailing = ({
     ? []
     : [
         Table.sanitize(
-          `failing jobs of ${name}: ${failingJobs}; attempt ${job.attempts} of ${job.name} (${job.id}) has failed: ` +
+          `failing jobs of ${name}: ${failingJobs}; attempt ${job.attempts} of ${job.name} (${job.id}) failed: ` +
             (job.lastError ?? "its error is not shown")
         )
       ]
@@ -156,7 +156,7 @@ export const formatStored = (
         ? `${name}, version ${version}`
         : `${name}, migrations applied: ${Math.max(migrations.hashes.length, migrations.imported ?? 0)}`
     ),
-    ...names.filter((name) => !known.has(name)).map((name) => `${name}, in no snapshot yet`),
+    ...names.filter((name) => !known.has(name)).map((name) => `${name}, not in a snapshot yet`),
     ...removed.map(({ index, name }) => `${name}, removed at index ${index}`)
   ]
     .map((line) => Table.sanitize(`machine: ${line}`))

@@ -148,7 +148,7 @@ const check = (watchers: ReadonlyArray<Watcher>, expected: Streams): Effect.Effe
       model = yield* modelOf(expected)
     }
     for (const watcher of watchers) {
-      const problem = isBehind(watcher) ? "it lacks the last changes" : checkWatcher(watcher, model)
+      const problem = isBehind(watcher) ? "it is missing the latest changes" : checkWatcher(watcher, model)
       if (problem !== undefined) return `the watch of ${JSON.stringify(watcher.range.keys)}: ${problem}`
     }
     return undefined

@@ -73,7 +73,7 @@ it.live("status names a running migration beside the node's other state, and say
     )
     expect(outputLines.join("\n")).toMatch(/ n1 .*Migrating\+Checking/)
     expect(errorLines.join("\n")).toMatch(
-      /n1 is migrating: it has been running migration 2 of app\/Notes for 1m 5s, and it has not yet compared[^]*a restart begins it again/
+      /n1 is migrating: it has been running migration 2 of app\/Notes for 1m 5s, and it has not yet compared[^]*a restart makes it start over/
     )
   })
 )

@@ -33,6 +33,6 @@ it.effect("a batch whose outcome is unknown is not sent again, and the error nam
   Effect.gen(function* () {
     const { applied, message } = yield* failAtLine600(outcomeUnknown)
     expect(applied.flat()).toEqual(lines.slice(0, 500))
-    expect(message).toContain("Lines 501 to 750 are either all applied or not at all")
+    expect(message).toContain("Lines 501 to 750 were applied either in full or not at all")
   })
 )

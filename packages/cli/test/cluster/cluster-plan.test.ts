@@ -80,7 +80,7 @@ layer(NodeServices.layer, { excludeTestServices: true })("the plan of a director
       const directory = yield* temporaryDirectory
       yield* fs.writeFileString(`${directory}/cluster.json`, "{")
       const error = yield* Effect.flip(ClusterPlan.resolve({ directory }, from20000))
-      expect(error.message).toContain(`${join(directory, "cluster.json")} is not the plan of a cluster`)
+      expect(error.message).toContain(`${join(directory, "cluster.json")} is not a cluster plan`)
       expect(yield* fs.readFileString(`${directory}/cluster.json`)).toBe("{")
     })
   )

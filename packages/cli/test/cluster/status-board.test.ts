@@ -100,11 +100,11 @@ describe("the board", () => {
   it("names the leader, and says how many nodes may still fail", () => {
     const [n1, n2, n3] = [running("n1"), running("n2"), running("n3")]
     expect(StatusBoard.headlineOf([n1, n2, n3])).toBe("n1 leads. One more node may fail.")
-    expect(StatusBoard.headlineOf([n1, n2, ended("n3", "SIGKILL")])).toBe("n1 leads. No more node may fail.")
-    expect(StatusBoard.headlineOf([ended("n1", "SIGKILL"), n2, n3])).toBe("No node leads.")
+    expect(StatusBoard.headlineOf([n1, n2, ended("n3", "SIGKILL")])).toBe("n1 leads. No more nodes may fail.")
+    expect(StatusBoard.headlineOf([ended("n1", "SIGKILL"), n2, n3])).toBe("There is no leader.")
     // n3 has yet to copy the log.
     expect(StatusBoard.headlineOf([running("n1", 20_000), running("n2", 19_000), n3])).toBe(
-      "n1 leads. No more node may fail."
+      "n1 leads. No more nodes may fail."
     )
   })
 
@@ -136,7 +136,7 @@ describe("the board", () => {
 
 it("a cluster without a leader says which of its nodes were killed", () => {
   expect(StatusBoard.noLeaderMessage([running("n1"), ended("n2", "SIGKILL")])).toBe(
-    "n1, n2 have no common leader after 15 s; n2 has ended: killed by SIGKILL"
+    "n1, n2 have not agreed on a leader after 15 s; n2 has ended: killed by SIGKILL"
   )
 })
 

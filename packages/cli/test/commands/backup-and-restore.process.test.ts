@@ -68,7 +68,7 @@ describe("a backup", () => {
     Effect.gen(function* () {
       const { file, node, place } = yield* smallBackup
       const before = NodeFs.readFileSync(file)
-      expectRefused(yield* run(["backup", file, "-e", place.url]), 1, /exists already; nothing was changed/)
+      expectRefused(yield* run(["backup", file, "-e", place.url]), 1, /already exists; nothing was changed/)
       expect(NodeFs.readFileSync(file)).toEqual(before)
       const other = `${file}.other`
       yield* node.stop

@@ -64,7 +64,7 @@ scenario("status tells an operator why a migration has failed, until the operato
     yield* Effect.gen(function* () {
       yield* add
       expect((yield* run(["status", "-e", place!.url, ...Patient.clientFlags])).outputLines.join()).toMatch(
-        /migrations applied: 1\n.*migration 2 \(unique\) has failed.*UNIQUE constraint failed: notes.text/
+        /migrations applied: 1\n.*migration 2 \(unique\) failed.*UNIQUE constraint failed: notes.text/
       )
       // Everyone may ask for this, and an error may contain data.
       const open: unknown = yield* Effect.promise(() =>

@@ -190,7 +190,7 @@ describe("the commands of a client", () => {
         3,
         [
           expect.stringMatching(`^effect-raft: ${gone.url} does not answer: .*ECONNREFUSED`),
-          "effect-raft: no node answers at these endpoints; name other nodes with --endpoint"
+          "effect-raft: no node answers at these endpoints; try other nodes with --endpoint"
         ]
       ])
       const write = yield* InProcess.run(["put", "k", "v", "--endpoint", gone.url, "--timeout", "1000"])

@@ -38,7 +38,9 @@ describe("effect-raft member", () => {
 
         yield* Http.awaitReady(first!.url)
         expect((yield* cli("put", "k", "v")).code).toBe(0)
-        expect((yield* cli("status")).errorLines.join()).toContain("n2 is unhealthy: it waits to be added")
+        expect((yield* cli("status")).errorLines.join()).toContain(
+          "n2 is unhealthy: it is waiting to be added"
+        )
         const added = yield* cli("member", "add", at("n2"))
         expect([added.code, added.errorLines]).toEqual([0, []])
         expect(added.outputLines.slice(0, 2)).toEqual(["n2 was added as a learner", "n2 is a voter"])
@@ -129,7 +131,7 @@ describe("effect-raft member", () => {
       yield* InProcess.run(["member", "remove", "n2", "--endpoint", first.url])
       yield* until(
         Effect.map(InProcess.run(["status", "-e", second.url]), ({ outputLines }) =>
-          outputLines.join().includes("no member")
+          outputLines.join().includes("not a member")
         )
       )
       yield* Effect.andThen(kept!.stop, removed!.stop)
@@ -191,7 +193,9 @@ describe("effect-raft member", () => {
         const { code, errorLines } = yield* InProcess.run(["member", ...args, "--endpoint", places[0]!.url])
         expect([code, errorLines.join()]).toEqual([
           1,
-          expect.stringMatching(/n2 .*gets no data: node n\d belongs to cluster \w+, node n\d to cluster/)
+          expect.stringMatching(
+            /n2 .*is not receiving data: node n\d belongs to cluster \w+, node n\d to cluster/
+          )
         ])
       }
     })

@@ -88,7 +88,7 @@ scenario("sql explains a mistake, which changes nothing", () =>
       [["EXPLAIN QUERY PLAN PRAGMA foreign_keys = OFF"], 1, "PRAGMA is not allowed"],
       [[`EXPLAIN QUERY PLAN ${insert}`], 0, "plan"],
       [["--json", "SELECT 1 a, 2 a"], 2, "rename one"],
-      [["--schema", "SELECT 1"], 2, "takes no statement"],
+      [["--schema", "SELECT 1"], 2, "cannot be used with a statement"],
       [["--machine", "other", "SELECT 1"], 2, "no SQL machine named other"],
       [["--lines", insert], 2, "--lines needs --write"],
       [[], 2, "Give a statement"]

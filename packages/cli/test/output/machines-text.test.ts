@@ -37,7 +37,7 @@ it("status tells why an upgrade has failed", () => {
   const failedUpgrade = { version: 3, error: "UNIQUE constraint failed" }
   const machine = { name: "app/Bank", state: "Active", version: 2, oldestVersion: 0, schedule } as const
   expect(MachinesText.formatRunning([{ nodeId: "n1", machines: [{ ...machine, failedUpgrade }] }])).toContain(
-    "app/Bank: the upgrade to version 3 has failed, and changed nothing: UNIQUE constraint failed"
+    "app/Bank: the upgrade to version 3 failed and changed nothing: UNIQUE constraint failed"
   )
 })
 
@@ -49,7 +49,7 @@ it("status names the members for which a version waits, until the leader has swi
       { nodeId: "n1", machines: [{ ...machine, version }] },
       { nodeId: "n2", machines: [{ ...machine, pendingUpgrade }] }
     ])
-  expect(withLeaderAt(2)).toContain("app/Bank: version 3 waits for n1, n3")
+  expect(withLeaderAt(2)).toContain("app/Bank: version 3 is waiting for n1, n3")
   expect(withLeaderAt(3)).not.toContain("waits")
 })
 

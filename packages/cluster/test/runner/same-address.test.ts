@@ -60,7 +60,7 @@ it.effect.each([1, 2])(
       }
       assert.match(
         logged.join("\n"),
-        /Another process is the runner same:1.*Give each process its own runner address/
+        /Another process is registered as runner same:1.*Give each process its own runner address/
       )
       const [id, other] = yield* Effect.all([one.sharding.getSnowflake, two.sharding.getSnowflake])
       assert.notStrictEqual(Snowflake.machineId(id), Snowflake.machineId(other))

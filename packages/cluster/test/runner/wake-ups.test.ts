@@ -156,6 +156,6 @@ it.effect("a runner logs why it cannot follow new messages", () => {
   const logger = Logger.layer([Logger.make((entry) => void lines.push(Logger.formatSimple.log(entry)))])
   return Effect.gen(function* () {
     yield* pass(3000)
-    assert.match(lines.join("\n"), /Cannot follow the new messages.*another cluster/)
+    assert.match(lines.join("\n"), /Cannot watch for this runner's new messages.*another cluster/)
   }).pipe(Effect.provide(Layer.provide(layerOn(machine), logger)))
 })

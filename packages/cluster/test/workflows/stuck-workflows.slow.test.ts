@@ -212,7 +212,7 @@ it.effect.each([
   const { job, layer } = withJob(text, result)
   return Effect.gen(function* () {
     yield* Effect.all([pass(10), start(1), pass(60)])
-    assert.match(yield* stateOf(1), /takes \d+ bytes, and 10000 are allowed/)
+    assert.match(yield* stateOf(1), /takes \d+ bytes, and the limit is 10000/)
     assert.strictEqual(job.runs, runs)
   }).pipe(Effect.provide(layer))
 })

@@ -111,7 +111,7 @@ const onFault = (cause: NonNullable<GatewayOptions["cause"]>, notes: Notes.Notes
   HttpServerRequest.schemaBodyJson(Fault).pipe(
     Effect.matchEffect({
       onFailure: (error) => {
-        const message = error._tag === "SchemaError" ? error.message : "The body is not JSON, or too large"
+        const message = error._tag === "SchemaError" ? error.message : "The body is not JSON, or is too large"
         return Effect.succeed(refuse(400, { error: "BadRequest", message, outcome: "none" }))
       },
       onSuccess: (fault) => {
@@ -149,7 +149,7 @@ const maxBodyBytes = 1024 * 1024
 
 const tooLarge = refuse(413, {
   error: "BodyTooLarge",
-  message: `The body has more than ${maxBodyBytes} bytes, the largest size allowed here`,
+  message: `The body exceeds the limit of ${maxBodyBytes} bytes`,
   outcome: "none"
 })
 
@@ -192,7 +192,7 @@ const passOn = (options: {
         bytes.byteLength === 0
           ? HttpBody.empty
           : HttpBody.uint8Array(new Uint8Array(bytes), request.headers["content-type"])
-      let answer = Remote.unreachable("No node answers. Start one", "none")
+      let answer = Remote.unreachable("No node is responding. Start one", "none")
       for (const { id, url } of isRead ? plans : plans.slice(0, 1)) {
         const ended = Effect.raceFirst(options.stopping, lost(id))
         answer = yield* Remote.passOn(request, url, request.url, body, ended)

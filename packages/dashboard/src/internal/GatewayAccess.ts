@@ -101,7 +101,7 @@ export const make = (running: () => ReadonlyArray<{ readonly url: string }>, isS
     })
 }
 
-const message = "Authentication is enabled, and this page needs a user with the role root"
+const message = "Authentication is enabled, and this page needs a user with the root role"
 
 const unauthenticated = HttpServerResponse.jsonUnsafe(
   { error: "Unauthenticated", message, outcome: "none" } satisfies Refusal,
@@ -111,7 +111,7 @@ const unauthenticated = HttpServerResponse.jsonUnsafe(
 const unanswered = HttpServerResponse.jsonUnsafe(
   {
     error: "Unavailable",
-    message: "No node answers, so the user cannot be checked",
+    message: "No node is responding, so the user cannot be checked",
     outcome: "none"
   } satisfies Refusal,
   { status: 503, headers: { "retry-after": "1" } }

@@ -101,7 +101,7 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
     // The process that started the nodes knows better, and its terminal shows it.
     return isNews && processes === undefined
       ? Effect.logInfo(
-          `The dashboard gets no report of ${id}: ${ErrorText.escape(reason)}. Nodes must reach each other's HTTP URLs`
+          `The dashboard is not receiving reports from ${id}: ${ErrorText.escape(reason)}. Nodes must be able to reach each other's HTTP URLs`
         )
       : Effect.void
   }

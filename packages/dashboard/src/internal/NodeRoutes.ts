@@ -126,7 +126,7 @@ const operate = (
   Effect.gen(function* () {
     const { operation = "" } = yield* HttpRouter.params
     if (!operations.includes(operation)) {
-      const message = `${leaderPath}/${prefix}${operation} does not exist; there are ${operations.join(" and ")}`
+      const message = `${leaderPath}/${prefix}${operation} does not exist; the operations are ${operations.join(" and ")}`
       const body = { error: "NoSuchPath", message, outcome: "none" } satisfies Refusal
       return HttpServerResponse.jsonUnsafe(body, { status: 404 })
     }
@@ -143,7 +143,7 @@ const atLeader = (raft: RaftNode["Service"], { client, stopping, url: ownUrl }: 
     if (url === null) {
       return Remote.unreachable(
         leader === null
-          ? `${raft.nodeId} knows no leader`
+          ? `${raft.nodeId} does not know of a leader`
           : `${raft.nodeId} does not know the URL of ${leader}`,
         "none"
       )
@@ -155,7 +155,7 @@ const atLeader = (raft: RaftNode["Service"], { client, stopping, url: ownUrl }: 
       Effect.timeoutOrElse({
         duration: operationTimeout,
         orElse: () =>
-          Effect.succeed(Remote.unreachable(`${leader} has not answered`, isRead ? "none" : "unknown"))
+          Effect.succeed(Remote.unreachable(`${leader} did not respond`, isRead ? "none" : "unknown"))
       }),
       Effect.provideServiceEffect(HttpClient, ofOwnCluster(raft)),
       Effect.provideContext(connections)

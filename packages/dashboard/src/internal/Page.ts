@@ -18,8 +18,7 @@ export const files = Effect.gen(function* () {
     { code: build.exitCode, output: Stream.mkString(Stream.decodeText(build.all)) },
     { concurrency: "unbounded" }
   )
-  if (code !== 0)
-    return yield* Effect.die(new Error(`The page of the dashboard could not be built:\n${output}`))
+  if (code !== 0) return yield* Effect.die(new Error(`The dashboard page could not be built:\n${output}`))
   const contents: Record<string, string> = {}
   for (const name of yield* fs.readDirectory(directory))
     contents[name] = Buffer.from(yield* fs.readFile(NodePath.join(directory, name))).toString("base64")

@@ -84,7 +84,7 @@ it.live("requests that would take long to decode are refused, and the largest tr
     const post = (path: string, body: string) =>
       Effect.promise(async () => (await fetch(`${url}/v3/${path}`, { method: "POST", body })).text())
     assert.include(yield* post("kv/txn", `{"x":[${"{},".repeat(100_000)}0]}`), "too many operations")
-    assert.include(yield* post("kv/put", `{"lease":${"9".repeat(100_000)}}`), "an integer of 64 bits")
+    assert.include(yield* post("kv/put", `{"lease":${"9".repeat(100_000)}}`), "a 64-bit integer")
     assert.include(yield* post("watch", `{}${"\n".repeat(500_000)}x`), '"code":3')
 
     const range = {
@@ -184,7 +184,7 @@ it.live("a large range is cut short if it has a limit, and otherwise complete up
 
     const page = yield* etcd.call("Range", { ...all, limit: 10_000 })
     assert.deepStrictEqual([page.kvs.length, page.more, page.count], [4, true, 14])
-    assert.include((yield* Effect.flip(etcd.call("Range", all))).message, "more than 12 MiB")
+    assert.include((yield* Effect.flip(etcd.call("Range", all))).message, "would exceed 12 MiB")
 
     // Together they exceed the memory, so they must wait for each other.
     const range = etcd.call("Range", { key, range_end: bytes("ab") })

@@ -96,7 +96,7 @@ it.effect("a malformed call gets a status, and its handler does not run", () =>
     const { call } = yield* serve({ routes: { Put: { unary: () => Effect.die("ran") } } })
     for (const body of [Buffer.alloc(0), empty.subarray(1), Buffer.alloc(6), Buffer.alloc(10)])
       assert.include(yield* call("Put", body), "13 effect-raft: expected exactly one")
-    assert.include(yield* call("Watch", Buffer.alloc(6)), "13 effect-raft: the stream has ended within")
+    assert.include(yield* call("Watch", Buffer.alloc(6)), "13 effect-raft: the stream ended in the middle")
     assert.include(yield* call("Put", Buffer.from([0, 255, 0, 0, 0])), "8 grpc: received message larger")
     assert.include(yield* call("Put", empty, { "grpc-timeout": "soon" }), "invalid grpc-timeout")
     assert.strictEqual(yield* call("Put", empty, { ":path": "/a/B" }), "12 unknown method /a/B")

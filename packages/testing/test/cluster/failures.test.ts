@@ -53,7 +53,7 @@ describe("a node that stops by itself", () => {
     Effect.map(stopN1(), (outcome) =>
       assert.match(
         outcome,
-        /n1 has stopped by itself with MachineFailure: .*\nseed: seven\n[^]* Stopped reason=Mach/
+        /n1 stopped on its own with MachineFailure: .*\nseed: seven\n[^]* Stopped reason=Mach/
       )
     )
   )
@@ -61,8 +61,8 @@ describe("a node that stops by itself", () => {
   it.effect.each([
     ["MachineFailure", "n1", /^passes$/],
     [/handler of Descend/g, undefined, /^passes$/],
-    ["MachineFailure", "n2", /n1 has stopped by itself/],
-    ["BinaryTooOld", "n1", /n1 has stopped by itself/]
+    ["MachineFailure", "n2", /n1 stopped on its own/],
+    ["BinaryTooOld", "n1", /n1 stopped on its own/]
   ] as const)("is accepted only by an expectation that fits: $0 at $1", ([matching, nodeId, expected]) =>
     Effect.map(
       stopN1((cluster) => cluster.expectFailure(matching, nodeId)),
@@ -117,7 +117,7 @@ describe("a fiber of an app", () => {
     ["that passes on the defect of a timeout", Effect.timeout(later, 500)]
   ])("fails the test: one $0", ([, program]) =>
     Effect.map(outcomeOf(runOnN2(program)), (outcome) =>
-      assert.match(outcome, /The app of n2 has a fiber that has died: Error: my own bug/)
+      assert.match(outcome, /The app of n2 has a fiber that died: Error: my own bug/)
     )
   )
 
@@ -178,10 +178,7 @@ describe("the apply loop of a service", () => {
 
   it.effect("that throws on one follower fails the test with that error, unless the test expects it", () =>
     Effect.gen(function* () {
-      assert.match(
-        yield* run({ onCommand: onN3(bug) }),
-        /app of n3 has a fiber that has died: Error: my own bug/
-      )
+      assert.match(yield* run({ onCommand: onN3(bug) }), /app of n3 has a fiber that died: Error: my own bug/)
       assert.strictEqual(yield* run({ onCommand: onN3(bug) }, {}, "my own bug"), "passes")
     })
   )
@@ -203,8 +200,8 @@ describe("the apply loop of a service", () => {
           const failure = Raft.use(({ nodeId }) => (nodeId === "n3" ? Deferred.await(stopped) : Effect.never))
           return [{ onCommand: onN3(bug), around }, { failure }] as const
         }
-        assert.match(yield* run(caught()[0]), /no fiber left that reads applyCh.\n.* the option `failure`/)
-        assert.match(yield* run(...caught()), /app of n3 has a fiber that has died: Error: my own bug/)
+        assert.match(yield* run(caught()[0]), /no fiber left that reads applyCh.\n.* the `failure` option/)
+        assert.match(yield* run(...caught()), /app of n3 has a fiber that died: Error: my own bug/)
         assert.strictEqual(yield* run(...caught(), "my own bug"), "passes")
       })
   )

@@ -84,7 +84,7 @@ describe("a client's call", () => {
       assert.isBelow(yield* Clock.currentTimeMillis, 1000)
       assert.strictEqual(yield* endOf(cluster, at("n1").echo(1)), "Unreachable")
       const { message } = yield* cluster.drive(Effect.flip(at("n9").echo(1)))
-      assert.include(message, "no node has the address n9; there are n1, n2, n3")
+      assert.include(message, "no node has the address n9; the addresses are n1, n2, n3")
     })
   )
 
@@ -105,7 +105,7 @@ describe("a client's call", () => {
   it.effect("whose handler dies fails the test with that defect", () =>
     Effect.gen(function* () {
       const test = Effect.flatMap(start, ({ ann, cluster }) => cluster.drive(Effect.ignore(ann.crash())))
-      assert.include(yield* outcomeOf(test), "has a fiber that has died: Error: a bug in a handler")
+      assert.include(yield* outcomeOf(test), "has a fiber that died: Error: a bug in a handler")
     })
   )
 })
@@ -224,7 +224,7 @@ describe("clusters beside each other", () => {
         yield* a.node(yield* a.awaitLeader()).start(bytes("x"))
         yield* b.until("never", () => false)
       })
-      assert.match(yield* outcomeOf(test), /The app of a\/n\d has a fiber that has died[^]*seed: both/)
+      assert.match(yield* outcomeOf(test), /The app of a\/n\d has a fiber that died[^]*seed: both/)
       assert.strictEqual(yield* Clock.currentTimeMillis, 0)
     })
   )
@@ -275,10 +275,10 @@ describe("compareSnapshots", () => {
     })
   )
 
-  it.effect("fails a test in which it has compared nothing", () =>
+  it.effect("fails a test in which it had nothing to compare", () =>
     Effect.gen(function* () {
       const snapshotAt = (index: number, nodeId: string) => (nodeId === `n${index}` ? "{}" : undefined)
-      assert.include(yield* run(snapshotAt, { compareSnapshots: true }), "has compared nothing")
+      assert.include(yield* run(snapshotAt, { compareSnapshots: true }), "had nothing to compare")
     })
   )
 })

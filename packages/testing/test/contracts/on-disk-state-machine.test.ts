@@ -30,7 +30,7 @@ it.effect("a correct engine also passes if the test observes its state", () =>
 )
 
 it.effect.each([
-  ["does not flush", /^what was flushed .*position is undefined/m],
+  ["does not flush", /^flushed data .*position is undefined/m],
   ["stores the position apart", /^after a crash in apply.* with the old position: state/m],
   ["does not pin its export", /^each of several open exports .*export 1 of 3/m],
   ["shares one pin", /^each of several open exports .*export 1 of 3/m],
@@ -39,7 +39,7 @@ it.effect.each([
   ["is always empty", /^an engine with data .*isEmpty is true/m],
   ["keeps old keys in an install", /^an install replaces .*chunks of 1 bytes: state/m],
   ["expects whole lines", /^an install replaces .*chunks of 1 bytes: state/m],
-  ["ignores a failed stream", /^an install fails .*has succeeded/m],
+  ["ignores a failed stream", /^an install fails .*install succeeded/m],
   ["cannot open after a cut install", /^after a crash in an install.*corrupt/m]
 ] as const)("an engine that $0 fails", ([mistake, expected]) =>
   Effect.forEach([undefined, observe], (observing) =>

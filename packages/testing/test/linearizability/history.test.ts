@@ -156,7 +156,7 @@ describe("the file format", () => {
         /^Line 3 [^]*return_ns must not be before call_ns/
       )
       assert.match(yield* rejection(bad({ op: "cas", value: "w" })), /^Line 3 [^]*true or false/)
-      assert.match(yield* rejection(bad({ output: true })), /^Line 3 [^]*a text or null/)
+      assert.match(yield* rejection(bad({ output: true })), /^Line 3 [^]*a string or null/)
     })
   )
 })

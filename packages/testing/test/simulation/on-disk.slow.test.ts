@@ -66,6 +66,6 @@ it.effect.each(["opens", "applies"] as const)(
           faults: "none"
         })
       )
-      assert.match(message, /^Stuck: Your code has waited in vain for a promise/)
+      assert.match(message, /^Stuck: Your code is stuck waiting for a promise/)
     })
 )

@@ -56,7 +56,7 @@ describe("the clients' results are compared with the applied commands", () => {
     ["is missing", [acknowledged(1, "a", 3)], log("", "a")],
     ["was replaced by another", [acknowledged(1, "a", 1)], log("b")]
   ])("an acknowledged command %s", (_, attempts, applied) => {
-    expect(Oracle.check(attempts, applied)).toMatch(/client 1 was acknowledged at index \d, and is not there/)
+    expect(Oracle.check(attempts, applied)).toMatch(/client 1 was acknowledged at index \d, but is not there/)
   })
 
   it("two commands cannot have the same index, even if they are equal", () => {
@@ -89,7 +89,7 @@ describe("the clients' results are compared with the applied commands", () => {
       return entry === undefined ? undefined : { ...entry, timestampMillis: 100 - entry.timestampMillis }
     }
     expect(Oracle.check([unknown(1, "a"), unknown(1, "b")], turned)).toBe(
-      "the entry at index 2 is of 80 ms, the one before it of 90 ms"
+      "the entry at index 2 has the timestamp 80 ms, but the previous entry has 90 ms"
     )
   })
 })

@@ -133,7 +133,7 @@ it.effect(
 
 it.effect("a failure that needs no fault is reduced to none", () =>
   Effect.map(failureWith("throws"), ({ message }) => {
-    assert.match(message, /^App: The app of n\d has a fiber that has died: Error: a bug in the store/)
+    assert.match(message, /^App: The app of n\d has a fiber that died: Error: a bug in the store/)
     assert.notMatch(message, /^ {2}at \d+ ms for/m)
   })
 )
@@ -151,7 +151,7 @@ it.effect.each([
   [{ clients: 0 }, /^clients: /],
   [{ size: 0 }, /^size: /],
   [{ duration: 0 }, /^duration: /],
-  [{ runs: 1, duration: 1000, compareSnapshots: true }, /has compared nothing/]
+  [{ runs: 1, duration: 1000, compareSnapshots: true }, /had nothing to compare/]
 ] as const)("options with which nothing would be tested are refused: $0", ([wrong, expected]) =>
   RaftTest.simulateService(layer, workloadOf([""]), wrong).pipe(
     Effect.catchDefect(Effect.succeed),

@@ -129,7 +129,7 @@ it.effect("a loop of calls that keeps the clock from moving fails, and says what
         yield* cluster.advance("1 second")
       })
     )
-    assert.match(outcome, /The clock cannot move on from 0 ms.* put an Effect.sleep/)
+    assert.match(outcome, /The clock cannot advance past 0 ms.* add an Effect.sleep/)
   })
 )
 
@@ -206,10 +206,7 @@ describe("time passes for what the kit has to wait for", () => {
       const cluster = yield* RaftTest.make(Counter)
       const slow = Effect.ensuring(Effect.never, Effect.sleep(7))
       const error = yield* Effect.flip(cluster.drive(slow, { within: 100 }))
-      assert.match(
-        error.message,
-        /^Waited in vain for 100 ms .* until the call ends\nseed: 1\n[^]*RoleChanged/
-      )
+      assert.match(error.message, /^Timed out after 100 ms .* until the call ends\nseed: 1\n[^]*RoleChanged/)
       assert.strictEqual(yield* now, 107)
     })
   )

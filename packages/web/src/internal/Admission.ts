@@ -97,7 +97,7 @@ const makeCounter = <Limit extends string>(
 ) => {
   const [maxTotal, maxPerCaller] = [limits[limit], limits[`${limit}PerCaller`]]
   const refuse = (name: string, reason: string, error: ApiError) =>
-    Effect.andThen(report(name, `has refused a request, because ${reason}`), Effect.fail(error))
+    Effect.andThen(report(name, `refused a request because ${reason}`), Effect.fail(error))
   const counts = new Map<string | null, number>()
   let total = 0
   const add = (id: string | null, change: number) => {
@@ -122,7 +122,7 @@ const makeCounter = <Limit extends string>(
         return refuse(
           limit,
           `it has reached the limit of ${maxTotal} ${what}`,
-          Errors.make(503, `This server has too many ${what}; retry, here or at another server`)
+          Errors.make(503, `This server has too many ${what}; retry on this or another server`)
         )
       const weight = Math.max(1, Math.ceil(inputBytes / unitBytes))
       add(id, weight)
@@ -183,9 +183,9 @@ export const make = (settings: Settings) => {
   })
 
   const refuseExcess = Effect.andThen(
-    report("share", "is saturated, and has refused a caller who makes far more calls than the others"),
+    report("share", "is saturated, and refused a caller that is making far more calls than the others"),
     Effect.fail(
-      Errors.make(429, "The server is busy, and this caller makes far more calls than others; slow down")
+      Errors.make(429, "The server is busy, and this caller is making far more calls than others; slow down")
     )
   )
 

@@ -15,7 +15,7 @@ const lookups = { concurrency: 256, timeout: "5 seconds" } as const
 
 const loginUnavailable = Errors.make(
   503,
-  "The login could not be checked. The call had no effect; retry it, here or at another server."
+  "The login could not be checked. The call had no effect; retry it on this or another server."
 )
 
 export interface Settings {
@@ -55,7 +55,7 @@ export const make = ({ caller, origins }: Settings, report: Refusals.Report, fai
               ? Effect.succeed(Caller.web(id))
               : Effect.die(new Error("expected Caller.web(id), with a string or null"))
           ),
-          Effect.catchDefect((defect) => failures.hideDefect("The option caller", defect))
+          Effect.catchDefect((defect) => failures.hideDefect("The `caller` option", defect))
         )
       : Effect.fail(Errors.make(403, "The page's origin is not among the server's `origins`"))
 }

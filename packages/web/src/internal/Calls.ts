@@ -44,7 +44,7 @@ export const apisDiffer = (service: object): boolean =>
 
 export const deployInProgress = Errors.make(
   503,
-  "A deploy is in progress, and this server does not know a part of the request. It had no effect; try again."
+  "A deploy is in progress, and this server does not recognize part of the request. It had no effect; try again."
 )
 
 export const toBadRequest = ({ field, message }: Payloads.Invalid): ApiError =>

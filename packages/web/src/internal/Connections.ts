@@ -81,7 +81,7 @@ export const make = Effect.fnUntraced(function* (
 ) {
   const { report } = options
   const runFork = Effect.runForkWith(yield* Effect.context())
-  const isFull = `has closed a connection, because it has ${maxConnections} (limits.connections, by default a third of ulimit -n)`
+  const isFull = `closed a connection because it already has ${maxConnections} (limits.connections, by default a third of ulimit -n)`
   const slots = makeSlots({ connectionsFrom: "the web", maxConnections }, () =>
     runFork(report("connections", isFull))
   )
@@ -137,7 +137,7 @@ export const make = Effect.fnUntraced(function* (
       socket.destroy()
       yield* report(
         "bufferedBytes",
-        "has closed a connection that held unsent answers or an incomplete message"
+        "closed a connection that held unsent responses or an incomplete message"
       )
       if (total <= maxBufferedBytes) return
     }

@@ -6,14 +6,14 @@ const descriptions: Readonly<Record<number, string>> = {
   400: "The input is invalid. The call had no effect.",
   401: "The credentials are missing or wrong. The call had no effect.",
   403: "The caller may not do this. The call had no effect.",
-  409: "A constraint of the database is violated. The call had no effect.",
-  410: "The command has run, but its reply is too large to be sent, or to be kept for a retry. Do not repeat it.",
+  409: "A database constraint was violated. The call had no effect.",
+  410: "The command ran, but its reply is too large to send or to keep for a retry. Do not repeat it.",
   413: "The input is too large. The call had no effect.",
   415: "The body is not application/json. The call had no effect.",
   422: "The idempotency key was already used for a different call. This call had no effect.",
   429: "The caller is over a limit. The call had no effect; retry it later.",
   500: "The call failed on the server. See the server's log for the cause.",
-  503: "The cluster is unavailable. The call had no effect; retry it, here or at another server.",
+  503: "The cluster is unavailable. The call had no effect; retry it on this or another server.",
   504: "The command may have been applied, or may still be. Retry it only with the same idempotency key.",
   507: "The storage is full. The call had no effect."
 }

@@ -34,14 +34,14 @@ const toApiError = (error: AnyRaftError): ApiError => {
   if (reason._tag === "CommandFailed" && reason.isOverLimit === true)
     return Errors.make(
       400,
-      "The command needs more time, rows or bytes than one command may have. It had no effect."
+      "The command needs more time, rows or bytes than a single command may use. It had no effect."
     )
   const status = JsonCall.toStatus(error)
   const migration = migrationOf(reason)
   if (migration !== undefined) {
     // The names of the migration and its machine would tell a stranger about the schema.
     const seconds = Math.round(migration.runningMillis / 1000)
-    const cause = `Writes wait for migration ${migration.position} of the database, which has been running for ${seconds} s.`
+    const cause = `Writes are waiting for migration ${migration.position} of the database, which has been running for ${seconds} s.`
     const effect =
       error.outcome === "none" ? "The call had no effect; retry it later." : Errors.make(status).message
     // Pages retry more slowly after `overloaded`, which suits a migration too.
@@ -52,7 +52,7 @@ const toApiError = (error: AnyRaftError): ApiError => {
   if (reason._tag === "VersionNotActive")
     return Errors.make(
       status,
-      "The call needs a version that the cluster does not run yet. It had no effect."
+      "The call needs a version that the cluster is not running yet. It had no effect."
     )
   return Errors.make(status, status < 500 ? message : undefined)
 }
@@ -76,7 +76,7 @@ export const make = (report: Refusals.Report) => {
   const failPublicly = Effect.fnUntraced(function* (name: string, error: AnyRaftError) {
     const shown: ApiError = { ...toApiError(error), outcome: error.outcome }
     const limit = findLimit(error.reason)
-    if (limit !== undefined) yield* report(limit, `has refused a call (${name}): ${error.message}`)
+    if (limit !== undefined) yield* report(limit, `refused a call (${name}): ${error.message}`)
     else if (shown.status === 500) yield* logError(name, `${name} failed: ${error.message}`, error.cause)
     else if (shown.status > 500) yield* Effect.logDebug(`${name} failed: ${ErrorText.format(error)}`)
     return yield* Effect.fail(shown)

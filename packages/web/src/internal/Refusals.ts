@@ -19,7 +19,7 @@ export const make = (): Report => {
     yield* Metric.update(Metric.withAttributes(refusals, { limit }), 1)
     yield* warn(
       limit,
-      `The web server ${what}. Further cases are counted in web_refusals_total{limit="${limit}"}`
+      `The web server ${what}. Further occurrences are counted in web_refusals_total{limit="${limit}"}`
     )
   })
 }

@@ -107,7 +107,7 @@ export const install = Effect.fnUntraced(function* (server: Server, report: Refu
   const busy = yield* startTimeSlices(subscriberSliceMillis)
   const clock = yield* Clock.Clock
   const runFork = Effect.runForkWith(yield* Effect.context())
-  const logDefect = (defect: unknown) => Effect.logError("A listener of a connection has failed", defect)
+  const logDefect = (defect: unknown) => Effect.logError("A connection's listener failed", defect)
   const deferUntil =
     (turn: Effect.Effect<void>): Defer =>
     (work) =>
@@ -126,7 +126,7 @@ export const install = Effect.fnUntraced(function* (server: Server, report: Refu
   })
   const reportFlood = report(
     "frameRate",
-    `has slowed down a socket that sends more than ${framesPerSecond} frames a second`
+    `throttled a socket that sent more than ${framesPerSecond} frames a second`
   )
   return makeWebSocket({
     nowMillis: () => Monotonic.millisOf(clock),

@@ -62,7 +62,10 @@ const listMethods = ({ commands = {}, queries = {} }: Contract) =>
     ...Object.keys(queries).map((name) => [Rpcs.toOnce(name), "once"] as const)
   ])
 
-const otherCaller = Errors.make(401, "The login has changed since this command was made, so it was refused.")
+const otherCaller = Errors.make(
+  401,
+  "The login has changed since this command was issued, so it was refused."
+)
 
 /** A request that cannot be served becomes a call of this method, so that it fails alone and with an `ApiError`. */
 const refuse = "~refuse"
@@ -110,11 +113,11 @@ export const make = Effect.fnUntraced(function* (
   const refuseExcess = Effect.as(
     admission.report(
       "callsPerSocket",
-      `has refused a request, because its socket has ${SocketQueue.maxCalls} calls`
+      `refused a request because its socket has ${SocketQueue.maxCalls} calls pending`
     ),
     Errors.make(
       429,
-      `A socket may have at most ${SocketQueue.maxCalls} commands, and as many one-time queries; end one first`
+      `A socket may have at most ${SocketQueue.maxCalls} commands, and as many one-time queries; wait for one to finish`
     )
   )
 
@@ -123,7 +126,7 @@ export const make = Effect.fnUntraced(function* (
     // A server that was frozen still has requests in its sockets, whose keys the cluster may have forgotten.
     if ((yield* Clock.currentTimeMillis) > connection.endMillis) {
       yield* connection.close
-      return yield* Effect.fail(Errors.make(503, "The socket has expired; connect again"))
+      return yield* Effect.fail(Errors.make(503, "The socket has expired; reconnect"))
     }
     yield* Effect.acquireRelease(
       Effect.sync(() => connection.calls++),
@@ -201,7 +204,7 @@ export const make = Effect.fnUntraced(function* (
     const request = yield* HttpServerRequest
     if (request.headers["upgrade"]?.toLowerCase() !== "websocket")
       return yield* Effect.fail(
-        Errors.make(400, "Expected a WebSocket. A proxy must pass on the headers Upgrade and Connection")
+        Errors.make(400, "Expected a WebSocket. A proxy must forward the Upgrade and Connection headers")
       )
     yield* admission.countSocket(caller)
     yield* admission.countStream(caller)
@@ -215,12 +218,12 @@ export const make = Effect.fnUntraced(function* (
     const served = serve((bytes) => admission.countWaiting(caller, bytes)).pipe(
       Effect.provideService(Connection, connection),
       Effect.catchTag("BadFrame", () =>
-        admission.report("badFrame", "has closed a socket that sent an invalid frame")
+        admission.report("badFrame", "closed a socket that sent an invalid frame")
       ),
       // A broken connection, an oversized frame or a repeated request id is the client's matter, and must not fill the log.
       Effect.catchCause((cause) =>
         Cause.hasInterruptsOnly(cause) || Socket.isSocketError(Cause.squash(cause))
-          ? Effect.logDebug("A socket has ended", cause)
+          ? Effect.logDebug("A socket closed", cause)
           : Effect.orDie(Effect.failCause(cause))
       )
     )

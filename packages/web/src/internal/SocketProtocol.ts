@@ -47,7 +47,7 @@ const hasRun = (exit: ExitEncoded<unknown, unknown>) =>
   exit._tag === "Success" || exit.cause.some((reason) => reason._tag === "Fail" && Rpcs.hasRun(reason.error))
 
 /** The reader of the socket fails too, and ends it. */
-const logWriteError = (error: Socket.SocketError) => Effect.logDebug("A write to a socket has failed", error)
+const logWriteError = (error: Socket.SocketError) => Effect.logDebug("A socket write failed", error)
 
 /**
  * A write to a client that does not read waits, and keeps its whole request in memory. No limit of calls counts a request that

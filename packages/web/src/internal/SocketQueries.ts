@@ -29,7 +29,7 @@ const isApiError = Schema.is(ApiError)
 /** An error that the contract lacks becomes a 500 here, although the core counts it as an answer. */
 const isPartOfState = (error: unknown) => !isApiError(error) || error.status === 401 || error.status === 403
 
-const alreadyOpen = Errors.make(400, `This socket has a stream ${Rpcs.states} already; end it first`)
+const alreadyOpen = Errors.make(400, `This socket already has a ${Rpcs.states} stream; close it first`)
 
 /** In a separate web process, succeeds only if a node accepts its client. After a restore, none does until the process is restarted. */
 export const probe = ({ queries = {} }: Contract, service: object, { failures }: Admission) =>

@@ -24,7 +24,7 @@ export const toKey = (key: unknown) =>
 
 const skipped = Errors.make(
   Rpcs.skippedStatus,
-  "The command before this one has not run, so this one was not started."
+  "The previous command did not run, so this one was not started."
 )
 
 export interface Call {

@@ -139,7 +139,7 @@ it("a list keeps its rows if the next page fails, shows the error of a loaded on
 it("a handler that compares with a cursor wrongly causes a warning", async () => {
   const log = vi.spyOn(console, "log").mockImplementation(() => {})
   onTestFinished(() => log.mockRestore())
-  const listWarnings = () => log.mock.calls.map((call) => /cursor `(\w+)`/.exec(call.join())?.[1])
+  const listWarnings = () => log.mock.calls.map((call) => /`(\w+)` cursor/.exec(call.join())?.[1])
   const { loadMore } = await openList()
   for (const _ of ["probe", "range"]) await serve([6, 5, 4, 3])
   assert.isEmpty(listWarnings())

@@ -26,8 +26,8 @@ const list = HttpApiEndpoint.get("list", "/workflows", {
   query: {
     name: Schema.optionalKey(Schema.String),
     state: Schema.optionalKey(State),
-    olderThanMillis: optional(Schema.Natural, "Only those that started at least this long ago"),
-    newerThanMillis: optional(Schema.Natural, "Only those that started at most this long ago"),
+    olderThanMillis: optional(Schema.Natural, "Only workflows that started at least this long ago"),
+    newerThanMillis: optional(Schema.Natural, "Only workflows that started at most this long ago"),
     limit: optional(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 500 })), "Default: 50"),
     cursor: optional(Schema.Natural, "`next` of the previous page")
   },
@@ -45,7 +45,7 @@ export type Overview = typeof Overview.Type
 const overview = HttpApiEndpoint.get("overview", "/workflow-overview", {
   success: Overview,
   error: ofCalls
-}).annotate(OpenApi.Summary, "The numbers of workflows, the runners with their shards, and the storage")
+}).annotate(OpenApi.Summary, "Workflow counts, the runners with their shards, and the storage")
 
 const params = { id: Schema.String.annotate({ description: "The execution id" }) }
 
@@ -62,7 +62,7 @@ const retry = HttpApiEndpoint.post("retry", "/workflows/:id/retry", {
   payload: Schema.Struct({ fromStart: optional(Schema.Boolean, "Discard all steps and children first") }),
   error
 })
-  .annotate(OpenApi.Summary, "Continue a failed workflow")
+  .annotate(OpenApi.Summary, "Resume a failed workflow")
   .annotate(NodeHttp.Role, "writer")
 
 const interrupt = HttpApiEndpoint.post("interrupt", "/workflows/:id/interrupt", { params, error })
@@ -72,7 +72,7 @@ const interrupt = HttpApiEndpoint.post("interrupt", "/workflows/:id/interrupt", 
 const remove = HttpApiEndpoint.post("delete", "/workflows/:id/delete", {
   params,
   payload: Schema.Struct({
-    force: optional(Schema.Boolean, "Also if it has not ended, without compensations")
+    force: optional(Schema.Boolean, "Delete it even if it has not finished. No compensations run")
   }),
   error
 })

@@ -14,10 +14,10 @@ import { State } from "../workflows/Views.ts"
 export const gauges = {
   bytes: Metric.gauge("cluster_messages_bytes", { description: "Size of all stored messages and replies" }),
   maxBytes: Metric.gauge("cluster_messages_limit_bytes", {
-    description: "Size of the messages at which new workflows are refused"
+    description: "Total message size at which new workflows are refused"
   }),
   oldestSeconds: Metric.gauge("cluster_oldest_unprocessed_message_seconds", {
-    description: "For how long the oldest message that is due has had no final reply"
+    description: "How long the oldest due message has been waiting for a final reply"
   }),
   workflows: Metric.gauge("cluster_workflows", { description: "Stored workflows, by state" })
 }

@@ -11,7 +11,7 @@ export class MessagesFull extends Schema.TaggedError<MessagesFull>()("MessagesFu
 }) {
   override get message() {
     return (
-      `The stored messages take ${this.bytes} bytes, and ${this.maxBytes} are allowed (maxBytes): new requests are refused. ` +
+      `The stored messages take ${this.bytes} bytes, and the limit is ${this.maxBytes} (maxBytes): new requests are refused. ` +
       "Delete old ones, for example with MessageRetention, or raise maxBytes"
     )
   }
@@ -20,7 +20,7 @@ export class MessagesFull extends Schema.TaggedError<MessagesFull>()("MessagesFu
 /** Another request has this id. */
 export class IdTaken extends Schema.TaggedError<IdTaken>()("IdTaken", { id: Schema.String }) {
   override get message() {
-    return `The request was not saved, because another one has its id ${this.id} already. Call again: each call has a new id`
+    return `The request was not saved, because its id ${this.id} is already in use. Try again: each call gets a new id`
   }
 }
 
@@ -32,7 +32,7 @@ export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("Mess
 }) {
   override get message() {
     return (
-      `The ${this.kind} takes ${this.bytes} bytes, and ${this.maxBytes} are allowed (maxCommandBytes of the nodes). ` +
+      `The ${this.kind} takes ${this.bytes} bytes, and the limit is ${this.maxBytes} (the nodes' maxCommandBytes). ` +
       "Store large data elsewhere, and send a reference to it"
     )
   }
@@ -46,12 +46,12 @@ export const toTooLarge = (kind: MessageTooLarge["kind"], error: unknown): Messa
     : undefined
 }
 
-/** The request has another reply already, which stays. */
+/** The request already has a different reply, which stays. */
 export class AlreadyAnswered extends Schema.TaggedError<AlreadyAnswered>()("AlreadyAnswered", {
   requestId: Schema.String
 }) {
   override get message() {
-    return `Request ${this.requestId} has another reply already`
+    return `Request ${this.requestId} already has a different reply`
   }
 }
 
@@ -63,7 +63,7 @@ export class ShardLost extends Schema.TaggedError<ShardLost>()("ShardLost", {
   holder: Schema.String
 }) {
   override get message() {
-    return `Runner ${this.runner} cannot answer request ${this.requestId}: ${this.holder} holds the lock of shard ${this.shard}`
+    return `Runner ${this.runner} cannot answer request ${this.requestId}: ${this.holder} holds the lock on shard ${this.shard}`
   }
 }
 

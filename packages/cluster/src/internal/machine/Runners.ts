@@ -39,13 +39,13 @@ interface Registration extends Omit<Runner, "_tag" | "isPresent" | "machineId" |
   readonly previous?: ReadonlyArray<string>
 }
 
-/** Another process is the runner with the address of the one that wants locks. */
+/** Another process is already registered at the address of the runner that is asking for locks. */
 export class AddressTaken extends Schema.TaggedError<AddressTaken>()("AddressTaken", {
   address: Schema.String
 }) {
   override get message() {
     return (
-      `Another process is the runner ${this.address}, so this one gets no work. Give each process its own runner address. ` +
+      `Another process is registered as runner ${this.address}, so this one gets no work. Give each process its own runner address. ` +
       "If the other one has crashed, this one takes over when its locks expire"
     )
   }

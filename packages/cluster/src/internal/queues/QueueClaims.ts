@@ -31,7 +31,7 @@ export const make = (machine: ClusterMachine["Service"]): Effect.Effect<QueueCla
       return consumers.length === 0 ? Effect.void : limited(machine.RenewConsumers({ consumers }))
     })
     yield* renew.pipe(
-      Effect.catch((error) => Effect.logWarning("Cannot renew the claims of persisted queues", error)),
+      Effect.catch((error) => Effect.logWarning("Cannot renew the claims on persisted queues", error)),
       Effect.delay(ttlMillis / 4),
       Effect.forever,
       Effect.annotateLogs({ fiber: "queueClaims" }),

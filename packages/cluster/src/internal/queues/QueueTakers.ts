@@ -63,7 +63,7 @@ export const make = (
           if (revision > claimIndex) hasChanged.openUnsafe()
         })
       ),
-      Effect.catch((error) => Effect.logWarning("Cannot follow a persisted queue", error)),
+      Effect.catch((error) => Effect.logWarning("Cannot watch a persisted queue", error)),
       Effect.repeat(Schedule.spaced("1 second")),
       Effect.annotateLogs({ queue, fiber: "queueRevision" }),
       Effect.forkScoped
@@ -75,7 +75,7 @@ export const make = (
     /** A claim is repeated with the same number until its answer is there, so that no element is lost with the answer. */
     const claimElements = (count: number): Effect.Effect<Claimed> =>
       limited(askForElements(count)).pipe(
-        Effect.tapError((error) => Effect.logWarning("Cannot take elements of a persisted queue", error)),
+        Effect.tapError((error) => Effect.logWarning("Cannot take elements from a persisted queue", error)),
         Effect.retry(Schedule.spaced("1 second")),
         Effect.orDie,
         Effect.onInterrupt(() => returnElements(count))
@@ -92,7 +92,7 @@ export const make = (
           )
         ),
         (returned) => limited(returned, "500 millis"),
-        Effect.catch((error) => Effect.logWarning("Cannot return elements of a persisted queue", error))
+        Effect.catch((error) => Effect.logWarning("Cannot return elements to a persisted queue", error))
       )
 
     /** Gives each taker an element. If some were interrupted meanwhile, elements are left. */

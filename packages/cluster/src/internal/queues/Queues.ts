@@ -27,7 +27,7 @@ const maxAnswerBytes = 256 * 1024
 /** The queues have reached their limit. Nothing was changed. */
 export class QueuesFull extends Schema.TaggedError<QueuesFull>()("QueuesFull", {}) {
   override get message() {
-    return `The persisted queues take ${maxBytes / 1024 / 1024} MiB, the largest size. Add workers, or remove completed and failed elements with PersistedQueue.layerCleanup`
+    return `The persisted queues have reached their limit of ${maxBytes / 1024 / 1024} MiB. Add workers, or remove completed and failed elements with PersistedQueue.layerCleanup`
   }
 }
 

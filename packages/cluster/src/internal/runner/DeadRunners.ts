@@ -57,7 +57,7 @@ export const layer = (probe: Probe): Layer.Layer<never, never, ClusterMachine> =
           yield* cluster.ReleaseAllShards({ address, process })
           if (!registered.has(process)) return
           yield* cluster.UnregisterRunner({ address, process })
-          yield* Effect.logInfo(`The runner ${address} refuses connections, so its shards were released`)
+          yield* Effect.logInfo(`The runner ${address} is refusing connections, so its shards were released`)
         },
         Effect.ignore({
           log: "Warn",

@@ -65,7 +65,10 @@ const makeSocket = (open: Effect.Effect<End, Socket.SocketError>): Socket.Socket
       yield* Effect.addFinalizer(() => Effect.andThen(isOpen.close, close(end)))
       current = end
       yield* isOpen.open
-      return { pull: Queue.takeAll(end.incoming), upgrade: () => Effect.die("A socket in memory has no TLS") }
+      return {
+        pull: Queue.takeAll(end.incoming),
+        upgrade: () => Effect.die("An in-memory socket does not support TLS")
+      }
     }),
     writer: Effect.succeed({ write, writeAll: (chunks) => Effect.forEach(chunks, write, { discard: true }) })
   })
@@ -122,7 +125,7 @@ const layerClient = Layer.effect(
       const runner = Exit.isSuccess(found) ? found.value.find((one) => one.address === address) : undefined
       const listener = runner && listeners.get(runner.process)
       if (listener === undefined) {
-        const cause = new Error(`No runner listens at ${address}`)
+        const cause = new Error(`No runner is listening on ${address}`)
         return yield* new Socket.SocketError({
           reason: new Socket.SocketOpenError({ kind: "Unknown", cause })
         })

@@ -24,7 +24,7 @@ export const layer: Layer.Layer<RunnerStorage, never, RunnerStorage | ClusterMac
 
     yield* cluster.Runners.changes().pipe(
       Stream.runForEach(() => changed.open),
-      Effect.tapError((error) => Effect.logDebug("Cannot watch the runners, so they are polled", error)),
+      Effect.tapError((error) => Effect.logDebug("Cannot watch the runners; falling back to polling", error)),
       Effect.retry(Schedule.spaced("1 second")),
       Effect.forkScoped
     )

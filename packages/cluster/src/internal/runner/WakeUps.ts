@@ -89,7 +89,7 @@ export const layer: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMa
       Effect.tapError((error) =>
         isNodeFault(error.reason)
           ? Effect.void
-          : Effect.logWarning("Cannot follow the new messages of this runner", error)
+          : Effect.logWarning("Cannot watch for this runner's new messages", error)
       ),
       Effect.retry(Schedule.spaced("1 second")),
       Effect.forkScoped

@@ -28,7 +28,7 @@ export const limited = <A, E>(
       Effect.fail(
         new Cause.TimeoutError(
           `No answer within ${Duration.format(Duration.fromInputUnsafe(duration))}: the nodes have no quorum, or are overloaded or unreachable. ` +
-            "The endpoints of a client must be the nodes' addresses for `clients`"
+            "A client's endpoints must be the nodes' `clients` addresses"
         )
       )
   })

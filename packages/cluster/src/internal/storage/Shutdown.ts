@@ -103,7 +103,7 @@ export class Shutdown {
     Effect.flatMap(this.hasBegun, (hasBegun) => {
       if (!hasBegun || this.hasGivenUp) return Effect.void
       this.hasGivenUp = true
-      return Effect.logWarning("Shutting down without a quorum: unfinished work is replayed later").pipe(
+      return Effect.logWarning("Shutting down without a quorum: unfinished work will be replayed later").pipe(
         Effect.andThen(this.abandonWaiting),
         Effect.uninterruptible
       )

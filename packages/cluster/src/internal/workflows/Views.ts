@@ -143,7 +143,7 @@ export class WorkflowNotFound extends Schema.TaggedError<WorkflowNotFound>()("Wo
 }) {
   override get message() {
     return (
-      `No workflow has the execution id "${this.id}". Expected a whole id, from a list or from MyWorkflow.executionId(payload). ` +
+      `No workflow has the execution id "${this.id}". Expected a full id, from a list or from MyWorkflow.executionId(payload). ` +
       "Finished workflows are deleted after keepFinished"
     )
   }

@@ -47,7 +47,7 @@ const valueFrom = (name: string, type: ValueType, json: unknown): unknown => {
   if (type.kind === "enum") return type.enum.values.find((value) => value.name === json)?.number ?? json
   // A million digits would take a second.
   if (type.scalar.endsWith("64") && typeof json === "string" && json.length > 32)
-    throw new Error(`invalid ${name}: expected an integer of 64 bits`)
+    throw new Error(`invalid ${name}: expected a 64-bit integer`)
   if (type.scalar !== "bytes") return json
   if (typeof json !== "string" || !isBase64(json)) throw new Error(`invalid ${name}: expected base64`)
   return Buffer.from(json, "base64")

@@ -61,7 +61,7 @@ const findMethod = (path: string) => byPath.get(path.replace(/^\/v3(alpha|beta)?
 /** Browsers send `Origin` with every POST, and etcd's clients send none. */
 const fromBrowser = EtcdError.own(
   "PermissionDenied",
-  "web pages must not use the etcd API; send the request without the header Origin"
+  "web pages must not use the etcd API; send the request without the Origin header"
 )
 
 const parse = (codec: Codec<object>, text: string) =>

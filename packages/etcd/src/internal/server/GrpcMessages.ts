@@ -23,7 +23,7 @@ const compressed = EtcdError.own(
   "compressed requests are not supported (turn compression off)"
 )
 const notOneMessage = EtcdError.own("Internal", "expected exactly one complete request message")
-const truncated = EtcdError.own("Internal", "the stream has ended within a request message")
+const truncated = EtcdError.own("Internal", "the stream ended in the middle of a request message")
 
 /** Joins messages for one write. */
 export const frame = (messages: ReadonlyArray<Uint8Array>): Buffer => {

@@ -18,12 +18,12 @@ import type { Call, Handlers, Peer, Route, Routes } from "./Handlers.ts"
 const maxCalls = 16_384
 
 const callsTotal = Metric.counter("grpc_server_handled_total", {
-  description: "Calls and streams of the etcd API that have ended, by method and by gRPC status",
+  description: "Completed etcd API calls and streams, by method and gRPC status",
   incremental: true
 })
 
 const callSeconds = Metric.histogram("grpc_server_handling_seconds", {
-  description: "Time from a request of the etcd API to its response, in seconds, without streams",
+  description: "Time from an etcd API request to its response, in seconds, excluding streams",
   boundaries: [0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5]
 })
 
@@ -49,7 +49,7 @@ export const statusOf = (cause: Cause.Cause<EtcdError.EtcdError>): EtcdError.Etc
 
 const internal = EtcdError.own(
   "Internal",
-  "the call has failed because of a bug, and may have taken effect; see the node's log"
+  "the call failed because of a bug, and may have taken effect; see the node's log"
 )
 const canceled = EtcdError.make("Canceled", "context canceled")
 
@@ -102,7 +102,7 @@ export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Op
       if (!Cause.hasDies(exit.cause)) return undefined
       const cause = Cause.squash(exit.cause)
       return Effect.logError(
-        ErrorText.format({ message: `The etcd call ${name} has failed: ${String(cause)}`, cause })
+        ErrorText.format({ message: `The etcd call ${name} failed: ${String(cause)}`, cause })
       )
     }
     const endOf = (call: Call): Effect.Effect<never, EtcdError.EtcdError> =>

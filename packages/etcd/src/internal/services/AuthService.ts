@@ -18,7 +18,7 @@ const emptyRole = EtcdError.known("InvalidArgument", "role name is empty")
 const noPermission = EtcdError.known("InvalidArgument", "permission not given")
 const hashed = EtcdError.own(
   "InvalidArgument",
-  "hashedPassword is a bcrypt hash, and this server uses scrypt. Send the password"
+  "hashedPassword is a bcrypt hash, but this server uses scrypt. Send the password instead"
 )
 
 const precondition = (text: string) => EtcdError.known("FailedPrecondition", text)

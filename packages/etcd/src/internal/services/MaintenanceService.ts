@@ -17,7 +17,7 @@ const [serving, notServing] = [1, 2]
 
 const noSnapshots = EtcdError.own(
   "Unimplemented",
-  "the data is not in etcd's format. Use `effect-raft backup` for a copy; nodes compare their states by themselves"
+  "the data is not in etcd's format. Use `effect-raft backup` for a copy; nodes compare their states automatically"
 )
 
 export const make = (
@@ -57,7 +57,8 @@ export const make = (
     // The alarm follows from the size, so it ends by itself, and disarming it changes nothing.
     Alarm: Effect.fnUntraced(function* ({ action }, call) {
       yield* action === 0 ? access.requireUser(call) : access.requireRoot(call)
-      if (action === activate) return yield* EtcdError.own("Unimplemented", "alarms cannot be raised by hand")
+      if (action === activate)
+        return yield* EtcdError.own("Unimplemented", "alarms cannot be raised manually")
       const alarms = action === 0 && (yield* isFull) ? [{ memberID: memberId, alarm: noSpace }] : []
       return { header: yield* localHeader, alarms }
     }),

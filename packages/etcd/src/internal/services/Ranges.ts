@@ -21,7 +21,7 @@ export const toFound = ({ count, entries, more }: Txn.RangeResult): Found => ({
 export const tooLarge = (maxBytes: number): EtcdError.EtcdError =>
   EtcdError.own(
     "ResourceExhausted",
-    `the response would take more than ${Math.floor(maxBytes / 2 ** 20)} MiB; read the range in pages, with a limit`
+    `the response would exceed ${Math.floor(maxBytes / 2 ** 20)} MiB; read the range in pages, with a limit`
   )
 
 const isComplete = (page: Txn.RangeResult, found: number, { limit = Infinity }: Txn.RangeOptions): boolean =>

@@ -131,7 +131,7 @@ export class Watchers {
   private checkCreate(state: KvState, request: M.WatchCreateRequest, range: Bounds): string | undefined {
     if (request.start_revision < 0) return EtcdError.compacted.message
     if (Math.max(request.key.byteLength, request.range_end.byteLength) > Key.maxBytes)
-      return `effect-raft: a key takes at most ${Key.maxBytes} bytes`
+      return `effect-raft: a key can be at most ${Key.maxBytes} bytes`
     const denied = this.options.checkRead(state, range)
     if (denied !== undefined) return reasonOf(denied)
     if (range.to !== null && Key.compare(range.from, range.to) >= 0) return "mvcc: watcher range is empty"
@@ -139,7 +139,7 @@ export class Watchers {
       return "mvcc: duplicate watch ID provided on the WatchStream"
     return state.usage().watches < maxWatches
       ? undefined
-      : `effect-raft: this node has ${maxWatches} watches, which is the limit; use another node`
+      : `effect-raft: this node has reached its limit of ${maxWatches} watches; use another node`
   }
 
   private cancel(watcher: Watcher, fields: Response): Response {

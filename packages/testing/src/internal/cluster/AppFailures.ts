@@ -99,13 +99,13 @@ export class AppFailures implements Supervisor.Supervisor {
     if (!(hasDied || wasLastReader) || !this.options.isAlive()) return
     const cause = Exit.isFailure(exit) ? exit.cause : undefined
     if (hasDied && !Array.from(this.joins.values()).some((fibers) => fibers.includes(fiber))) {
-      const report = this.options.suspect("has a fiber that has died", cause)
+      const report = this.options.suspect("has a fiber that died", cause)
       this.unobserved = [...this.unobserved, { defects: defectsOf(exit), forker, report }]
     } else if (wasLastReader && !Exit.hasInterrupts(exit)) {
       // An interruption is how a service pauses its loop.
       const advice = cause
         ? ""
-        : ".\nIf the fiber that did catches its cause, pass it on with the option `failure`"
+        : ".\nIf the reading fiber catches its own failure, pass that on with the `failure` option"
       this.reportReader = this.options.suspect(`has no fiber left that reads applyCh${advice}`, cause)
     }
   }

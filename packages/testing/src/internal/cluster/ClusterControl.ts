@@ -57,7 +57,7 @@ export const schema = OptionSchema.struct<ClusterOptions>()({
   timeoutScale: OptionSchema.withDefault(OptionSchema.integer(1, 100_000), 1),
   network: OptionSchema.withDefault(LinkFaults.schema, {}),
   disk: Schema.optional(
-    OptionSchema.opaque("a disk, such as that of Faults.makeMemoryDisk", Predicate.hasProperty("storage"))
+    OptionSchema.opaque("a disk, such as one from Faults.makeMemoryDisk", Predicate.hasProperty("storage"))
   ),
   trace: Schema.optional(Schema.Boolean),
   groupId: Schema.optional(GroupId),
@@ -170,15 +170,15 @@ const join = Effect.fnUntraced(function* (testbed: Testbed, { groupId, seed, tra
   if (groupId === undefined || testbed.hosts.has("n1") || testbed.hosts.has(`${groupId}/n1`))
     return yield* invalid(
       "groupId",
-      "give each of the clusters that run beside each other its own, also the first"
+      "clusters that run beside each other each need their own, including the first"
     )
   if (seed !== undefined && seed !== testbed.seed)
     return yield* invalid(
       "seed",
-      `a cluster beside another has the seed of that one, "${testbed.seed}"; leave it out`
+      `a cluster beside another shares that cluster's seed, "${testbed.seed}"; leave it out`
     )
   if (trace !== undefined && trace !== testbed.trace.isOn)
-    return yield* invalid("trace", "a cluster beside another has the trace of that one; leave it out")
+    return yield* invalid("trace", "a cluster beside another shares that cluster's trace; leave it out")
   return testbed
 })
 

@@ -36,7 +36,7 @@ export const make = ({ failures, reviews, trace }: Testbed, addressOf: (nodeId: 
   const reportStop = (nodeId: NodeId, reason: SpecificReason | undefined): void => {
     if (reason === undefined || reason._tag === "ShuttingDown") return
     const address = addressOf(nodeId)
-    const detail = `${address} has stopped by itself with ${reason._tag}: ${reason.message}`
+    const detail = `${address} stopped on its own with ${reason._tag}: ${reason.message}`
     const isInjected = reason._tag === "StorageFailure" && (killed.has(nodeId) || failingDisks.delete(nodeId))
     failures.report({ property: properties.breakdown, address, detail, cause: reason }, isInjected)
   }

@@ -31,7 +31,7 @@ export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
   events: Schema.Array(Schema.String)
 }) {
   get summary() {
-    return `Waited in vain for ${this.withinMillis} ms of virtual time until ${this.what}`
+    return `Timed out after ${this.withinMillis} ms of virtual time, waiting until ${this.what}`
   }
 
   override get message() {

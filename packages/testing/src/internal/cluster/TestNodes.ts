@@ -158,7 +158,7 @@ const makeOn = <Handle>(time: Time, options: Options, makeKind: MakeKind<Handle>
     const disk = nodeFailures.watchDisk(options.disk ?? MemoryDisk.make())
     const clockOf = options.clockOf ?? (() => clock)
     const invariants = Invariants.make((violation) => {
-      const where = options.groupId === undefined ? "" : `In the group ${groupId}, `
+      const where = options.groupId === undefined ? "" : `In group ${groupId}, `
       const { message, property } = violation
       // What a service does wrong is hard to see among the messages of Raft.
       const events = describeCommand && property === "Divergence" ? trace.story(shownEvents) : undefined

@@ -41,9 +41,9 @@ export const shortScripts: ReadonlyArray<StorageScript> = [
     name: "begins after an index that it never had",
     batches: [append(block(1, 1, 5)), beginAfter(90, 3), append(block(91, 3, 2))]
   },
-  { name: "begins later although it was empty", batches: [beginAfter(7, 2), append(block(8, 2))] },
+  { name: "advances its start while empty", batches: [beginAfter(7, 2), append(block(8, 2))] },
   {
-    name: "begins twice in one block",
+    name: "advances its start twice within one block",
     batches: [append(block(1, 1, 9)), beginAfter(3, 1), beginAfter(6, 1), append(block(10, 1))]
   },
   {
@@ -51,27 +51,27 @@ export const shortScripts: ReadonlyArray<StorageScript> = [
     batches: [append(block(1, 1, 9)), beginAfter(3, 1), beginAfter(3, 1), append(block(10, 1))]
   },
   {
-    name: "does not move its beginning back",
+    name: "does not move its start back",
     batches: [append(block(1, 1, 9)), beginAfter(6, 1), beginAfter(3, 1), append(block(10, 1))]
   },
   {
-    name: "begins later and grows in one batch",
+    name: "advances its start and grows in one batch",
     batches: [append(block(1, 1, 5)), beginAfter(3, 1, block(6, 2, 2), block(8, 2))]
   },
   {
-    name: "begins later, with a gap, and grows in one batch",
+    name: "advances its start, with a gap, and grows in one batch",
     batches: [append(block(1, 1, 5)), beginAfter(40, 3, block(41, 3, 2))]
   },
   {
-    name: "loses its end, begins later and grows in one batch",
+    name: "truncates its tail, advances its start and grows in one batch",
     batches: [append(block(1, 1, 9)), { ...beginAfter(4, 1, block(7, 2, 2)), truncateFrom: 7 as LogIndex }]
   },
   {
-    name: "loses all its entries, begins later and grows in one batch",
+    name: "drops all its entries, advances its start and grows in one batch",
     batches: [append(block(1, 1, 9)), { ...beginAfter(6, 2, block(7, 2, 2)), truncateFrom: 2 as LogIndex }]
   },
   {
-    name: "votes, loses its end, begins later and grows in one batch",
+    name: "votes, truncates its tail, advances its start and grows in one batch",
     batches: [
       vote(1, "n1", block(1, 1, 9)),
       {
@@ -82,7 +82,7 @@ export const shortScripts: ReadonlyArray<StorageScript> = [
     ]
   },
   {
-    name: "loses its end after it began later",
+    name: "truncates its tail after advancing its start",
     batches: [
       append(block(1, 1, 9)),
       beginAfter(4, 1),
@@ -92,15 +92,15 @@ export const shortScripts: ReadonlyArray<StorageScript> = [
     ]
   },
   {
-    name: "keeps term and vote when it begins later",
+    name: "keeps term and vote when it advances its start",
     batches: [vote(3, "n2", block(1, 3, 4)), beginAfter(4, 3), append(block(5, 3))]
   },
   {
-    name: "keeps the largest index as its beginning",
+    name: "keeps the largest index as its start",
     batches: [beginAfter(Number.MAX_SAFE_INTEGER - 5, 9), append(block(Number.MAX_SAFE_INTEGER - 4, 9))]
   },
   {
-    name: "restores no entries from before its beginning",
+    name: "restores no entries from before its start",
     batches: [
       append(block(1, 1, 9)),
       truncate(4, block(4, 2)),
@@ -115,7 +115,7 @@ export const shortScripts: ReadonlyArray<StorageScript> = [
 /** Long scripts: the store is reopened only at the end. */
 export const longScripts: ReadonlyArray<StorageScript> = [
   {
-    name: "begins later many times while it grows",
+    name: "advances its start many times while it grows",
     batches: Array.from({ length: 1200 }, (_, position) =>
       position % 100 === 99
         ? beginAfter(position - 40, 1)
@@ -123,7 +123,7 @@ export const longScripts: ReadonlyArray<StorageScript> = [
     )
   },
   {
-    name: "begins later many times while its end is overwritten",
+    name: "advances its start many times while its tail is overwritten",
     batches: Array.from({ length: 600 }, (_, round) =>
       round % 50 === 49
         ? beginAfter(round * 2 - 40, round - 20)

@@ -62,12 +62,15 @@ const contentsCases: ReadonlyArray<ContractCase> = [
       id: "last"
     })
   ),
-  keeps("the membership of a snapshot, learners and joint sets too", withJointMembership(snapshotOf(12)))
+  keeps(
+    "the membership of a snapshot, including learners and joint sets",
+    withJointMembership(snapshotOf(12))
+  )
 ]
 
 const replacementCases: ReadonlyArray<ContractCase> = [
   {
-    name: "has the later of two snapshots",
+    name: "keeps the later of two snapshots",
     run: Effect.gen(function* () {
       const [previous, later] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 3000 })]
       yield* session(home, (store) =>
@@ -81,7 +84,7 @@ const replacementCases: ReadonlyArray<ContractCase> = [
     })
   },
   {
-    name: "has the later of two snapshots, reopened in between",
+    name: "keeps the later of two snapshots, reopened in between",
     run: Effect.gen(function* () {
       for (const snapshot of [snapshotOf(5), snapshotOf(9), snapshotOf(10), snapshotOf(100)]) {
         yield* session(home, (store) => takeSnapshot(store, snapshot))
@@ -104,7 +107,7 @@ const replacementCases: ReadonlyArray<ContractCase> = [
     })
   },
   {
-    name: "has the second of two snapshots at the same index",
+    name: "keeps the second of two snapshots at the same index",
     run: Effect.gen(function* () {
       const [first, second] = [snapshotOf(9, { id: "z" }), snapshotOf(9, { id: "a", sizeBytes: 500 })]
       yield* session(home, (store) =>
@@ -189,7 +192,7 @@ const readingCases: ReadonlyArray<ContractCase> = [
     )
   },
   {
-    name: "has two readers of one snapshot",
+    name: "allows two readers of one snapshot",
     run: session(home, (store) =>
       Effect.gen(function* () {
         const snapshot = snapshotOf(5, { sizeBytes: 100_000 })
@@ -222,11 +225,11 @@ const logCases: ReadonlyArray<ContractCase> = [
   refuses("a truncation of a whole log that has a snapshot", truncate(1, block(1, 2))),
   refuses("a gap after the beginning of the log", { ...beginAfter(4, 1), blocks: [block(11, 1)] }),
   {
-    name: "refuses a log that begins later without a snapshot",
+    name: "refuses to advance the log's start without a snapshot",
     run: session(home, (store) =>
       Effect.andThen(
         store.write(append(block(1, 1, 3))),
-        expectDefect(store.write(beginAfter(1, 1)), "a beginning without a snapshot")
+        expectDefect(store.write(beginAfter(1, 1)), "advancing the log's start without a snapshot")
       )
     )
   },

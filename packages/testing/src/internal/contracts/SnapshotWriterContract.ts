@@ -28,7 +28,7 @@ const mebibyte = 1024 * 1024
 
 const writingCases: ReadonlyArray<ContractCase> = [
   {
-    name: "has no snapshot that was not committed",
+    name: "does not expose an uncommitted snapshot",
     run: Effect.gen(function* () {
       const [previous, unfinished] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 200_000 })]
       yield* session(home, (store) => takeSnapshot(store, previous))
@@ -62,7 +62,7 @@ const writingCases: ReadonlyArray<ContractCase> = [
     })
   },
   {
-    name: "has at most one writer for each purpose",
+    name: "allows at most one writer per purpose",
     run: session(home, (store) =>
       Effect.gen(function* () {
         const options = { meta: snapshotOf(5).meta, purpose: "Receive" } as const
@@ -101,7 +101,7 @@ const writingCases: ReadonlyArray<ContractCase> = [
     })
   },
   {
-    name: "stores a snapshot while the log is written",
+    name: "stores a snapshot while the log is being written",
     run: Effect.gen(function* () {
       const snapshot = snapshotOf(2, { sizeBytes: 150_000 })
       const batches = Array.from({ length: 15 }, (_, position) => append(block(position + 1, 1)))
@@ -163,7 +163,7 @@ const startsAgain = (name: string, options: ReceiveOptions): ContractCase => ({
 
 const resumeCases: ReadonlyArray<ContractCase> = [
   {
-    name: "continues an incomplete snapshot",
+    name: "resumes an incomplete snapshot",
     run: Effect.gen(function* () {
       yield* leaveUnfinished
       yield* session(home, (store) =>
@@ -181,7 +181,7 @@ const resumeCases: ReadonlyArray<ContractCase> = [
     })
   },
   {
-    name: "continues an incomplete snapshot many times",
+    name: "resumes an incomplete snapshot many times",
     run: Effect.gen(function* () {
       for (let until = 300_000; until <= large.bytes.byteLength; until += 300_000) {
         yield* session(home, (store) =>
@@ -201,8 +201,8 @@ const resumeCases: ReadonlyArray<ContractCase> = [
       yield* expectReopenedWith(large)
     })
   },
-  startsAgain("starts again without the option to resume", { meta: large.meta }),
-  startsAgain("starts again with a snapshot of another id", {
+  startsAgain("starts over without the resume option", { meta: large.meta }),
+  startsAgain("starts over for a snapshot with a different id", {
     meta: { ...large.meta, id: "other" },
     resume: true
   }),
@@ -263,7 +263,7 @@ export const powerCases = <R>(
     })
   },
   {
-    name: "has the previous snapshot after a power failure before the commit",
+    name: "keeps the previous snapshot after a power failure before the commit",
     run: Effect.gen(function* () {
       const [previous, unfinished] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 200_000 })]
       yield* session(home, (store) => takeSnapshot(store, previous))
@@ -279,7 +279,7 @@ export const powerCases = <R>(
     })
   },
   {
-    name: "continues an incomplete snapshot after a power failure",
+    name: "resumes an incomplete snapshot after a power failure",
     run: Effect.gen(function* () {
       yield* session(home, (store) =>
         Effect.gen(function* () {

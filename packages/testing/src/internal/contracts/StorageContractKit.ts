@@ -48,7 +48,7 @@ export const expectStored = (expected: StorageModel.StorageModel, store: LogStor
 }
 
 export const expectReopened = (expected: StorageModel.StorageModel, owner = home) =>
-  session(owner, (store) => expectStored(expected, store, "opened again"))
+  session(owner, (store) => expectStored(expected, store, "reopened"))
 
 /** Writes a batch. If it moves the beginning of the log, writes a snapshot up to there first. */
 export const writeCovered = (store: LogStore, batch: WriteBatch): Effect.Effect<void, StorageError> =>

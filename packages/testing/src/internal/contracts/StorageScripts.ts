@@ -111,7 +111,7 @@ const hardStates: ReadonlyArray<StorageScript> = [
   { name: "keeps a term and a vote", batches: [vote(3, "n2")] },
   { name: "keeps the later of two votes", batches: [vote(1, "n1"), vote(2, "n3")] },
   { name: "drops the vote of an older term", batches: [vote(4, "n1"), vote(5, null)] },
-  { name: "keeps a vote given later in the same term", batches: [vote(4, null), vote(4, "n2")] },
+  { name: "keeps a vote cast later in the same term", batches: [vote(4, null), vote(4, "n2")] },
   { name: "keeps the largest term", batches: [vote(Number.MAX_SAFE_INTEGER, "n1")] },
   { name: "keeps the longest and the shortest node id", batches: [vote(1, "a"), vote(2, "n".repeat(64))] },
   {
@@ -137,7 +137,7 @@ const appends: ReadonlyArray<StorageScript> = [
     batches: Array.from({ length: 71 }, (_, bytes) => append(block(bytes + 1, 1, 1, bytes)))
   },
   {
-    name: "keeps an entry of a mebibyte",
+    name: "keeps a 1 MiB entry",
     batches: [append(block(1, 1, 1, 1024 * 1024)), append(block(2, 1))]
   },
   {
@@ -149,7 +149,7 @@ const appends: ReadonlyArray<StorageScript> = [
     batches: [append(joined(block(1, 1, 2), block(3, 4), block(4, 9, 2)))]
   },
   {
-    name: "keeps blocks of rising terms",
+    name: "keeps blocks with increasing terms",
     batches: [append(block(1, 1)), append(block(2, 5)), append(block(3, 8))]
   },
   { name: "keeps the front of a cut block", batches: [append(cut(1, 3, block(1, 1, 9)))] },

@@ -162,7 +162,7 @@ const endSession = (disk: Disk, session: Session, detail: string): void => {
 const crash = (disk: Disk, fate: Fate): void => {
   settleAll(disk, fate)
   if (fate === "Lost") disk.shelf.parts.clear()
-  if (disk.session !== undefined) endSession(disk, disk.session, "the machine lost its power")
+  if (disk.session !== undefined) endSession(disk, disk.session, "the machine lost power")
   const waiting = disk.gate
   disk.gate = Latch.makeUnsafe(!disk.isHanging)
   waiting.openUnsafe()

@@ -185,7 +185,7 @@ const open = Effect.fnUntraced(function* <State>(
   const session: Session = { hasFlushFailed: false, waitsFor: undefined }
   const found = yield* Effect.acquireRelease(
     Effect.suspend(() => {
-      if (!directory.hasPower) return Effect.fail(directory.error("open", "the machine lost its power"))
+      if (!directory.hasPower) return Effect.fail(directory.error("open", "the machine lost power"))
       if (directory.session !== undefined) directory.options.onMisuse(`${directory.name} was opened twice`)
       directory.session = session
       directory.commits = directory.commits.slice(-1)

@@ -25,7 +25,7 @@ export class Diverged extends Error {
     const [first, second] = options.values.map((value) => Difference.show(value))
     super(
       `The state machine ${options.machine} diverged at index ${options.index}: ${options.what} is ${first} on ` +
-        `${options.one} and ${second} on ${options.other}. apply must depend on nothing but state, command and meta`
+        `${options.one} and ${second} on ${options.other}. apply must depend only on state, command and meta`
     )
     this.name = "Diverged"
     this.nodeId = options.other

@@ -16,11 +16,7 @@ export const electionSafety = (): Invariant => {
       const known = leaders.get(after.currentTerm)
       if (known === undefined) leaders.set(after.currentTerm, { self: nodeId, storeId: after.storeId })
       else if (known.storeId !== after.storeId) {
-        throw new Violation(
-          property,
-          nodeId,
-          `term ${after.currentTerm} already has the leader ${known.self}`
-        )
+        throw new Violation(property, nodeId, `term ${after.currentTerm} already has a leader, ${known.self}`)
       }
     }
   }
@@ -181,7 +177,7 @@ export const stateMachineSafety = (): Invariant => {
         throw new Violation(
           property,
           nodeId,
-          `it applied an entry of term ${entry.term} at index ${entry.index}, where another applied one of term ${known.term}`
+          `it applied an entry of term ${entry.term} at index ${entry.index}, where another node applied one of term ${known.term}`
         )
       }
     }

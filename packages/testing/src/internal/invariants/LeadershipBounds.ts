@@ -61,7 +61,7 @@ export const transferBound = (): Invariant => {
       throw new Violation(
         property,
         nodeId,
-        `it still transfers leadership to ${to}, ${late} ms after the deadline`
+        `it is still transferring leadership to ${to}, ${late} ms after the deadline`
       )
     }
   }

@@ -72,7 +72,7 @@ export const make = (
     withChecks: (machine, nodeId) => {
       const checks = byName.get(machine.name)
       if (checks === undefined)
-        throw new Error(`${nodeId} would run ${machine.name}, which is not in the list of the cluster`)
+        throw new Error(`${nodeId} would run ${machine.name}, which is not in the cluster's list`)
       return intercept(machine, (backend) => checks.withChecks(backend, nodeId))
     },
     atEnd: () => byName.forEach((checks) => checks.atEnd())
@@ -102,7 +102,7 @@ const makeForMachine = (
       new MachineViolation(
         "Divergence",
         nodeId,
-        `${name} diverged ${where}: ${what}. apply must depend on nothing but state, payload and meta`
+        `${name} diverged ${where}: ${what}. apply must depend only on state, payload and meta`
       )
     )
 

@@ -40,7 +40,7 @@ export const membershipSafety = (): Invariant => {
       throw new Violation(
         property,
         nodeId,
-        `it starts with different members than were committed at ${first.index}`
+        `it started with different members than were committed at ${first.index}`
       )
   }
 
@@ -68,7 +68,7 @@ export const membershipSafety = (): Invariant => {
       if (before.commitIndex !== after.commitIndex) recordCommitted(after)
       if (before.configurations !== after.configurations) checkLog(nodeId, after)
       if (isTooEarly(before, after)) {
-        const detail = `it appends a configuration in term ${after.currentTerm} before an entry of that term is committed`
+        const detail = `it appended a configuration in term ${after.currentTerm} before an entry of that term was committed`
         throw new Violation(property, nodeId, detail)
       }
       const isElected = after.role._tag === "Leader" && before.role._tag !== "Leader"
@@ -76,7 +76,7 @@ export const membershipSafety = (): Invariant => {
         throw new Violation(
           property,
           nodeId,
-          `it is elected for term ${after.currentTerm} although it was removed`
+          `it was elected for term ${after.currentTerm} although it was removed`
         )
     }
   }

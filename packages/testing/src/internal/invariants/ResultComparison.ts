@@ -20,7 +20,7 @@ export const make = (
       if (first === undefined) return void firsts.set(index, { nodeId, result })
       if (Bytes.Equivalence(first.result, result)) return
       const detail =
-        `its result for the command ${describeCommand(payload)} at index ${index} is ${show(result)}, but ${first.nodeId} has returned ` +
+        `its result for the command ${describeCommand(payload)} at index ${index} is ${show(result)}, but ${first.nodeId} returned ` +
         `${show(first.result)}. Check that apply is deterministic, that it stores the position atomically with its writes, and that an export is pinned`
       violate(new Violation("Divergence", nodeId, detail))
     }

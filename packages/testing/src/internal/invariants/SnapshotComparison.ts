@@ -35,10 +35,10 @@ export const make = (
       : findByte(bytes, first.bytes)
     if (difference === undefined) return
     const { path, values } = difference
-    const other = first.nodeId === nodeId ? "its earlier one" : `that of ${first.nodeId}`
+    const other = first.nodeId === nodeId ? "its earlier one" : `${first.nodeId}'s`
     const detail = `its snapshot at index ${index} differs from ${other}: ${path} is ${values[0]} here, and ${values[1]} there`
     const causes =
-      "Either applying a command is not deterministic, or one of the nodes has restored a snapshot that lacks a part of the state " +
+      "Either applying a command is not deterministic, or one of the nodes restored a snapshot that is missing part of the state " +
       '(search the trace for "Restored")'
     violate(new Violation("Divergence", nodeId, `${detail}.\n${causes}`))
   }
@@ -55,16 +55,14 @@ export const make = (
     }),
     checkAtEnd: (groupId: string | undefined): void => {
       if (!hasCompared)
-        throw new Error(
-          groupId === undefined ? nothingCompared : `In the group ${groupId}, ${nothingCompared}`
-        )
+        throw new Error(groupId === undefined ? nothingCompared : `In group ${groupId}, ${nothingCompared}`)
     }
   }
 }
 
 export const nothingCompared =
-  "compareSnapshots has compared nothing, because no two nodes had a snapshot for the same index. Let the service take a " +
-  "snapshot every few indexes, at the same ones on all nodes, and run enough commands"
+  "compareSnapshots had nothing to compare, because no two nodes had a snapshot for the same index. Have the service take a " +
+  "snapshot every few indexes, at the same indexes on all nodes, and run enough commands"
 
 /** How many bytes are shown on each side of the first that differs. */
 const shownBytes = 40
@@ -77,5 +75,5 @@ const findByte = (one: Uint8Array, other: Uint8Array): Difference.Difference | u
     const text = new TextDecoder().decode(bytes.subarray(Math.max(0, at - shownBytes), at + shownBytes))
     return `…${text.replaceAll(/\p{Cc}/gu, (control) => JSON.stringify(control).slice(1, -1))}…`
   }
-  return { path: `the part around byte ${at}`, values: [show(one), show(other)] }
+  return { path: `the data around byte ${at}`, values: [show(one), show(other)] }
 }

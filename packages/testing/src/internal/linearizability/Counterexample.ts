@@ -38,7 +38,7 @@ export const renderCounterexample = <State, Input, Output>(
     `the longest order found has ${placed.length} operations${hidden > 0 ? `; after ${hidden} others` : ""}:`,
     ...shown.map(line),
     `the state is then: ${describeState(state)}`,
-    "one of these must come next, but none fits, or the rest then has no order:",
+    "one of these must come next, but none fits, or the rest cannot then be ordered:",
     ...unplaced.map((operation) => line(operation) + (operation === overdue ? "  (returns first)" : "")),
     ...(needLater.length === 0
       ? []

@@ -234,11 +234,11 @@ const validateLine = ({ op, value, output, call_ns, return_ns, status }: LineFie
   if (writes && value === undefined) return `a ${op} needs a value`
   if (status !== "ok") return undefined
   if (op === "get" && (output === undefined || typeof output === "boolean")) {
-    return "a get that is ok needs its output, a text or null"
+    return "a successful get needs an output: a string or null"
   }
-  if (op === "cas" && typeof output !== "boolean") return "a cas that is ok needs its output, true or false"
+  if (op === "cas" && typeof output !== "boolean") return "a successful cas needs an output: true or false"
   return op === "delete" && typeof output === "string"
-    ? "the output of a delete is true, false or null"
+    ? "the output of a delete must be true, false or null"
     : undefined
 }
 

@@ -121,7 +121,7 @@ export const render = <State, Input, Output>(
     case "Linearizable":
       return "Linearizable"
     case "TooHard":
-      return `Not decided within the bound on steps: ${verdict.partition}. Raise maxSteps, or record fewer operations.`
+      return `Not decided within the step limit: ${verdict.partition}. Raise maxSteps, or record fewer operations.`
     case "NotLinearizable":
       return `Not linearizable: ${verdict.partition}\n${renderCounterexample(model, verdict.counterexample)}`
   }

@@ -121,13 +121,13 @@ export const make = ({ from, hosts, isKilled, note, runFork, seed }: Options): N
     const server = hosts.get(to)
     if (server === undefined)
       return yield* refuse(
-        `no node has the address ${to}; there are ${Array.from(hosts.keys()).join(", ")}. A further cluster must be made \`beside\` these`
+        `no node has the address ${to}; the addresses are ${Array.from(hosts.keys()).join(", ")}. Any additional cluster must be created \`beside\` these`
       )
     if (!(yield* travel(to, server, false))) return yield* lose("the request is lost")
     const served = server.serve(handler)
     if (served === undefined) return yield* refuse(`${to} is down`)
     const exit = yield* served
-    if (exit === undefined) return yield* lose(`${to} has ended without a reply`)
+    if (exit === undefined) return yield* lose(`${to} stopped without replying`)
     if (!(yield* travel(to, server, true))) return yield* lose("the reply is lost")
     note(from, () => `<< ${to} ${describe()} ${describeExit(exit)}`)
     return yield* exit

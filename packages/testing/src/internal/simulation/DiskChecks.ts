@@ -89,7 +89,7 @@ export const durabilityTracer =
       },
       onSend: (to, message) => {
         const missing = missingFrom(disks, { self: nodeId, state: state!, to, message })
-        if (missing !== undefined) onMissing(`${nodeId} reports that ${missing}, before that is on its disk`)
+        if (missing !== undefined) onMissing(`${nodeId} reports that ${missing} before persisting it`)
       }
     }
   }
@@ -131,7 +131,7 @@ const missingVote = (
 ): string | undefined => {
   const { currentTerm, votedFor } = disks.hardState({ id: self })
   const isStored = currentTerm > vote.term || (currentTerm === vote.term && votedFor === vote.candidate)
-  return isStored ? undefined : `it votes for ${vote.candidate} in term ${vote.term}`
+  return isStored ? undefined : `it voted for ${vote.candidate} in term ${vote.term}`
 }
 
 // --- votes ---------------------------------------------------------------------------------------------

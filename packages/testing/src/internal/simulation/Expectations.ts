@@ -77,7 +77,7 @@ const findProblem = (sources: Sources, expectation: Expectation, period: Period)
       return findBadCall(sources, period, expectation.withinMillis)
     case "TimersRun": {
       const name = period.findOverdue()
-      return name && `the timer ${name} was due, and did not run`
+      return name && `the timer ${name} was due but did not run`
     }
     case "CaughtUp": {
       const { appliedIndex, nodeIds } = sources.cluster
@@ -97,7 +97,7 @@ const findBadCall = ({ history }: Sources, period: Period, withinMillis: number)
     const callMillis = toMillis(callNanos)
     return callMillis >= period.fromMillis && callMillis < period.untilMillis - withinMillis
   })
-  if (calls.length === 0) return "no call began, because all clients still waited for earlier ones"
+  if (calls.length === 0) return "no call began, because all clients were still waiting for earlier ones"
   const bad = calls.find(
     ({ callNanos, outcome, returnNanos }) =>
       outcome._tag !== "Ok" || toMillis(returnNanos - callNanos) > withinMillis
@@ -116,7 +116,7 @@ const findLargeBacklog = ({ cluster }: Sources, limitBytes: number): string | un
     const lastIndex = LogIndex.plus(log.lastIndex, -2 * config.maxInflightEntries)
     const bytes = RaftLog.bytesBetween(log, LogIndex.plus(cluster.appliedIndex(nodeId), 1), lastIndex)
     if (bytes > limitBytes)
-      return `${nodeId} came to hold ${bytes} bytes of unapplied entries, expected at most ${limitBytes}`
+      return `${nodeId} accumulated ${bytes} bytes of unapplied entries, expected at most ${limitBytes}`
   }
   return undefined
 }

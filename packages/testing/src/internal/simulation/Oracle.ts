@@ -87,7 +87,7 @@ const lostWrite = (
 ): string | undefined => {
   const entry = applied(index)
   return entry === undefined || !Bytes.Equivalence(entry.payload, payload)
-    ? `a command of client ${client} was acknowledged at index ${index}, and is not there`
+    ? `a command of client ${client} was acknowledged at index ${index}, but is not there`
     : undefined
 }
 
@@ -180,7 +180,7 @@ const timeGoneBack = (applied: AppliedAt): string | undefined => {
   let lastMillis = 0
   for (const { index, timestampMillis } of entriesOf(applied)) {
     if (timestampMillis < lastMillis) {
-      return `the entry at index ${index} is of ${timestampMillis} ms, the one before it of ${lastMillis} ms`
+      return `the entry at index ${index} has the timestamp ${timestampMillis} ms, but the previous entry has ${lastMillis} ms`
     }
     lastMillis = timestampMillis
   }

@@ -40,9 +40,9 @@ export class OutsideWaits {
     const isStuck = this.hasWaitedLong || Array.from(this.waiting.values()).some((isLong) => isLong())
     if (!isStuck || !livenessProperties.includes(failure.property)) return failure
     const detail =
-      "Your code has waited in vain for a promise or a callback. A simulation runs in one synchronous call, so it cannot wait for a promise, " +
+      "Your code is stuck waiting for a promise or a callback. A simulation runs in one synchronous call, so it cannot wait for a promise, " +
       "a socket or a real timer. Keep the data on RaftTest.Disk, or test real I/O with makeOnDisk, or with makeService and holdClock.\n" +
-      `The consequence: ${failure.detail}`
+      `As a result: ${failure.detail}`
     return new Failed({ property: "Stuck", detail }, seed, failure.events)
   }
 }

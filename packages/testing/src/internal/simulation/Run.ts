@@ -116,5 +116,5 @@ export const everyCallEnds = (run: Run<unknown>, clients: Fiber.Fiber<void>, wit
   Effect.timeoutOrElse(Fiber.join(clients), {
     duration: withinMillis,
     orElse: () =>
-      failIf(run, `a client still waits for its answer after ${withinMillis} ms`, "Every call ends")
+      failIf(run, `a client is still waiting for its answer after ${withinMillis} ms`, "Every call ends")
   })

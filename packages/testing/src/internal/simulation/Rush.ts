@@ -70,7 +70,7 @@ export const make = (options: Options): ((rush: Rush, millis: number) => Effect.
       onFailure: (error) => {
         if (error._tag === "TimeoutError") counters.rushCallsAbandoned += 1
         else if (timeoutMillis === null)
-          onUnmet(`the command of a patient caller has failed: ${error.message}`)
+          onUnmet(`a command from a caller without a deadline failed: ${error.message}`)
       }
     })
   }
@@ -80,8 +80,7 @@ export const make = (options: Options): ((rush: Rush, millis: number) => Effect.
       Effect.timeout(withinMillis),
       Effect.match({
         onSuccess: () => void (counters.renewals += 1),
-        onFailure: ({ message }) =>
-          onUnmet(`a renewal has not succeeded within ${withinMillis} ms: ${message}`)
+        onFailure: ({ message }) => onUnmet(`a renewal did not succeed within ${withinMillis} ms: ${message}`)
       })
     )
 

@@ -86,8 +86,8 @@ export class ScheduleCheck {
       const what = `the scheduled item ${ScheduleEntry.readId(entry.payload)} at index ${entry.index}`
       this.onWrong(
         applied._tag === "Ignored"
-          ? `${nodeId} does not run ${what}, which is due`
-          : `${nodeId} runs ${what}, which has run before, was cancelled, or is not due`
+          ? `${nodeId} did not run ${what}, which is due`
+          : `${nodeId} ran ${what}, which has already run, was cancelled, or is not due`
       )
     }
   })
@@ -147,7 +147,7 @@ export class ScheduleCheck {
   private fireCron({ dueMillis, id }: Pick<Item, "id" | "dueMillis">, entry: LogEntry): void {
     const cron = this.crons.get(id)!
     if (dueMillis <= cron.firedMillis || entry.timestampMillis < dueMillis)
-      this.onWrong(`the cron of ${cron.name} fires twice or early at index ${entry.index}`)
+      this.onWrong(`the cron of ${cron.name} fired twice or early at index ${entry.index}`)
     cron.firedMillis = dueMillis
     this.addDueItem(entry, cron.name, cron.isJob)
   }

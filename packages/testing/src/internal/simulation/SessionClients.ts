@@ -313,7 +313,7 @@ export const make = (
     if (found !== expected) return `${nodeId} answers ${found} at index ${index}, expected ${expected}`
     const reply = answer._tag === "Applied" ? replies.get(answer.index) : undefined
     return answer._tag === "Applied" && (reply === undefined || !Bytes.Equivalence(answer.reply, reply))
-      ? `${nodeId} repeats the reply of index ${answer.index} at index ${index} with other bytes`
+      ? `${nodeId} repeats the reply of index ${answer.index} at index ${index} with different bytes`
       : undefined
   }
 

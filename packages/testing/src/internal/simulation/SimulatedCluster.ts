@@ -57,7 +57,7 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
     return processes.get(nodeId)!
   }
 
-  const where = groupId === undefined ? "" : `in the group ${groupId}, `
+  const where = groupId === undefined ? "" : `in group ${groupId}, `
   const failWith = (property: string) => (what: string) =>
     void testbed.failures.fail({ property, detail: where + what })
   testbed.failures.expect(followsFromFault)

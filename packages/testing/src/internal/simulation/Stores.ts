@@ -66,7 +66,7 @@ export class Stores {
       const isBootstrap = first.membership.voters.some((voter) => voter.storeId === storeId)
       if (this.disksOf(nodeId).length > 0) {
         this.counters.wipedNodesAdded += 1
-        if (isBootstrap) onSecondCluster(`${nodeId} has lost its data, and creates a second cluster`)
+        if (isBootstrap) onSecondCluster(`${nodeId} lost its data and created a second cluster`)
       }
       if (this.disks.size === 0) this.committed = first
       this.disks.set(storeId, disk)

@@ -150,7 +150,7 @@ const describe = (
   [
     `${property}: ${detail}`,
     "",
-    `seed ${seed}; to repeat it, add the options { seed: ${seed}, runs: 1 }`,
+    `seed ${seed}; to reproduce it, add the options { seed: ${seed}, runs: 1 }`,
     `after shrinking: ${JSON.stringify(settings)}`,
     ...faults.map(
       ({ atMillis, fault, forMillis, groupId }) =>

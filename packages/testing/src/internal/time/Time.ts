@@ -99,8 +99,8 @@ export class Endless extends Error {
 
   constructor(steps: number, nowMillis: number) {
     super(
-      `The clock cannot move on from ${nowMillis} ms, because fibers have run ${steps} steps without waiting for it. ` +
-        `A call takes no virtual time unless a link or a disk has a delay, so put an Effect.sleep into a loop of calls`
+      `The clock cannot advance past ${nowMillis} ms, because fibers have run ${steps} steps without waiting for it. ` +
+        `A call takes no virtual time unless a link or a disk has a delay, so add an Effect.sleep to any loop of calls`
     )
   }
 }

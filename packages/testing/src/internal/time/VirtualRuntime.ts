@@ -26,7 +26,7 @@ import { Endless, endWaits, inside, OfRuntime, type Time, type Wait } from "./Ti
 export class Stuck extends Error {
   constructor(nowMillis: number) {
     super(
-      `The simulated program waits for something that cannot happen in a simulation (a promise, a socket, ` +
+      `The simulated program is waiting for something that cannot happen in a simulation (a promise, a socket, ` +
         `a real timer), or for nothing at all; virtual time is ${nowMillis} ms. Only Effects that wait for ` +
         `other fibers or for the Clock can be simulated`
     )

@@ -145,7 +145,7 @@ export const make = (contract: Contract, options: Omit<Connection.Target, "group
     const missing = Lists.fields.find((field) => !codec.fields.includes(field))
     if (missing !== undefined)
       throw new Error(
-        `${name} is no list: its payload needs the optional fields ${Lists.fields.join(", ")}, but lacks ${missing}`
+        `${name} is not a list: its payload needs the optional fields ${Lists.fields.join(", ")}, but lacks ${missing}`
       )
     const number = ++lists
     const atoms = byPayload((_, json) => {

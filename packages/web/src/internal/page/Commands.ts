@@ -28,8 +28,8 @@ const messageTooBig = 1009
 /** More than a frame needs beside the input of its command. */
 const overheadBytes = 2_048
 
-const dropped = Connection.makeError(401, "none", "The command was dropped at a login or logout.")
-const tooLarge = Connection.makeError(413, "unknown", "The server has refused a message as too large.")
+const dropped = Connection.makeError(401, "none", "The command was dropped because of a login or logout.")
+const tooLarge = Connection.makeError(413, "unknown", "The server rejected a message as too large.")
 const tooMany = Connection.makeError(
   429,
   "none",

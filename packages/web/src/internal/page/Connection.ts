@@ -29,7 +29,7 @@ export const makeError = (status: number, outcome: ApiError["outcome"], message:
   message
 })
 
-export const noReply = makeError(504, "unknown", "No server has answered in time.")
+export const noReply = makeError(504, "unknown", "No server responded in time.")
 
 export const isApiError = (error: unknown): error is ApiError => Predicate.isTagged(error, "ApiError")
 
@@ -153,7 +153,9 @@ export const make = (
       yield* socket.close
       return yield* openWith(url, yield* fetchToken(true))
     },
-    Effect.catch((error) => Effect.as(Effect.logWarning("The page has not got its token", error), undefined))
+    Effect.catch((error) =>
+      Effect.as(Effect.logWarning("The page could not get its token", error), undefined)
+    )
   )
 
   /**

@@ -61,8 +61,7 @@ export const open = (
     )
 
   const addRange = (rows: ReadonlyArray<unknown>): void => {
-    if (rows.length > 0 && Equal.equals(cursor(rows[0]), end))
-      warn("has repeated the row of its cursor `after`")
+    if (rows.length > 0 && Equal.equals(cursor(rows[0]), end)) warn("repeated the row at its `after` cursor")
     const through = rows.length < pageSize ? undefined : cursor(rows.at(-1))
     const range = follow({ through }, AsyncResult.success(rows))
     if (range !== undefined) ranges.push(range)
@@ -75,7 +74,7 @@ export const open = (
     unchecked = undefined
     if (rows.length === 0 || !Equal.equals(cursor(rows.at(-1)), end))
       warn(
-        "does not end a page with the row of its cursor `through`. That is right only if the row has just moved or was deleted"
+        "did not end a page with the row at its `through` cursor. This is expected only if the row was just moved or deleted"
       )
   }
 

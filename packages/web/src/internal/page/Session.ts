@@ -21,7 +21,7 @@ export const runBatch = (changes: () => void) => {
   try {
     Atom.batch(changes)
   } catch (error) {
-    Effect.runFork(Effect.logError("A listener of a live query has thrown", error))
+    Effect.runFork(Effect.logError("A live query's listener threw", error))
   }
 }
 
