@@ -1,8 +1,7 @@
 /**
  * Synchronous conversion between values and bytes.
  *
- * A state machine derives its codecs from its Schemas. Write one yourself only for a hot command whose encoding shows
- * in a profile, or for the snapshots of a `StateMachine.Structure`.
+ * A state machine derives its codecs from its Schemas. Write one yourself only for a hot command whose encoding shows up in a profile, or for the snapshots of a `StateMachine.Structure`.
  *
  * @since 0.1.0
  */
@@ -12,9 +11,9 @@ import * as SchemaBinary from "effect/encoding/SchemaBinary"
 export { ByteSlab } from "./internal/util/ByteSlab.ts"
 
 /**
- * Both functions throw for an invalid input. The caller owns the encoded bytes, and equal values must have equal bytes on
- * every node. A decoded value may contain views of the bytes: a state machine must copy what it keeps of a command, or the
- * whole block of the log stays in memory.
+ * Both functions throw on invalid input. The caller owns the encoded bytes, and equal values must encode to equal bytes on
+ * every node. A decoded value may contain views of the bytes: a state machine must copy any part of a command that it keeps, or the
+ * whole log block stays in memory.
  *
  * @category models
  * @since 0.1.0
@@ -25,7 +24,7 @@ export interface BinaryCodec<A> {
 }
 
 /**
- * Effect's compact binary encoding of a Schema, which tolerates added optional fields. It is compiled at first use,
+ * Effect's compact binary encoding of a Schema, which tolerates added optional fields. It is compiled on first use,
  * because most processes need only a few of their codecs.
  *
  * @example

@@ -1,8 +1,8 @@
 /**
- * Who calls a state machine.
+ * The identity of a state machine's caller.
  *
  * Handlers get the caller, and each method's `allow` decides whom it admits. A command carries its caller
- * through the log, and `apply` decides, so a node that is behind cannot admit a write that the cluster forbids. A query, and
+ * through the log, and the check runs when the command is applied, so a lagging node cannot admit a write that the cluster forbids. A query, and
  * each item of a stream, is checked against the state that it is read from.
  *
  * @since 0.1.0
@@ -11,17 +11,17 @@ import * as Context from "effect/Context"
 import type * as CertificateRole from "./CertificateRole.ts"
 
 /**
- * Who a caller has proved to be.
+ * The authenticated identity of a caller.
  *
  * @category models
  * @since 0.1.0
  */
 export interface Caller {
   /**
-   * - `web`: a user of your application, see {@link web}. It needs the method's `allow`, and never operates.
-   * - `client`: came through a port of the node. It needs the method's `allow`, unless it passes `allow.operate`.
+   * - `web`: a user of your application, see {@link web}. It needs the method's `allow`, and is never an operator.
+   * - `client`: connected through one of the node's ports. It needs the method's `allow`, unless it passes `allow.operate`.
    * - `operator`: a client that has passed `allow.operate`, as every client does by default, or the node's own process.
-   * - `timer`: the schedule.
+   * - `timer`: the scheduler.
    */
   readonly kind: "web" | "client" | "operator" | "timer"
   /**
@@ -30,14 +30,14 @@ export interface Caller {
    */
   readonly id: string | null
   /**
-   * The role that the client's certificate names. A caller with the role `node` is not checked, because it could write to
+   * The role named in the client's certificate. A caller with the role `node` is not checked, because it could write to
    * the log anyway. The node that receives a call checks the role; `allow` must not depend on it.
    */
   readonly role?: CertificateRole.CertificateRole | undefined
 }
 
 /**
- * The longest id of a caller, in bytes.
+ * The maximum length of a caller's id, in bytes.
  *
  * @category constants
  * @since 0.1.0
@@ -45,7 +45,7 @@ export interface Caller {
 export const maxIdBytes = 272
 
 /**
- * The most that a caller adds to a command, in bytes. It counts for `maxCommandBytes`. A forwarded web user adds as much again.
+ * The maximum number of bytes that a caller adds to a command. They count toward `maxCommandBytes`. A forwarded web user can add the same amount again.
  *
  * @category constants
  * @since 0.1.0
@@ -79,7 +79,7 @@ export const web = (id: string | null): Caller => ({ kind: "web", id })
 
 /**
  * The caller of the state machine's methods. The node's servers provide it for each
- * request. Default: `undefined`, the node's own process, which may do everything. `RaftNode.read` is never checked.
+ * request. Default: `undefined`, the node's own process, which may do anything. `RaftNode.read` is never checked.
  *
  * `layerClient` forwards a web user, which the node accepts only from an operator. For a `client` it uses its own credentials.
  *

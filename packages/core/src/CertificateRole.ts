@@ -1,8 +1,8 @@
 /**
  * What the owner of a certificate may do.
  *
- * Each node checks it for what it receives at its own ports, before the request reaches the group. What nodes send each other needs the
- * role `node`. A command can name the role that it needs. docs/guides/operate/tls.md has a table of them.
+ * Each node checks the role for every request that arrives on its own ports, before the request reaches the group. Traffic between nodes needs the
+ * role `node`. A command can name the role that it needs. docs/guides/operate/tls.md has a table of the roles.
  *
  * @since 0.1.0
  */
@@ -13,7 +13,7 @@ import * as Schema from "effect/Schema"
 const roles = ["reader", "writer", "operator", "node"] as const
 
 /**
- * A role includes those before it.
+ * Each role includes the permissions of the roles listed before it.
  *
  * @category models
  * @since 0.1.0
@@ -22,7 +22,7 @@ export const CertificateRole = Schema.Literals(roles)
 export type CertificateRole = typeof CertificateRole.Type
 
 /**
- * Whether a client with `role` may do what needs the role `needed`.
+ * Whether a client with `role` has the permissions of the role `needed`.
  *
  * @category functions
  * @since 0.1.0
@@ -37,7 +37,7 @@ export const includes = (role: CertificateRole, needed: CertificateRole): boolea
  * @since 0.1.0
  */
 export interface Certificate {
-  /** `OU=reader` and `CN=backup` in two lines, or in one with ` + ` between them. */
+  /** `OU=reader` and `CN=backup` on two lines, or on one line with ` + ` between them. */
   readonly subject: string | undefined
   readonly subjectAltName: string | undefined
   readonly issuer: string
@@ -52,7 +52,7 @@ export interface Certificate {
 export type RoleOf = (certificate: Certificate) => CertificateRole | undefined
 
 /**
- * The organizational unit. Of several roles, the one that may do least counts. Special characters in a name are escaped, so a common name cannot
+ * Reads the role from the organizational unit. If there are several roles, the least privileged one applies. Special characters in a name are escaped, so a common name cannot
  * pass for a unit.
  */
 const ofUnits: RoleOf = ({ subject }) => {
@@ -71,7 +71,7 @@ export const RoleOf = Context.Reference<RoleOf>("@effect-raft/core/CertificateRo
 })
 
 /**
- * Lets the application decide which clients may send commands and queries, instead of the organizational unit. Provide it to everything that
+ * Lets the application decide which clients may send commands and queries, instead of relying on the organizational unit. Provide it to everything that
  * listens. The nodes' own certificates need the role `node`:
  *
  * ```ts
@@ -86,9 +86,9 @@ export const RoleOf = Context.Reference<RoleOf>("@effect-raft/core/CertificateRo
 export const layer = (roleOf: RoleOf): Layer.Layer<never> => Layer.succeed(RoleOf, roleOf)
 
 /**
- * What the other end of a connection may do; `null`: nothing. `own` is the certificate of this end.
+ * The role of the other end of a connection, or `null` if it has no permissions. `own` is this end's certificate.
  *
- * If `own` has the role `node`, every other certificate needs a role. Otherwise one without a role may do everything.
+ * If `own` has the role `node`, every other certificate needs a role. Otherwise a certificate without a role has full access.
  *
  * @category constructors
  * @since 0.1.0

@@ -1,6 +1,5 @@
 /**
- * The Schemas of a state machine's methods, without their handlers. A contract is a plain object, and all that a page imports:
- * this module loads nothing of a node.
+ * The Schemas of a state machine's methods, without their handlers. A contract is a plain object, and is all that a web page needs to import: this module loads no server code.
  *
  * @since 0.1.0
  */
@@ -22,7 +21,7 @@ export interface Method {
 }
 
 /**
- * Methods by their names.
+ * Methods, keyed by name.
  *
  * @category models
  * @since 0.1.0
@@ -42,7 +41,7 @@ export interface Contract<M = Method> {
 export type Methods<C, Kind extends keyof Contract> = C extends { readonly [K in Kind]: infer All } ? All : {}
 
 /**
- * The payload of the {@link Method} `M`, as its handler gets it.
+ * The payload of the {@link Method} `M`, as its handler receives it.
  *
  * @category models
  * @since 0.1.0
@@ -50,7 +49,7 @@ export type Methods<C, Kind extends keyof Contract> = C extends { readonly [K in
 export type Payload<M> = Definition.Payload<Definition.At<M, "payload">>
 
 /**
- * The payload of the {@link Method} `M`, as a caller gives it: fields with a constructor default are optional.
+ * The payload of the {@link Method} `M`, as a caller passes it: fields with a constructor default are optional.
  *
  * @category models
  * @since 0.1.0
@@ -80,7 +79,7 @@ export type Success<M> = Definition.Success<Definition.At<M, "success">>
 export type Failure<M> = Definition.Failure<Definition.At<M, "error">>
 
 /**
- * Joins contracts, or their implementations. Throws if a name occurs twice, which a spread would hide.
+ * Merges contracts, or their implementations. Throws if a name occurs twice, which a spread would hide.
  *
  * @example
  * ```ts

@@ -3,7 +3,7 @@
  *
  * Each group has its own log, leader and processes, so that groups can use several cores. A command is atomic within its group;
  * there are no transactions across groups. The number of groups is part of each group's id, which every handshake checks,
- * so a client with another number cannot send a command to the wrong group.
+ * so a client with a different count cannot send a command to the wrong group.
  *
  * @since 0.1.0
  */
@@ -66,19 +66,19 @@ export const preferredLeaderOf = (index: number, nodeIds: ReadonlyArray<string>)
 export interface Groups<Methods> {
   /** The group that owns a key; see {@link indexOf}. */
   readonly forKey: (key: string | Uint8Array) => Methods
-  /** All groups by index, for scatter-gather. Their answers are not from one point in time. */
+  /** All groups by index, for scatter-gather. Their answers do not reflect a single point in time. */
   readonly all: ReadonlyArray<Methods>
 }
 
 /**
- * The options of a client of all groups. Its limits apply to each group. It has no `clusterId`, because each group has
+ * The options for a client that connects to all groups. Its limits apply to each group. It has no `clusterId`, because each group has
  * its own.
  *
  * @category options
  * @since 0.1.0
  */
 export interface ClientOptions extends Omit<RaftConfig.ClientOptions, "endpoints" | "groupId" | "clusterId"> {
-  /** The client addresses of the nodes of the group with this index. */
+  /** The client addresses of the nodes in the group with this index. */
   readonly endpoints: (index: number) => ReadonlyArray<string>
 }
 
@@ -96,14 +96,14 @@ export interface Class<Self, Name extends string, Methods> extends Context.Servi
   /** The number of groups. */
   readonly count: number
   /**
-   * Connects to each group with its first call. `NodeRaft.layerClient` provides TCP. If the nodes have another number of
-   * groups, calls fail at once with the reason `Unreachable`, which names both numbers, and have no effect. One
+   * Connects to each group on first use. `NodeRaft.layerClient` provides TCP. If the nodes have a different number of
+   * groups, calls fail immediately with the reason `Unreachable`, which names both numbers, and have no effect. One
    * node of group 0 must be up to confirm the number before the first call.
    */
   readonly layerClient: (
     options: ClientOptions
   ) => Layer.Layer<Self, RaftConfig.InvalidOptions, RaftClientTransport>
-  /** A separate state in memory for each group, for tests. */
+  /** A separate in-memory state for each group, for tests. */
   readonly layerMemory: Layer.Layer<Self>
 }
 

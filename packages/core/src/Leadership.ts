@@ -15,12 +15,12 @@ import { RaftNode } from "./RaftNode.ts"
 
 /**
  * Runs `task` in the background while this node is the leader, and restarts it when it fails. Terms and the fencing `token`
- * are those of {@link run}.
+ * work as in {@link run}.
  *
  * After an error or a defect, the cause is logged with the task's `name`, and the task starts again with the same token. The
- * backoff begins at 1 second and doubles up to 30 seconds. It is reset in each term, and by an attempt that has run for a
+ * backoff begins at 1 second and doubles up to 30 seconds. It is reset in each term, and after an attempt has run for a
  * minute. Each attempt has its own `Scope`, and begins when the node has caught up. A task that succeeds, or whose token is
- * stale, runs again only in this node's next term. Closing the layer interrupts the task, or its backoff, at once.
+ * stale, runs again only in this node's next term. Closing the layer interrupts the task, or its backoff, immediately.
  *
  * @example
  * ```ts
@@ -84,7 +84,7 @@ const restartOnFailure = Effect.fnUntraced(function* <A, E, R>(
   }
 })
 
-/** A finalizer of the task that fails must neither go unnoticed nor keep the task from running in the next term. */
+/** If one of the task's finalizers fails, the failure must be logged, and must not keep the task from running in the next term. */
 const stopAttempt = Effect.fnUntraced(function* <A, E>(name: string, fiber: Fiber.Fiber<A, E>) {
   yield* Fiber.interrupt(fiber)
   const exit = yield* Fiber.await(fiber)
@@ -96,16 +96,15 @@ const logFailure = <E>(message: string, cause: Cause.Cause<E>) =>
   Cause.hasDies(cause) ? Effect.logError(message, cause) : Effect.logWarning(message, cause)
 
 /**
- * Runs `task` on the leader: once in each term, interrupted when this node is no longer the leader. It starts when a
+ * Runs `task` on the leader, once per term, and interrupts it when this node is no longer the leader. It starts when a
  * quorum has confirmed the leader, and this node has applied everything that was committed before.
  *
- * A leader that was disconnected or suspended may not know yet that there is another one, so two nodes can run the task
- * for a moment. Therefore each term has a fencing token, which is higher than all before. Pass it on to everything that
- * the task changes: commands of every state machine of the node take it as an option, and a token that is no longer valid makes them
- * fail with `StaleToken`; other systems should refuse a lower token than they have seen. A task that fails with
- * `StaleToken` has ended: `run` waits until this node is the leader again.
+ * A leader that was disconnected or suspended may not know yet that it has been replaced, so two nodes can briefly run the task at the same time. Each term therefore has a fencing token, which is higher than all earlier ones. Pass it on to everything that
+ * the task changes: commands of every state machine on the node take it as an option, and a token that is no longer valid makes them
+ * fail with `StaleToken`; other systems should reject any token lower than the highest they have seen. A task that fails with
+ * `StaleToken` is treated as finished: `run` waits until this node is the leader again.
  *
- * Never succeeds. Fails with the error of the task, or when the node has stopped. For a task in the background, use
+ * Never succeeds. Fails with the task's error, or when the node has stopped. For a background task, use
  * {@link layer}, which restarts it.
  *
  * @example
@@ -147,7 +146,7 @@ export const run = <A, E, R>(
 
 const confirm = (node: RaftNode["Service"]) => Effect.retry(node.catchUp, Schedule.spaced("100 millis"))
 
-/** The command of another leader may arrive before this node knows that there is one. */
+/** A new leader's command may arrive before this node learns that it has been replaced. */
 const untilReplaced = <A, E, R>(task: Effect.Effect<A, E, R>, token: number): Effect.Effect<A, E, R> =>
   Effect.catchIf(
     task,

@@ -1,5 +1,5 @@
 /**
- * The monotonic clock, for measured times and timeouts. The wall clock may be changed at any time, so it is only for
+ * The monotonic clock, for durations and timeouts. The wall clock may be changed at any time, so it is only for
  * timestamps.
  *
  * @since 0.1.0
@@ -8,7 +8,7 @@ import type * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 
 /**
- * The reading of a monotonic clock in milliseconds. Only differences have a meaning.
+ * The reading of a monotonic clock in milliseconds. Only differences between readings are meaningful.
  *
  * @category functions
  * @since 0.1.0
@@ -16,7 +16,7 @@ import * as Effect from "effect/Effect"
 export const millisOf = (clock: Clock.Clock): number => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
 
 /**
- * The current reading in milliseconds. Only differences have a meaning.
+ * The current reading in milliseconds. Only differences between readings are meaningful.
  *
  * @category functions
  * @since 0.1.0
@@ -26,7 +26,7 @@ export const currentMillis: Effect.Effect<number> = Effect.clockWith((clock) =>
 )
 
 /**
- * Returns a function that is true for `millis` milliseconds from now. It limits `Effect.retry`, because schedules use
+ * Returns a function that returns `true` for the next `millis` milliseconds. Use it to bound `Effect.retry`, because schedules use
  * the wall clock.
  *
  * @category functions

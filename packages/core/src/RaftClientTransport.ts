@@ -1,6 +1,5 @@
 /**
- * The connections of remote clients to nodes. `layerMemory` and `layerMemoryServer` connect clients and nodes of one
- * process; the package `@effect-raft/transport-tcp` uses TCP.
+ * The transport between remote clients and nodes. `layerMemory` and `layerMemoryServer` connect clients and nodes within one process; the package `@effect-raft/transport-tcp` uses TCP.
  *
  * @since 0.1.0
  */

@@ -24,132 +24,123 @@ import * as Schema from "effect/Schema"
  */
 export interface RaftConfig {
   /**
-   * The time t after which a follower without a message from its leader starts an election. The actual time is
+   * The time t after which a follower that has not heard from its leader starts an election. The actual time is
    * between t and 2t (paper, section 5.2): the followers of one leader time out one after the other, one heartbeat
    * interval apart, and a node without a leader uses a random time. A smaller value makes failover faster; a value
    * that is too small for the network or the machine causes unnecessary elections. Default: 500 ms.
    */
   readonly electionTimeout?: Duration.Input | undefined
-  /** The interval of an idle leader's heartbeats. Default: 100 ms. */
+  /** How often an idle leader sends heartbeats. Default: 100 ms. */
   readonly heartbeatInterval?: Duration.Input | undefined
   /**
    * Whether a leader with a lease can answer reads with `consistency: "lease"` without a quorum round. Requires
    * clocks within `maxClockDriftPercent`. This setting and `electionTimeout` must be the same on
    * every node: while they differ, a lease read may miss a write. It delays elections: a broken connection to the
-   * leader causes no early election, and a restarted node does not vote for an election timeout. Default: false.
+   * leader does not trigger an early election, and a restarted node does not vote for an election timeout. Default: false.
    */
   readonly leaseReads?: boolean | undefined
   /**
-   * With `leaseReads`: how much slower the clock of one node may run than that of another, in percent. If the
+   * With `leaseReads`: how much slower one node's clock may run than another's, in percent. If the
    * difference is larger, a lease read may miss a write that another leader has acknowledged. Default: 10.
    */
   readonly maxClockDriftPercent?: number | undefined
   /**
-   * Uncommitted bytes in a leader's log. At the limit, proposals fail with `Overloaded`. The same limit applies to
+   * The limit on uncommitted bytes in a leader's log. At the limit, proposals fail with `Overloaded`. The same limit applies to
    * committed bytes that the state machine has not applied yet: a leader then refuses proposals, and a follower gets no
-   * entries until it has room again. It applies to the remote clients' requests that wait while
-   * there is no leader; further requests of remote clients then fail with `NotLeader`. It also limits their pending
+   * entries until it has room again. It also caps the requests from remote clients that are queued while there is no leader; further requests fail with `NotLeader`. Finally, it caps those clients' pending
    * queries. Default: 64 MiB.
    */
   readonly maxUncommittedBytes?: ByteSize.Input | undefined
   /**
-   * The size of one encoded command, at most 64 MiB. Larger ones fail with `InvalidInput`. Large commands delay
+   * The maximum size of one encoded command, up to 64 MiB. Larger ones fail with `InvalidInput`. Large commands delay
    * heartbeats, so they need a longer `electionTimeout`. Default: 1 MiB.
    */
   readonly maxCommandBytes?: ByteSize.Input | undefined
-  /** A snapshot is taken at the latest after this many entries. Default: 1,000,000. */
+  /** The node takes a snapshot after at most this many entries. Default: 1,000,000. */
   readonly snapshotEveryEntries?: number | undefined
-  /** A snapshot is taken at the latest after this many bytes of log. Default: 64 MiB; on disk 8 MiB. */
+  /** The node takes a snapshot after at most this many bytes of log. Default: 64 MiB; on disk 8 MiB. */
   readonly snapshotEveryBytes?: ByteSize.Input | undefined
   /**
-   * The largest number of entries that remain in the log before the end of a snapshot, for followers that are a
-   * little behind. None remain if the snapshot covers the whole log and all followers respond. Default: 10,000;
-   * for a state on disk, of which some always remain, 250,000. They take at most 16 MiB, or 32 MiB for a state on disk.
+   * The maximum number of entries kept in the log after a snapshot has covered them, for followers that are slightly behind. None are kept if the snapshot covers the whole log and all followers are responding. Default: 10,000;
+   * for a state on disk, where some are always kept, 250,000. They take at most 16 MiB, or 32 MiB for a state on disk.
    */
   readonly snapshotTrailingEntries?: number | undefined
   /**
-   * How long proposals and reads wait for a leader before they fail with `NoLeader`, how long they wait in a queue that
-   * stands still before they fail with `Overloaded` (four times as long in one that moves), and how long a proposal waits
-   * for its result before it fails with `OutcomeUnknown`: on the leader from its entry in the log on, on another
-   * node from when it is forwarded. A node that has paused, or whose disk is slow, waits up to twice as long for a
-   * result. Default: 3 seconds.
+   * The timeout for each stage of a request. Proposals and reads wait this long for a leader before they fail with `NoLeader`, and this long in a stalled queue (four times as long in a moving one) before they fail with `Overloaded`. A proposal waits this long for its result before it fails with `OutcomeUnknown`, measured on the leader from when it is appended to the log, and on other nodes from when it is forwarded. A node that has paused, or whose disk is slow, waits up to twice as long for a result. Default: 3 seconds.
    */
   readonly requestTimeout?: Duration.Input | undefined
   /**
-   * How long a session that is opened through this node may be idle before it expires, in the log's time. Clients
+   * How long a session opened through this node may be idle before it expires, measured by the log's clock. Clients
    * keep their sessions alive. A value that is too small for the network makes clients lose their sessions; with a
-   * large one, the sessions of crashed clients stay longer. Default: 60 seconds.
+   * large one, the sessions of crashed clients linger. Default: 60 seconds.
    */
   readonly sessionTimeout?: Duration.Input | undefined
   /**
-   * How often members compare digests of their states, in the log's time. Must be the same on every node. Each
-   * comparison reads the whole state once, in steps. A smaller value detects differences earlier. Default: 10
+   * How often members compare digests of their states, measured by the log's clock. Must be the same on every node. Each
+   * comparison reads the whole state once, incrementally. A smaller value detects differences earlier. Default: 10
    * minutes.
    */
   readonly consistencyCheckInterval?: Duration.Input | undefined
   /**
-   * The group does not switch to a higher version of its state machine while a member has this setting, so a new binary
+   * While any member has this setting, the group does not upgrade its state machine beyond this version, so a new binary
    * can still be rolled back. It has no effect after the switch. Default: no limit.
    */
   readonly maxMachineVersion?: number | undefined
   /**
-   * The size of a state on disk, such as SQLite's, beyond which commands that make it grow fail. The leader's setting and size
-   * count, so give all nodes the same. Default: a quarter of the disk.
+   * The quota for on-disk state, such as a SQLite database. Above it, commands that grow the state fail. Only the leader's setting and size matter, so use the same value on all nodes. Default: a quarter of the disk.
    */
   readonly diskQuotaBytes?: ByteSize.Input | undefined
   /**
-   * The size of the heap beyond which machines in memory reject commands without `freesSpace`. The leader's setting and
-   * heap count. It needs a `RaftNode.Heap`, which `NodeRaft` provides. Default: 40 % of the heap's limit.
+   * The heap size above which in-memory machines reject commands without `freesSpace`. Only the leader's setting and heap matter. It needs a `RaftNode.Heap`, which `NodeRaft` provides. Default: 40 % of the heap's limit.
    */
   readonly memoryQuotaBytes?: ByteSize.Input | undefined
   /**
-   * The size of the answers that a node keeps for live queries, of which one caller may have an eighth. All anonymous callers
-   * together may have half. Beyond that, a live query fails with `Overloaded`. Default: 128 MiB.
+   * The maximum total size of the answers that a node caches for live queries. One caller may use an eighth of it, and all anonymous callers together may use half. Beyond that, a live query fails with `Overloaded`. Default: 128 MiB.
    */
   readonly maxLiveQueryBytes?: ByteSize.Input | undefined
 }
 
 /**
- * The options of a remote client. It finds the leader through any node, follows it when it changes, and uses one
+ * The options of a remote client. The client finds the leader through any node, follows leader changes, and uses one
  * connection for all calls.
  *
  * @category options
  * @since 0.1.0
  */
 export interface ClientOptions {
-  /** Addresses at which nodes listen for clients, in the format of the transport. Some of the nodes are enough. */
+  /** Addresses at which nodes listen for clients, in the transport's format. You don't have to list every node. */
   readonly endpoints: ReadonlyArray<string>
   /** The client refuses nodes of other clusters. Default: "effect-raft". */
   readonly clusterName?: string | undefined
   /**
-   * The id of the cluster, as in its status. The client refuses nodes of other clusters, also of a restored or recovered
-   * one. Default: that of the first node that answers.
+   * The id of the cluster, as shown in its status. The client refuses nodes of other clusters, including a restored or recovered
+   * one. Default: the id reported by the first node that answers.
    */
   readonly clusterId?: string | undefined
   /** The name of the Raft group, if the nodes run several. Default: "default". */
   readonly groupId?: string | undefined
   /**
-   * Whether a command is sent again after its reply was lost, and still applied once (thesis, section 6.3). Without it,
+   * Whether a command is retried when its reply is lost, while still being applied only once (thesis, section 6.3). Without it,
    * such a call fails with `OutcomeUnknown`, and commands cost about half as much. Default: true.
    */
   readonly exactlyOnce?: boolean | undefined
   /**
-   * The time for a whole call: connecting, finding the leader, opening a session, and all retries. Default: 10
+   * The timeout for a whole call: connecting, finding the leader, opening a session, and all retries. Default: 10
    * seconds.
    */
   readonly timeout?: Duration.Input | undefined
   /**
-   * The timeout for connecting to a node, including TLS. It doubles each time that node misses it, up to four times this
+   * The timeout for connecting to a node, including TLS. It doubles each time an attempt to reach that node times out, up to four times this
    * value. Default: 1 second.
    */
   readonly connectTimeout?: Duration.Input | undefined
-  /** After this time without a reply from the leader, the client asks another node who leads. Default: 50 ms. */
+  /** After this time without a reply from the leader, the client asks another node who the leader is. Default: 50 ms. */
   readonly stallTimeout?: Duration.Input | undefined
-  /** The largest number of pending calls. Further ones fail with `Overloaded`. Default: 16,384. */
+  /** The maximum number of pending calls. Further calls fail with `Overloaded`. Default: 16,384. */
   readonly maxCalls?: number | undefined
   /**
    * The node that answers queries. "leader" has the lowest latency. "any" uses the first node that responds and
-   * relieves the leader, but linearizable queries still need a round of the leader. Default: "leader".
+   * takes load off the leader, but linearizable queries still need the leader to confirm them with a quorum. Default: "leader".
    */
   readonly queryAt?: "leader" | "any" | undefined
 }

@@ -1,12 +1,12 @@
 /**
- * The error of all calls to a group.
+ * The error that any call to a group can fail with.
  *
  * There is one error type, `RaftError`, with a tagged `reason`. Handle one reason with
  * `Effect.catchReason("RaftError", "Overloaded", ...)`. To handle all of them, you need only two properties: `isRetryable` says
  * whether the same call may succeed later, and `outcome` whether the command may have taken effect.
  *
  * A reason has its own tag only if a caller would do something different about it. Four reasons are groups, whose `cause` says
- * what exactly has happened: `InvalidInput`, `Denied`, `RolloutPending` and `NodeStopped`.
+ * exactly what happened: `InvalidInput`, `Denied`, `RolloutPending` and `NodeStopped`.
  *
  * @since 0.1.0
  */
@@ -75,12 +75,12 @@ export {
 } from "./internal/raft/errors/Unavailable.ts"
 export { messageOf } from "./internal/util/ErrorText.ts"
 
-/** Each is only in the type of one method: `changeMembership`, `transferLeadership` and `committed`. */
+/** Each of these appears in the error type of only one method: `changeMembership`, `transferLeadership` and `committed`. */
 type OtherReason = MembershipRejected | TransferFailed | Compacted
 
 /**
- * The error of all calls. `reason` says what has happened, and `outcome` whether the command may have taken effect. By
- * default, `Reason` is what a method of a state machine can fail with.
+ * The error that any call can fail with. `reason` says what happened, and `outcome` whether the command may have taken effect. By
+ * default, `Reason` covers everything that a state machine's methods can fail with.
  *
  * @example
  * ```ts
@@ -116,7 +116,7 @@ export const RaftError: {
 } = Generic.RaftError
 
 /**
- * The reasons of all methods, also of an operator's.
+ * Every reason that a method can fail with, including administrative methods.
  *
  * @category models
  * @since 0.1.0
@@ -124,7 +124,7 @@ export const RaftError: {
 export type AnyReason = RaftErrorReason | OtherReason
 
 /**
- * The error of any method, also of an operator's.
+ * The error type of any method, including administrative methods.
  *
  * @category errors
  * @since 0.1.0

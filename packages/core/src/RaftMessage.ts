@@ -1,5 +1,5 @@
 /**
- * The messages between nodes, and their binary encoding. A transport need not look into a message: it calls
+ * The messages between nodes, and their binary encoding. A transport need not inspect a message: it calls
  * {@link encode}, frames the bytes, and calls {@link decode} at the other end.
  *
  * @since 0.1.0

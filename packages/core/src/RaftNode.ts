@@ -1,7 +1,7 @@
 /**
- * The node that runs in this process: its status, its log, and what operators do with it.
+ * The node that runs in this process: its status, its log, and administrative operations.
  *
- * `yield* RaftNode` returns it wherever `StateMachine.layer` or `NodeRaft.layer` is provided, and `yield* Counter.Node` the part
+ * `yield* RaftNode` returns it wherever `StateMachine.layer` or `NodeRaft.layer` is provided, and `yield* Counter.Node` returns the part
  * that belongs to one state machine. Applications send commands
  * through the methods of `Counter` itself, which work the same in a node and in a remote client.
  *
@@ -58,13 +58,13 @@ export { describeClock, Role } from "./internal/raft/model/NodeStatus.ts"
 export type { Committed } from "./internal/machines/replica/CommittedCommands.ts"
 
 /**
- * Selects items of the schedule. By default, all of them.
+ * Selects scheduled items. By default, all of them.
  *
  * @category options
  * @since 0.1.0
  */
 export interface ScheduleSelector {
-  /** Only those of this state machine. */
+  /** Only this state machine's items. */
   readonly machine?: string | undefined
   /** Only the command or job with this name, and the crons that run it. */
   readonly name?: string | undefined
@@ -79,12 +79,12 @@ export interface ScheduleSelector {
 export interface ScheduleQuery extends ScheduleSelector {
   /** "Pending" includes the running jobs. Default: all states. */
   readonly state?: ScheduledItem["state"] | undefined
-  /** At most 10,000. Default: 100. */
+  /** The maximum number of items to return, up to 10,000. Default: 100. */
   readonly limit?: number | undefined
 }
 
 /**
- * The place of a node in its cluster, and its settings.
+ * A node's place in its cluster, and its settings.
  *
  * @category options
  * @since 0.1.0
@@ -95,24 +95,24 @@ export interface Options extends Omit<Raft.Options, "config"> {
   /** A label for this release in `status`, such as a tag or a commit: 1 to 64 printable ASCII characters. Default: none. */
   readonly release?: string | undefined
   /**
-   * Whether a command is sent again after its reply was lost, and still applied once (thesis, section 6.3). Without it,
+   * Whether a command is retried when its reply is lost, while still being applied only once (thesis, section 6.3). Without it,
    * such a call fails with `OutcomeUnknown`, and commands cost about half as much. Default: true.
    */
   readonly exactlyOnce?: boolean | undefined
   /**
-   * The last resort after `HistoryChanged`: the node accepts the state that its handlers make of the log, although earlier
-   * replies were based on another. It holds for one start, and is ignored until the node has started without it. A node
-   * that differs from a majority still stops, so stop all nodes first, and start all with it. It does not
+   * The last resort after `HistoryChanged`: the node accepts the state that its handlers compute from the log, even though earlier
+   * replies were based on a different state. It applies to one start only, and is then ignored until the node has started without it. A node
+   * that differs from a majority still stops, so stop all nodes first, and start them all with this option. It does not
    * apply to a SQL machine. Default: false.
    */
   readonly acceptHistory?: boolean | undefined
 }
 
-/** The health of a node with machines has more states than that of Raft. */
+/** A node with state machines has more health states than a plain Raft node. */
 type AnyStatus = Omit<Raft.NodeStatus, "health"> & { readonly health: Health }
 
 /**
- * What `RaftNode` and the `Raft` service have in common. Take this type in code that operates either kind of node.
+ * What `RaftNode` and the `Raft` service have in common. Accept this type in code that operates either kind of node.
  *
  * @category models
  * @since 0.1.0
@@ -165,85 +165,84 @@ export interface Of<Self> {
 export class RaftNode extends Context.Service<
   RaftNode,
   Raft.Administration<RaftStatus, NodeStopped> & {
-    /** The names of its state machines, in the order of the list. */
+    /** The names of the node's state machines, in the order in which they were listed. */
     readonly machineNames: ReadonlyArray<string>
 
-    /** The address at which a node accepts remote clients, if it does and this node knows it. */
+    /** The address at which a node accepts remote clients, if it has such an address and this node knows it. */
     readonly clientAddressOf: (nodeId: string) => string | undefined
 
     /** Waits until this node has applied all writes that were acknowledged on any node before the call (thesis, section 6.4). */
     readonly catchUp: Effect.Effect<void, RaftError>
     /**
-     * Succeeds when this node can answer a linearizable query, for a readiness probe. Unlike `catchUp` it does not wait for a
+     * Succeeds when this node can answer a linearizable query; use it as a readiness probe. Unlike `catchUp` it does not wait for a
      * running SQL migration, as long as queries are answered from the state before it. A node whose own release needs
-     * that migration fails with `RolloutPending`, and one that is being removed, or was, with `NodeStopped`. A node that is being
+     * that migration fails with `RolloutPending`, and a node that is being or has been removed fails with `NodeStopped`. A node that is being
      * added or rebuilt fails with `Lagging` until it is a voter; a learner without `autoPromote` is ready.
      */
     readonly ready: Effect.Effect<void, RaftError>
 
     /**
-     * Prepares a shutdown: this node starts no more jobs, and waits for the running ones for the `gracePeriod` of `layerJobs`.
+     * Prepares for shutdown: this node stops starting jobs, and gives running jobs the `gracePeriod` of `layerJobs` to finish.
      * Then it interrupts them, which does not count as an attempt. Closing `layerJobs` does the same; `NodeRaft.launch`
-     * calls it earlier, before it transfers the leadership.
+     * calls it earlier, before it transfers leadership.
      */
     readonly drainJobs: Effect.Effect<void>
 
     /**
      * Fails with `AccessDenied` unless the caller is a client that passes `allow.operate` of every state machine. Linearizable by
-     * default. Answers at once if no machine has that rule.
+     * default. Returns immediately if no machine has that rule.
      */
     readonly requireOperator: (caller: Caller, options?: QueryOptions) => Effect.Effect<void, RaftError>
 
-    /** Sets the function that identifies remote clients which log in. Without it, such clients are not accepted. */
+    /** Sets the function that authenticates remote clients that present credentials. Without it, such clients are not accepted. */
     readonly authenticateWith: NonNullable<ClientListener["authenticateWith"]>
 
-    /** The scheduled commands, jobs and crons, as far as this node has applied the log, the earliest first. */
+    /** The scheduled commands, jobs and crons, as of the last entry that this node has applied, earliest first. */
     readonly scheduled: (options?: ScheduleQuery) => Effect.Effect<ReadonlyArray<ScheduledItem>, RaftError>
 
-    /** One of those items with its payload, or `null` if there is none with this id. */
+    /** A scheduled item with its payload, or `null` if there is none with this id. */
     readonly scheduledItem: (id: string) => Effect.Effect<ScheduledItemDetails | null, RaftError>
 
     /**
      * Removes an item from the schedule, and returns whether it was there. A job that is running is interrupted. Fails with
-     * `NotLeader` on other nodes, and with `InvalidInput` for an item that is not `cancellable`.
+     * `NotLeader` unless this node is the leader, and with `InvalidInput` for an item that is not `cancellable`.
      */
     readonly cancelScheduled: (id: string) => Effect.Effect<boolean, RaftError>
 
     /**
-     * Makes a failed item due now, with the same id and all its attempts. Returns whether a failed item had this id. Fails with
-     * `NotLeader` on other nodes.
+     * Makes a failed item due now, with the same id and its attempt count reset. Returns whether a failed item had this id. Fails with
+     * `NotLeader` unless this node is the leader.
      */
     readonly retryScheduled: (id: string) => Effect.Effect<boolean, RaftError>
 
     /**
-     * Keeps the selected items from starting until `resumeSchedule`, also under later leaders, and also those that are not
-     * `cancellable`. Running jobs finish, and commands can still schedule items. Fails with `NotLeader` on other nodes, and with
+     * Keeps the selected items from starting until `resumeSchedule`. The pause survives leader changes, and includes items that are not
+     * `cancellable`. Running jobs finish, and commands can still schedule items. Fails with `NotLeader` unless this node is the leader, and with
      * `InvalidInput` for an unknown machine or name.
      */
     readonly pauseSchedule: (options?: ScheduleSelector) => Effect.Effect<void, RaftError>
 
-    /** Ends the pause of a name, or without one, every pause. Fails like `pauseSchedule`, and for a name while all are paused. */
+    /** Resumes the items with the given name, or all items if no name is given. Fails like `pauseSchedule`, and also if you pass a name while the whole schedule is paused. */
     readonly resumeSchedule: (options?: ScheduleSelector) => Effect.Effect<void, RaftError>
 
     /**
-     * Deletes a state machine with its state and schedule, for good: its calls fail with `RolloutPending`, and its name cannot
-     * be used again. Each node then takes a snapshot, after which it starts without the machine in its list. Fails with
-     * `NotLeader` on other nodes, and with `InvalidInput` for the last machine.
+     * Permanently deletes a state machine with its state and schedule: its calls fail with `RolloutPending`, and its name cannot
+     * be used again. Each node then takes a snapshot, after which it can start without the machine in its list. Fails with
+     * `NotLeader` unless this node is the leader, and with `InvalidInput` for the last machine.
      */
     readonly removeMachine: (name: string) => Effect.Effect<void, RaftError>
 
     /**
-     * Lets the failed migration of a SQL machine run again, unedited, when a node with it next starts. Returns whether one had
-     * failed. Fails with `NotLeader` on other nodes, and with `InvalidInput` for a machine without migrations.
+     * Lets a SQL machine's failed migration run again, unedited, the next time a node that has it starts. Returns whether a migration had
+     * failed. Fails with `NotLeader` unless this node is the leader, and with `InvalidInput` for a machine without migrations.
      */
     readonly retryMigration: (machine: string) => Effect.Effect<boolean, RaftError>
 
     /**
-     * Takes a backup of all state machines at one index of the log, with all writes that were acknowledged before the call; see the module `Backup`. `bytes` can be run
+     * Takes a backup of all state machines at a single log index, including all writes that were acknowledged before the call; see the module `Backup`. `bytes` can be run
      * once, while the Scope is open.
      *
-     * With states in memory the call is cheap, and memory use grows with later writes until `bytes` is consumed. A state
-     * on disk is copied first, which takes time and disk space. A `StorageError` affects only this backup.
+     * For in-memory state the call is cheap, and memory use grows with later writes until `bytes` is consumed. On-disk state is copied first, which takes time and disk space. A `StorageError` affects only this backup.
      */
     readonly backup: Effect.Effect<
       { readonly header: BackupHeader; readonly bytes: Stream.Stream<Uint8Array, StorageError> },
@@ -253,12 +252,12 @@ export class RaftNode extends Context.Service<
 
     /**
      * Never succeeds. Fails when this node's state is more than four election timeouts old: with `NoLeader` if there is no
-     * contact with a leader, otherwise with `Lagging`. Also fails when the node stops. All streams of the state end with it;
+     * contact with a leader, otherwise with `Lagging`. Also fails when the node stops. All streams of the state fail with the same error;
      * use `Stream.retry` to wait until the node has caught up.
      */
     readonly outdated: Effect.Effect<never, RaftError>
 
-    /** What a listener of a `RaftClientTransport` calls to serve remote clients. */
+    /** The service that a `RaftClientTransport` listener calls to serve remote clients. */
     readonly clientService: RaftClientService["Service"]
 
     /** @internal For `@effect-raft/archive`. */
@@ -270,32 +269,30 @@ export class RaftNode extends Context.Service<
 >()("@effect-raft/core/RaftNode") {}
 
 /**
- * One state machine in the node of this process: `yield* Counter.Node`.
+ * One state machine on the local node: `yield* Counter.Node`.
  *
  * @category models
  * @since 0.1.0
  */
 export interface MachineNode<State, Command, Methods = unknown> {
-  /** What `yield* Counter` returns, but always for this node, also where another layer provides `Counter` as a client of another cluster. */
+  /** The same methods as `yield* Counter`, but always bound to this node, even where another layer provides `Counter` as a client of another cluster. */
   readonly methods: Methods
 
-  /** Its version and its schedule, as of the entries that this node has applied. */
+  /** The machine's version and schedule, as of the entries that this node has applied. */
   readonly status: Effect.Effect<MachineStatus>
 
   /**
-   * Reads the state; linearizable by default. `f` runs synchronously on this node. It must not modify the state, nor keep
-   * a mutable one. During a rolling upgrade, a state on disk still has the form of the version that the group runs.
-   * Unlike a query it is never refused in a rush, and it delays probes and live queries while it runs, so keep `f` cheap.
+   * Reads the state; linearizable by default. `f` runs synchronously on this node. It must not modify the state, or keep a reference to a mutable state. During a rolling upgrade, a state on disk still has the shape of the version that the group runs.
+   * Unlike a query it is never shed under load, and it delays probes and live queries while it runs, so keep `f` cheap.
    */
   readonly read: <A>(f: (state: State) => A, options?: QueryOptions) => Effect.Effect<A, RaftError>
 
   /**
-   * A feed of changes: the committed commands from a log index on, in order, and then each new one. **It cannot rebuild a state**,
-   * because the node compacts its log whenever it likes, and the feed has no snapshots: it then fails with `Compacted`. For that,
-   * build on `applyCh` of the `Raft` service. The feed also fails like `RaftNode.outdated`.
+   * A change feed: the committed commands from a given log index onward, in order, followed by each new one. **It cannot rebuild a state**,
+   * because the node may compact its log at any time, and the feed has no snapshots: it then fails with `Compacted`. To rebuild a state, use `applyCh` of the `Raft` service. The feed also fails like `RaftNode.outdated`.
    *
    * A command whose Schemas have changed since its version has that version in its tag, such as "Hold@0". A SQL machine's
-   * commands have only name and caller.
+   * commands have only a name and a caller.
    */
   readonly committed: (options: {
     readonly from: number
@@ -305,7 +302,7 @@ export interface MachineNode<State, Command, Methods = unknown> {
   readonly "~runJobs": Scheduler["runJobs"]
 }
 
-/** What the log has of a command. The type of a state whose commands are evaluated has the key `~evaluated`. */
+/** What the log records about a command. The type of a state whose commands are evaluated has the key `~evaluated`. */
 type Logged<State, Command> =
   Required<State> extends { readonly "~evaluated": true }
     ? { readonly _tag: Command extends Tagged ? Command["_tag"] : never } & Pick<Tagged, "~caller">

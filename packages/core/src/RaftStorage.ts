@@ -1,5 +1,5 @@
 /**
- * The storage of a node: its log, its votes and its snapshots. `layerMemory` keeps them in memory, for tests; the package
+ * A node's storage: its log, its votes and its snapshots. `layerMemory` keeps them in memory, for tests; the package
  * `@effect-raft/storage-file` writes files. An implementation has to pass
  * `RaftStorageContract` of `@effect-raft/testing`.
  *

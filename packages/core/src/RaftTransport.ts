@@ -1,5 +1,5 @@
 /**
- * The messages between nodes. `layerMemory` connects the nodes of one process; the package `@effect-raft/transport-tcp`
+ * The transport that carries messages between nodes. `layerMemory` connects nodes within one process; the package `@effect-raft/transport-tcp`
  * uses TCP. An implementation has to pass
  * `RaftTransportContract` of `@effect-raft/testing`.
  *

@@ -1,11 +1,11 @@
 /**
  * A replicated state machine as an Effect service. Start with {@link Service}.
  *
- * Its methods are the same in a node of the cluster (`Counter.layer`), in a remote client (`Counter.layerClient`) and in
+ * Its methods are the same on a cluster node (`Counter.layer`), in a remote client (`Counter.layerClient`) and in
  * a test (`Counter.layerMemory`). A node can run several machines in one log: see {@link layer}.
  *
  * Every node applies the same commands in the same order, so a handler must be deterministic: no clock, no random
- * numbers, no I/O. Let the caller put random values into the payload; for the time use `meta.timestampMillis`.
+ * numbers, no I/O. Have the caller put random values into the payload; for the time use `meta.timestampMillis`.
  *
  * @since 0.1.0
  */
@@ -75,7 +75,7 @@ export { ofBytes as digestOf } from "./internal/machines/model/StateDigest.ts"
  */
 export interface StateMethods<State> {
   /**
-   * The whole state. Linearizable by default. A remote client receives a large one in chunks, from a node that is up to
+   * The whole state. Linearizable by default. A remote client receives a large state in chunks, from a node that is up to
    * date; a query for the part that it needs is much faster.
    */
   readonly state: (options?: D.QueryOptions) => Effect.Effect<State, RaftError>
@@ -96,7 +96,7 @@ export interface Class<
   Job = unknown
 > extends Context.ServiceClass<Self, Name, Methods> {
   /**
-   * A node with this machine alone; see {@link layer}.
+   * A node that runs only this machine; see {@link layer}.
    */
   readonly layer: (
     options: RaftNode.Options
@@ -105,26 +105,25 @@ export interface Class<
     RaftNode.StartError,
     RaftTransport | RaftStorage
   >
-  /** Connects to a cluster over the transport that it is provided with. `NodeRaft.layerClient` provides TCP. */
+  /** Connects to a cluster over the provided transport. `NodeRaft.layerClient` provides TCP. */
   readonly layerClient: (options: ClientOptions) => Layer.Layer<Self, InvalidOptions, RaftClientTransport>
   /**
-   * This machine alone in memory, for tests; see {@link layerMemory}.
+   * Runs only this machine, in memory, for tests; see {@link layerMemory}.
    */
   readonly layerMemory: Layer.Layer<Self | RaftNode.Of<Self> | RaftNode.RaftNode>
   /**
-   * Runs the jobs that commands have scheduled, while this node leads. Provide it on every node. A job is repeated until its
-   * handler succeeds, fails with {@link PermanentFailure}, or has used up the attempts of its {@link JobOptions}. It is also
-   * repeated if the leader crashes before it has recorded the success, so pass `job.id` on as an idempotency key. A handler is
-   * interrupted at its timeout, when its job is cancelled, and when its node no longer leads.
+   * Runs the jobs that commands have scheduled, while this node is the leader. Provide it on every node. A job is retried until its
+   * handler succeeds, fails with {@link PermanentFailure}, or has used up the attempts allowed by its {@link JobOptions}. It also runs again if the leader crashes before it has recorded the success, so pass `job.id` on as an idempotency key. A handler is
+   * interrupted when it times out, when its job is cancelled, and when its node loses leadership.
    *
-   * Jobs have no order. At most `concurrency` of each name run at a time; default: 16. Fails with `InvalidOptions` if a job
+   * Jobs run in no particular order. At most `concurrency` jobs with the same name run at a time; default: 16. Fails with `InvalidOptions` if a job
    * has no handler.
    */
   readonly layerJobs: <const Handlers extends JobHandlers<Job>>(
     handlers: Handlers & { readonly [K in Exclude<keyof Handlers, keyof JobHandlers<Job>>]: "no such job" },
     options?: MachineLayers.JobsOptions
   ) => Layer.Layer<never, InvalidOptions, RaftNode.Of<Self> | JobServices<Handlers[keyof Handlers]>>
-  /** This machine in the node of this process. A remote client has none. */
+  /** This machine on the local node. Not available in a remote client. */
   readonly Node: Context.Service<RaftNode.Of<Self>, RaftNode.MachineNode<State, Command, Methods>>
   /** @internal For `@effect-raft/testing`; not covered by semantic versioning. */
   readonly internals: MachineLayers.Internals<Methods>
@@ -143,7 +142,7 @@ type JobHandlers<Job> = {
     job: {
       /** The unique id of the job. It is the same in every attempt, on every node, and after a restore. */
       readonly id: string
-      /** 1 for the first attempt. The count is replicated, so the next leader continues it. */
+      /** 1 for the first attempt. The count is replicated, so the next leader continues counting. */
       readonly attempt: number
     }
   ) => Effect.Effect<unknown, unknown, unknown>
@@ -184,7 +183,7 @@ export type Machines = Any | ReadonlyArray<Any>
 export type Each<M extends Machines> = M extends ReadonlyArray<infer One extends Any> ? One : Extract<M, Any>
 
 /**
- * What a node with these machines provides: each machine, its `Node`, and `RaftNode`.
+ * The services that a node with these machines provides: each machine, its `Node`, and `RaftNode`.
  *
  * @category models
  * @since 0.1.0
@@ -194,14 +193,13 @@ export type Services<M extends Machines> = WithNode<Each<M>["Identifier"]> | Raf
 type WithNode<Self> = Self extends unknown ? Self | RaftNode.Of<Self> : never
 
 /**
- * Runs a node on the transport and storage that it is provided with. `NodeRaft.layer` provides TCP and files. When the
+ * Runs a node on the provided transport and storage. `NodeRaft.layer` provides TCP and files. When the
  * layer's Scope closes, a leader hands over its leadership, and all pending calls are answered.
  *
- * The machines share the log, so one backup has all of them at the same index. Each has its own version, sessions and
+ * The machines share the log, so one backup contains all of them at the same index. Each has its own version, sessions and
  * schedule; no command changes two of them. At most one keeps its state on disk. If one stops, the node stops.
  *
- * A machine that is added to the list of a running cluster is created when every member has it. A node does not start on data
- * of a machine that its list lacks: remove that first, with `RaftNode.removeMachine`.
+ * A machine added to a running cluster is created once every member lists it. A node refuses to start if it has data for a machine that is not in its list: remove that machine first, with `RaftNode.removeMachine`.
  *
  * @example
  * ```ts
@@ -230,8 +228,8 @@ export const layer = <const M extends Machines>(
   MachineLayers.layer(machines, options) as never
 
 /**
- * A node without peers, files or ports, for tests of code that uses the machines. Timers, jobs and `Leadership` work, on
- * any clock. A call dies if a handler in memory reads a clock, takes a random number, mutates the state or returns one that the Schema
+ * A node without peers, files or ports, for testing code that uses the machines. Timers, jobs and `Leadership` work, on
+ * any clock. A call dies if an in-memory machine's handler reads a clock, generates a random number, mutates the state or returns one that the Schema
  * rejects.
  *
  * @example
@@ -259,7 +257,7 @@ export const layerMemory = <const M extends Machines>(machines: M): Layer.Layer<
   MachineLayers.layerMemory(machines) as never
 
 /**
- * Connects to some machines of a cluster, over the transport that it is provided with. `NodeRaft.layerClient` provides TCP.
+ * Connects to the given machines of a cluster over the provided transport. `NodeRaft.layerClient` provides TCP.
  *
  * @example
  * ```ts
@@ -309,13 +307,13 @@ export type CommandOf<Machine extends { readonly "~types": { readonly command: u
  * Defines a state machine by its state, commands and queries. Each of them becomes a typed method of the service.
  *
  * `name` appears in errors, metrics and backups. It must never change. Throws if two methods
- * have the same name, one is named `state`, or `initial` does not match the Schema.
+ * have the same name, a method is named `state`, or `initial` does not match the Schema.
  *
  * Handlers are synchronous. If one returns a Promise, an Effect or anything but `{ state, success }` or `{ error }`, its
  * command fails with `CommandFailed`, and a state with a Schema is unchanged.
  *
  * Once a cluster has data, change the state, the commands or their handlers only in a new version, which names this class
- * as `previous`. A node whose Schemas differ from those of its data fails to start with `IncompatibleSchema`.
+ * as `previous`. A node whose Schemas differ from the ones its data was written with fails to start with `IncompatibleSchema`.
  *
  * @example
  * ```ts
@@ -379,22 +377,21 @@ export const Service =
     name: Name,
     definition: {
       /**
-       * A Schema of an immutable value, or a {@link D.Structure}. The keys of a `Schema.Record` can be in another order on
-       * another node, so handlers must not depend on it.
+       * A Schema of an immutable value, or a {@link D.Structure}. The keys of a `Schema.Record` may be ordered differently on each node, so handlers must not depend on their order.
        */
       readonly state?: S
       /**
-       * The class of the version before this one, unchanged. This version inherits its state, methods, jobs and `allow`,
-       * except those that it defines again. A new `state` needs `migrate`. If that state does more than add top-level
+       * The class of the previous version, unchanged. This version inherits its state, methods, jobs and `allow`,
+       * except those that it redefines. A new `state` needs `migrate`. If that state does more than add top-level
        * fields, only the jobs are inherited. A node runs the previous version until every member supports this one; see
        * the guide "Rolling upgrade".
        */
       readonly previous?: Previous
       /** The methods of the previous version that this one drops, or `"allow"`. A job cannot be dropped. */
       readonly without?: ReadonlyArray<Without>
-      /** Which clients are operators. Default: all that pass the node's ports. Web users need the `allow` of each method. */
+      /** Which clients are operators. Default: every client that the node's ports accept. Web users need the `allow` of each method. */
       readonly allow?: NoInfer<D.MachineAllow<D.StateOf<D.Form<S, Previous>>>>
-      /** Replicated through the log. `payload` is a `Schema.Struct`, its fields, or a `Schema.Class`. `apply` returns the next `state` with the `success`, or an `error`. */
+      /** Operations that change the state, replicated through the log. `payload` is a `Schema.Struct`, its fields, or a `Schema.Class`. `apply` returns the next `state` with the `success`, or an `error`. */
       readonly commands?: D.Commands<
         D.StateOf<D.Form<S, Previous>>,
         CP,
@@ -409,18 +406,18 @@ export const Service =
         D.StateOf<D.Form<S, Previous>>,
         D.PreviousHandlers<S, Previous>
       >
-      /** Side effects that commands can start with `meta.schedule`. Each has a `payload` and {@link JobOptions}; `layerJobs` has the handlers. */
+      /** Side effects that commands can start with `meta.schedule`. Each has a `payload` and {@link JobOptions}; `layerJobs` provides the handlers. */
       readonly jobs?: D.Jobs<JN, JP>
-      /** Answered from the state of one node, without a log entry. `read` returns the answer, or `{ error }`. */
+      /** Reads that are answered from one node's state, without a log entry. `read` returns the answer, or `{ error }`. */
       readonly queries?: D.Queries<D.StateOf<D.Form<S, Previous>>, QP, QA, QE, QO>
       /** For a Structure: items that one node sends to a subscriber as it applies commands, such as a watch. */
       readonly streams?: D.Payloads<SP> &
         D.Successes<SA> &
         D.Openers<D.StateOf<D.Form<S, Previous>>, SP, SA, SO>
       /**
-       * Commands and jobs that run periodically. Each due time runs once, also if the last run has failed or the machine is over
-       * its quota. The times that were missed in an outage or a pause run once in all. The leader's crons are in force, so they may
-       * change without a new version. Default: those of the previous version.
+       * Commands and jobs that run periodically. Each occurrence runs once, even if the last run failed or the machine is over
+       * its quota. Occurrences missed during an outage or a pause are coalesced into one run. The leader's crons are the ones in effect, so they may
+       * change without a new version. Default: the previous version's crons.
        */
       readonly crons?: NoInfer<
         D.Crons<
@@ -447,11 +444,11 @@ export const Service =
     MachineLayers.make(name, definition as unknown as WrittenDefinition) as never
 
 /**
- * Gives a contract its handlers, so that a machine can have a file for each feature. Spread the result into the definition of
- * {@link Service}, or several of them with `Contract.merge`.
+ * Implements a contract's handlers, so that a machine can have a file for each feature. Spread the result into the definition of
+ * {@link Service}, or combine several results with `Contract.merge`.
  *
  * Each command needs `allow` and `apply`, and each query `allow` and `read`; otherwise this throws. A command that only timers
- * and operators run has `allow: () => false`. A job may have its {@link JobOptions}. `options.state` is the machine's.
+ * and operators run has `allow: () => false`. A job may have {@link JobOptions}. `options.state` is the machine's `state`.
  *
  * @example
  * ```ts

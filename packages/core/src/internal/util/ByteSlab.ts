@@ -10,8 +10,8 @@
 const chunksOfSlab = 8
 
 /**
- * Allocates small byte arrays as parts of a larger buffer (64 KiB by default), which a hot codec does several times faster
- * than `new Uint8Array`. Each part keeps its whole buffer in memory.
+ * Allocates small byte arrays as slices of a larger buffer (64 KiB by default), which in a hot codec is several times faster
+ * than `new Uint8Array`. Each slice keeps its whole buffer in memory.
  *
  * @category models
  * @since 0.1.0

@@ -10,7 +10,7 @@ export const escape = (text: string): string =>
   )
 
 /**
- * The message of anything that was thrown. Shortened, because it may contain a whole value, and is sent to callers.
+ * The message of anything that was thrown. It is truncated, because it may contain a whole value and is sent to callers.
  *
  * @category functions
  * @since 0.1.0

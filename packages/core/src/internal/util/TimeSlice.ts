@@ -17,8 +17,7 @@ import * as Monotonic from "../../Monotonic.ts"
 export const sliceMillis = 5
 
 /**
- * The slices of subscribers are shorter. Network, web layer and node each take one in every turn of the event loop, for seconds,
- * and a heartbeat and its answer need several turns.
+ * Subscribers get shorter slices. The network, the web layer and the node can each use one slice per event loop turn for seconds on end, and a heartbeat's round trip takes several turns.
  *
  * @category functions
  * @since 0.1.0
@@ -78,20 +77,20 @@ export const restAfter = (stepMillis: number): Effect.Effect<void> =>
  * @since 0.1.0
  */
 export interface Shared {
-  /** Runs `work` at once if the slice has time left, and otherwise after `wait`, which by default is `awaitTurn`. */
+  /** Runs `work` immediately if the slice has time left, and otherwise after `wait`, which by default is `awaitTurn`. */
   readonly run: <A, E = never>(work: () => A, wait?: Effect.Effect<void, E>) => Effect.Effect<A, E>
   /** Runs `task` in a slice, in order of arrival. */
   readonly schedule: (task: () => void) => void
   /** Waits for a slice, in order of arrival. Everything that the fiber then does counts towards it, until its next wait. */
   readonly awaitTurn: Effect.Effect<void>
-  /** The fiber that begins new slices, and lets the waiting fibers continue. After it has ended, nothing waits. */
+  /** The fiber that starts new slices, and lets the waiting fibers continue. After it has ended, nothing waits. */
   readonly serve: Effect.Effect<never>
 }
 
 /**
- * Creates time slices that keep many fibers from blocking the event loop together. `nowMillis` is a monotonic clock.
- * After a slow piece of work the others wait for as long again, up to `maxRestMillis`. A write takes several turns of the event
- * loop, and without that rest each of them would wait for another slow piece.
+ * Creates time slices that keep many fibers from collectively blocking the event loop. `nowMillis` is a monotonic clock.
+ * After a slow piece of work the others wait for the same length of time, up to `maxRestMillis`. A write takes several turns of the event
+ * loop, and without that rest each turn would wait for another slow piece.
  *
  * @category constructors
  * @since 0.1.0

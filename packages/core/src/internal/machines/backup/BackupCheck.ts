@@ -18,9 +18,8 @@ import { type Machine, intercept } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 
 /**
- * Reads the contents of a backup to their end and loads them as a node would, so it needs as much memory as a node.
- * Returns their size in bytes. `machines` are classes of state machines: a state is loaded if one of them has its
- * name, and otherwise only its sessions and its schedule are. Fails with `BackupError` if a node could not start from it.
+ * Reads the entire contents of a backup and loads them as a node would, so it needs as much memory as a node.
+ * Returns their size in bytes. `machines` are state machine classes. For a machine that is not among them, only the sessions and the schedule are loaded, not the state. Fails with `BackupError` if a node could not start from the backup.
  *
  * @category functions
  * @since 0.1.0

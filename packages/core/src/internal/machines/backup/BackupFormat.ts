@@ -88,7 +88,7 @@ export interface Backup<E> {
   readonly header: BackupHeader
   /** The snapshot; can be read only once. Fails if it is damaged or incomplete. */
   readonly contents: Stream.Stream<Uint8Array, BackupError | E, Digest.Digest>
-  /** The last digest, which identifies the backup. Available when the contents have ended. */
+  /** The last digest, which identifies the backup. Available once the contents have been fully read. */
   readonly digest: () => Uint8Array
 }
 
@@ -365,11 +365,11 @@ export const BackupHeader = Schema.Struct({
   nodeId: NodeId,
   /** The node's clock when the backup was created, in milliseconds since the epoch. */
   takenAtMillis: Schema.Finite,
-  /** About how long the contents are, for a progress bar. */
+  /** The approximate size of the contents, for a progress bar. */
   estimatedBytes: Schema.optionalKey(Schema.Natural),
-  /** The data was copied from another system, whose last revision, if it has revisions, is the last index. */
+  /** The data was copied from another system. If that system has revisions, its last revision is the last index. */
   isImport: Schema.optionalKey(Schema.Boolean),
-  /** The last index that the backup covers, the membership there, and its state machines, which a node needs to restore it. */
+  /** The last index that the backup covers, the membership at that index, and its state machines, which a node needs to restore it. */
   snapshot: SnapshotMeta
 })
 export type BackupHeader = typeof BackupHeader.Type

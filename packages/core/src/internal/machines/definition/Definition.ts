@@ -24,7 +24,7 @@ export type PlainSchema = Schema.ConstraintCodec<unknown, unknown>
 /**
  * A state in a mutable data structure, instead of an immutable value with a Schema. Its handlers must not throw, except a
  * `CommandDefect` or `QuotaExceeded` before they have changed anything: after any other exception the state is unknown, and every node stops.
- * So does a handler that returns a Promise. After any other invalid result its changes stay, and the command fails with `isApplied`.
+ * The same happens if a handler returns a Promise. After any other invalid result, the handler's changes are kept, and the command fails with `isApplied`.
  *
  * @category models
  * @since 0.1.0
@@ -35,17 +35,17 @@ export interface Structure<State> {
    * consumed later. They are consumed at most once.
    */
   readonly snapshot: (state: State) => Iterable<Uint8Array>
-  /** Begins to decode a snapshot that was taken after the log entry at `index`, with this `version` of the machine. */
+  /** Starts decoding a snapshot that was taken after the log entry at `index`, with this `version` of the machine. */
   readonly restore: (origin: SnapshotOrigin) => StructureRestoration<State>
   /**
-   * Begins a digest of the state, which nodes compare to detect divergence. The returned function does a few
+   * Starts computing a digest of the state, which nodes compare to detect divergence. The returned function does a few
    * milliseconds of work per call, and returns a natural number at the end. Later commands must not change the result.
-   * Default: the digest of a snapshot, which is right only if equal states have equal snapshots.
+   * Default: the digest of a snapshot, which is correct only if equal states have equal snapshots.
    */
   readonly digest?: (state: State) => () => number | undefined
   /**
-   * Lets a live query skip commands. Calls `read`, which runs the query or `allow`. Later it calls `onChange` when anything
-   * that was read may change, also by a restore in place, unless `read` has thrown or the returned function was called.
+   * Lets a live query skip commands that cannot affect it. Calls `read`, which runs the query or `allow`. Later it calls `onChange` when anything
+   * that was read may change, including through an in-place restore, unless `read` has thrown or the returned function was called.
    * `onChange` does not use the state. Default: every command without an error may change every answer.
    */
   readonly trackReads?: (state: State, read: () => void, onChange: () => void) => () => void
@@ -54,11 +54,11 @@ export interface Structure<State> {
    * For a state on disk, use `SqlMachine`.
    */
   readonly onDisk?: OnDisk<State>
-  /** The handlers count the size of the state and limit it themselves, so `memoryQuotaBytes` does not apply. Default: `false`. */
+  /** The handlers track the size of the state and limit it themselves, so `memoryQuotaBytes` does not apply. Default: `false`. */
   readonly hasOwnQuota?: boolean
   /**
-   * What must not change within a version, besides the Schemas of the commands: for example the format of its snapshots. A
-   * node whose data was written with another one fails to start with `IncompatibleSchema`.
+   * Identifies anything that must not change within a version, besides the Schemas of the commands: for example the format of its snapshots. A
+   * node whose data was written with a different signature fails to start with `IncompatibleSchema`.
    */
   readonly signature?: string
   /** Runs before a node starts. If it throws, for example because a library is missing, the node fails with `InvalidOptions`. */
@@ -93,7 +93,7 @@ export interface Cursor<Item> {
    * `InvalidQuery` and that message.
    */
   readonly next: () => Item | undefined
-  /** The stream has ended. Called once; nothing is called after it. */
+  /** Called once, when the stream ends. Nothing is called after it. */
   readonly close: () => void
 }
 
@@ -102,12 +102,12 @@ export type AnyStructure = Structure<any>
 
 export type StateOf<S> = S extends PlainSchema ? S["Type"] : S extends Structure<infer State> ? State : never
 
-/** A value; for a {@link Structure} a function, because every node needs its own. */
+/** The initial state. For a {@link Structure} it is a function, because every node needs its own instance. */
 export type InitialOf<S> = S extends PlainSchema ? S["Type"] : () => StateOf<S>
 
 // --- versions -----------------------------------------------------------------------------------------
 
-/** An earlier version of a state machine: its class. */
+/** The class of an earlier version of a state machine. */
 export interface Previous {
   readonly "~types": {
     readonly state: unknown
@@ -150,7 +150,7 @@ export type Inherited<
  */
 export type Droppable<P> = P extends Previous ? keyof OwnMethods<P> | "allow" : never
 
-/** The Schema or Structure of a version: its own `S`, or one like that of the previous version. */
+/** The Schema or Structure of a version: its own `S`, or one like the previous version's. */
 export type Form<S, P> = [S] extends [undefined]
   ? P extends { readonly "~types": { readonly state: infer State; readonly methods: infer Methods } }
     ? "state" extends keyof Methods
@@ -183,9 +183,8 @@ type AllRedefined<P extends Previous, Without> = Redefined<
 
 interface Migration<From, To> {
   /**
-   * Converts the previous version's state when the group switches to this version, and until then for reads that only
-   * this version has. Must be deterministic, and must not modify its argument; the result may share parts with it. The
-   * open cursors of a Structure continue only if it shares what they use. Optional without a new `state`.
+   * Converts the previous version's state when the group switches to this version. Before the switch, it also runs for reads that exist only in this version. Must be deterministic, and must not modify its argument; the result may share parts with it. The
+   * open cursors of a Structure keep working only if the result shares the data they use. Optional without a new `state`.
    */
   readonly migrate: (previous: From) => To
 }
@@ -228,21 +227,21 @@ type ResultOfMethod<State, M> = M extends (...args: never) => Effect.Effect<infe
 
 type ErrorResult<E> = [E] extends [never] ? never : { readonly error: E; readonly state?: undefined }
 
-/** Where the state of a version comes from, and the handlers that it needs if those of the previous version do not fit. */
+/** Where the state of a version comes from, and the handlers that it needs if the previous version's handlers do not fit. */
 export type Origin<S, P, Without> = [P] extends [Previous]
   ? [S] extends [undefined]
     ? Partial<Migration<P["~types"]["state"], P["~types"]["state"]>>
     : Migration<P["~types"]["state"], StateOf<S>> &
         (KeepsFields<S, P> extends true ? unknown : AllRedefined<P, Without>)
   : {
-      /** The first version must have one. */
+      /** Required in the first version. */
       readonly state: unknown
       /**
-       * The number of this version, if the classes of the earlier ones were deleted. A new cluster begins with it, and a node
+       * The number of this version, if the classes of the earlier ones were deleted. A new cluster starts at this version, and a node
        * refuses older data and backups. Default: 0.
        */
       readonly version?: number
-      /** The state of a new cluster. Only in the first version. For a Structure a function, because every node needs its own. */
+      /** The state of a new cluster. Only in the first version. For a Structure it is a function, because every node needs its own instance. */
       readonly initial: InitialOf<S>
     }
 
@@ -309,9 +308,8 @@ type FieldsOf<Result> = Result extends { readonly state: infer State } ? keyof S
 // The definition is inferred from one record for each kind of schema, and one for the handlers.
 
 /**
- * The `commands` of a definition, for a constructor that wraps `Service`, as that of `@effect-raft/sqlite` does. Handlers
- * get a `State`. The compiler infers the other parameters, each a record by the names of
- * the commands: the payloads, the Schemas of successes and errors, what the handlers return, and the names
+ * The `commands` of a definition, for a constructor that wraps `Service`, such as the one in `@effect-raft/sqlite`. Handlers
+ * get a `State`. The compiler infers the other parameters, each a record keyed by command name: the payloads, the Schemas of successes and errors, what the handlers return, and the names
  * themselves. `Item` is what the handlers can schedule besides these commands. `Replaced` has the handlers of the previous version.
  *
  * @category models
@@ -359,7 +357,7 @@ export type Items<Names extends string, P> = {
 }[Names]
 
 /**
- * The `crons` of a definition, by names of your choice. `Item` has the machine's commands and jobs.
+ * The `crons` of a definition, keyed by names of your choice. `Item` lists the machine's commands and jobs.
  *
  * @category models
  * @since 0.1.0
@@ -368,9 +366,9 @@ export type Crons<Item extends { readonly _tag: string }> = Readonly<Record<stri
 
 type CronOf<Item extends { readonly _tag: string }> = Item extends unknown
   ? {
-      /** When it is due, such as `Cron.parseUnsafe("30 2 * * *", "Europe/Berlin")`. Without a time zone, in UTC. */
+      /** When it is due, such as `Cron.parseUnsafe("30 2 * * *", "Europe/Berlin")`. UTC is used if it has no time zone. */
       readonly cron: Cron.Cron
-      /** The command or job. */
+      /** The command or job to run. */
       readonly run: Item["_tag"]
     } & ({} extends Omit<Item, "_tag">
       ? { readonly payload?: Omit<Item, "_tag"> }
@@ -389,7 +387,7 @@ export type Queries<State, P, A, E, Out, Kind extends "Memory" | "Disk" = "Memor
   Readers<State, P, A, Out, Kind>
 
 /**
- * The success of the method `K`, by the parameter `A` of {@link Commands} or {@link Queries}.
+ * The success type of the method `K`, taken from the parameter `A` of {@link Commands} or {@link Queries}.
  *
  * @category models
  * @since 0.1.0
@@ -397,7 +395,7 @@ export type Queries<State, P, A, E, Out, Kind extends "Memory" | "Disk" = "Memor
 export type SuccessAt<A, K> = Success<At<A, K>>
 
 /**
- * The error of the method `K`, by the parameter `E`.
+ * The error type of the method `K`, taken from the parameter `E`.
  *
  * @category models
  * @since 0.1.0
@@ -406,7 +404,7 @@ export type ErrorAt<E, K> = Failure<At<E, K>>
 
 export type Payloads<P> = {
   readonly [K in keyof P]: {
-    /** The input of the method: a `Schema.Struct` or its fields, or a `Schema.Class`, whose instance the handler gets. Default: no input. */
+    /** The input of the method: a `Schema.Struct` or its fields, or a `Schema.Class`, in which case the handler receives an instance. Default: no input. */
     readonly payload?: P[K] & PayloadSchema
   }
 }
@@ -424,28 +422,27 @@ type Errors<E> = {
 }
 type Appliers<State, P, A, Out, Meta, Kind, ReadState, Replaced> = {
   readonly [K in keyof Out]: {
-    /** For a machine in memory: binary codecs that replace the encoding derived from the Schemas. */
+    /** For an in-memory machine: binary codecs that replace the encoding derived from the Schemas. */
     readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
-    /** The role that a client's certificate needs for this command. Default: that of the previous version, or `writer`. */
+    /** The role that a client's certificate needs for this command. Default: the role in the previous version, or `writer`. */
     readonly role?: CertificateRole
     /**
-     * The command also runs while the machine is over its quota, when others fail with `QuotaExceeded`. In memory, it may
+     * Lets the command run even while the machine is over its quota, when other commands fail with `QuotaExceeded`. For an in-memory machine, this flag may
      * change only in a new version. Default: `false`.
      */
     readonly freesSpace?: boolean
     /**
-     * The command is cheap, and keeps a lease or a lock alive. When commands wait because the leader is overloaded, this kind has
-     * a queue of its own, with an equal share of the leader's time. Default: `false`.
+     * Marks a cheap command that keeps a lease or a lock alive. When the leader is overloaded, such commands get their own queue, with an equal share of the leader's time. Default: `false`.
      */
     readonly renewsLease?: boolean
-    /** Without it, only operators may call this method. */
+    /** Decides who may call this method. Without it, only operators may. */
     readonly allow?: NoInfer<Allow<ReadState, Payload<At<P, K>>>>
     /**
-     * The synchronous handler. In memory it returns `{ state, success }` or `{ error }`; in SQL nothing, `{ success }` or `{ error }`.
+     * The synchronous handler. In memory it returns `{ state, success }` or `{ error }`; in SQL it returns nothing, `{ success }` or `{ error }`.
      *
-     * A command that a version defines again can call `previous(state, payload, meta)`, the handler that it replaces, if the state has
+     * A command that a version redefines can call `previous(state, payload, meta)`, the handler that it replaces, if the state has
      * at most gained top-level fields. That handler sees only the old fields, and its result keeps the new ones as they were passed.
-     * It also sees only the fields of its own payload. If the payload has changed, the call throws for one that the old Schema refuses.
+     * It also sees only the fields of its own payload. If the payload has changed, the call throws when the old Schema rejects it.
      */
     readonly apply: (
       state: State,
@@ -457,9 +454,9 @@ type Appliers<State, P, A, Out, Meta, Kind, ReadState, Replaced> = {
 }
 type Readers<State, P, A, Out, Kind> = {
   readonly [K in keyof Out]: {
-    /** For a machine in memory: binary codecs that replace the encoding derived from the Schemas. */
+    /** For an in-memory machine: binary codecs that replace the encoding derived from the Schemas. */
     readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
-    /** Without it, only operators may call this method. */
+    /** Decides who may call this method. Without it, only operators may. */
     readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
     /** The synchronous handler. It returns the answer itself, without `{ success }` around it, or `{ error }`. */
     readonly read: (state: State, payload: Payload<At<P, K>>, meta: QueryMeta) => Out[K]
@@ -467,12 +464,12 @@ type Readers<State, P, A, Out, Kind> = {
 }
 export type Openers<State, P, A, Out> = {
   readonly [K in keyof Out]: {
-    /** For a machine in memory: binary codecs that replace the encoding derived from the Schemas. */
+    /** For an in-memory machine: binary codecs that replace the encoding derived from the Schemas. */
     readonly codecs?: CodecsAt<P, A, K>
-    /** Without it, only operators may call this method. */
+    /** Decides who may call this method. Without it, only operators may. */
     readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
     /**
-     * Throws if the payload is invalid. Call `onReady`, also from a handler, when `next` may have an item again. A client
+     * Throws if the payload is invalid. Call `onReady`, from a handler or elsewhere, when `next` may have an item again. A client
      * that resumes may be ahead of this node: then the cursor has no item until the node has caught up.
      */
     readonly open: (state: State, payload: Payload<At<P, K>>, onReady: () => void, meta: QueryMeta) => Out[K]
@@ -480,8 +477,7 @@ export type Openers<State, P, A, Out> = {
 }
 
 /**
- * Whether a web user, or a client that is no operator, may call a method. Only `true` admits; an `AccessDenied` gives the
- * reason. An exception denies access. It must be deterministic, and must not change the state.
+ * Whether a web user, or a client that is not an operator, may call a method. Only `true` grants access; return an `AccessDenied` to give a reason for denying it. An exception denies access. The rule must be deterministic, and must not change the state.
  *
  * @category models
  * @since 0.1.0
@@ -489,18 +485,18 @@ export type Openers<State, P, A, Out> = {
 export type Allow<State, Payload> = (state: State, payload: Payload, caller: Caller) => boolean | AccessDenied
 
 /**
- * The rules for the clients at a node's ports, with results as in {@link Allow}. They are never asked about a web user.
+ * The rules for clients that connect to a node's ports, with results as in {@link Allow}. They are never called for a web user.
  *
  * @category models
  * @since 0.1.0
  */
 export interface MachineAllow<State> {
   /**
-   * Whether a client is an operator. An operator skips the methods' `allow`, and may forward web users and use `state()`, backups,
-   * membership, leadership and the dashboard, within the role of its certificate.
+   * Whether a client is an operator. An operator bypasses the methods' `allow` rules, and may forward web users and use `state()`, backups,
+   * membership, leadership and the dashboard, as far as its certificate's role permits.
    */
   readonly operate: (state: State, caller: Caller) => boolean | AccessDenied
-  /** Whether another client may have a session, which it needs for commands with `exactlyOnce`. Default: no. */
+  /** Whether a client that is not an operator may open a session, which it needs for commands with `exactlyOnce`. Default: no. */
   readonly session?: (state: State, caller: Caller) => boolean | AccessDenied
 }
 
@@ -519,7 +515,7 @@ export type CommandUnion<Out, P> = {
 type Simplify<T> = { [K in keyof T]: T[K] } & {}
 
 /**
- * Replace the codecs that are derived from the Schemas of a method. Their format must never change. `payload.decode` gets
+ * Custom codecs that replace the ones derived from a method's Schemas. Their format must never change. `payload.decode` gets
  * a client's bytes unchecked, so it must validate them, and bound the depth of values and the digits of numbers.
  */
 export interface MethodCodecs<P, A> {
@@ -530,9 +526,9 @@ export interface MethodCodecs<P, A> {
 // --- the methods --------------------------------------------------------------------------------------
 
 /**
- * How recent the state must be that a query sees.
+ * How up to date a query's view of the state must be.
  *
- * - "linearizable": it has all writes that were acknowledged on any node before the query began. Costs a round trip to a
+ * - "linearizable": it includes all writes that were acknowledged on any node before the query began. Costs a round trip to a
  *   quorum, but no disk write (thesis, section 6.4).
  * - "lease": the same if clocks differ by at most `maxClockDriftPercent`, but a leader with a lease needs no round trip.
  *   Without `leaseReads`, on a follower and for remote clients it is "linearizable".
@@ -550,7 +546,7 @@ export type Consistency = "linearizable" | "lease" | "stale"
  * @since 0.1.0
  */
 export interface QueryOptions {
-  /** How recent the state must be that the query sees; see {@link Consistency}. Default: "linearizable". */
+  /** How up to date the query's view of the state must be; see {@link Consistency}. Default: "linearizable". */
   readonly consistency?: Consistency | undefined
 }
 
@@ -562,26 +558,26 @@ export interface QueryOptions {
  */
 export interface CommandOptions {
   /**
-   * A fencing token of `Leadership`. The command is applied only if no other leader was elected since. Otherwise it
+   * A fencing token from `Leadership`. The command is applied only if no other leader has been elected since. Otherwise it
    * fails with `StaleToken`.
    */
   readonly token?: number | undefined
   /**
-   * Overrides the option of the node or client. `false` suits an idempotent, urgent command such as a heartbeat, which
-   * then does not wait behind the other commands of the session. Ignored with a `token`.
+   * Overrides the node's or client's setting. `false` suits an idempotent, urgent command such as a heartbeat, which
+   * then does not wait behind the session's other commands. Ignored with a `token`.
    */
   readonly exactlyOnce?: boolean | undefined
   /**
    * For a command in a finalizer, which must not wait for a cluster that is gone. The call fails as soon as its node is not connected
    * to a majority of the voters, or a remote client has tried all its endpoints: with `NoLeader` or `Unreachable`, or with
-   * `OutcomeUnknown` if the command was under way. It waits for a failover, except with storage in memory. The command is sent once, without a session, so
-   * this option excludes a `token` and `exactlyOnce: true`. Default: false.
+   * `OutcomeUnknown` if the command was in flight. It waits for a failover, except with in-memory storage. The command is sent once, without a session, so
+   * this option cannot be combined with a `token` or `exactlyOnce: true`. Default: false.
    */
   readonly failFast?: boolean | undefined
   /**
-   * For ten minutes, a call by the same caller with this key gets the first one's success or error, and is not applied.
-   * 1 to 255 printable ASCII characters; an anonymous caller's must be a random UUID. Fails with `IdempotencyKeyReused`
-   * for another command or payload, and with `Overloaded` if the caller has too many keys.
+   * For ten minutes, a call by the same caller with this key gets the first call's success or error, and is not applied.
+   * The key has 1 to 255 printable ASCII characters; an anonymous caller's key must be a random UUID. Fails with `IdempotencyKeyReused`
+   * if the key was used for a different command or payload, and with `Overloaded` if the caller has too many keys.
    */
   readonly idempotencyKey?: string | undefined
 }
@@ -594,7 +590,7 @@ export interface CommandOptions {
  */
 export interface StreamOptions<Item> {
   /**
-   * Whether an item says that this node lacks what was asked for. A remote client then tries the other nodes, and emits
+   * Whether an item says that this node does not have the requested data. A remote client then tries the other nodes, and emits
    * the item only if none of them does better.
    */
   readonly isMiss?: ((item: Item) => boolean) | undefined
@@ -616,8 +612,7 @@ type Method<P, A, E, Options> =
 
 type Followed<P, A, E> = {
   /**
-   * A linearizable answer, also after a reconnect, and then each new one of that node. Answers that are replaced quickly may
-   * be left out, and the query's `error` ends the stream. A remote client continues at another node; in a node, the stream fails when the node stops
+   * Emits a linearizable answer at the start and after each reconnect, followed by each new answer from that node. Answers that are quickly superseded may be skipped, and the query's `error` ends the stream. A remote client fails over to another node; on a node, the stream fails when the node stops
    * or is not up to date (see `RaftNode.outdated`).
    */
   readonly changes: {} extends Input<P>
@@ -626,7 +621,7 @@ type Followed<P, A, E> = {
 }
 
 /**
- * A remote client that loses its node calls `payload` again and continues at another one. So it must say where to
+ * A remote client that loses its node calls `payload` again and continues on another node, so the payload must say where to
  * resume; then no item is lost or repeated, unless an operator such as `Stream.buffer` reads ahead of the consumer.
  */
 type StreamMethod<P, A> = (payload: () => Input<P>, options?: StreamOptions<A>) => Stream.Stream<A, RaftError>

@@ -54,13 +54,13 @@ export type Handlers<C, Others, State, ReadState, Meta, Results> = {
 export interface Options<C, Others extends ReadonlyArray<Contract>> {
   /** The contracts of other features of the machine, whose commands and jobs `meta.schedule`, `onFailure` and `crons` may name. */
   readonly schedules?: Others
-  /** As in `Service`. The machine has the crons of its features and those of its class; their names must differ. */
+  /** As in `Service`. The machine runs the crons of both its features and its class; their names must be unique. */
   readonly crons?: NoInfer<Crons<Item<C | Others[number]>>>
 }
 
 /**
  * The result of `implement`, to be spread into the definition of a machine. The compiler infers it, and names it in declaration
- * files. The results of the handlers are checked already, so here they have a type that fits everywhere.
+ * files. The handlers' results have already been checked, so here they have a type that fits everywhere.
  *
  * @category models
  * @since 0.1.0

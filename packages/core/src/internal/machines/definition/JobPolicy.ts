@@ -4,28 +4,27 @@ import * as Schema from "effect/Schema"
 import * as OptionSchema from "../../util/OptionSchema.ts"
 
 /**
- * The options of a job, beside its `payload`.
+ * The options of a job, in addition to its `payload`.
  *
  * @category models
  * @since 0.1.0
  */
 export interface JobOptions {
   /**
-   * The job is failed when this attempt, or a later one, fails. Default: 20, which take about 7 hours with the default backoff.
-   * An attempt also fails if its node loses the leadership. A crash of the leader uses up an attempt too, but another job may have
+   * The job is marked as failed when this attempt, or a later one, fails. Default: 20, which take about 7 hours with the default backoff.
+   * An attempt also fails if its node loses leadership. A leader crash uses up an attempt too, but another job may have
    * caused it, so only the third recorded crash in a row fails the job.
    */
   readonly maxAttempts?: number | undefined
   /**
-   * The delay after the first failed attempt. It doubles with each further one, up to an hour or to this value if that is more,
-   * and a random part of up to a quarter is taken off. Default: 1 second.
+   * The delay after the first failed attempt. It doubles with each further failure, up to an hour or to this value if that is greater, minus random jitter of up to a quarter. Default: 1 second.
    */
   readonly backoff?: Duration.Input | undefined
-  /** An attempt that takes longer is interrupted, and has failed. Default: 5 minutes. */
+  /** An attempt that takes longer is interrupted and counts as failed. Default: 5 minutes. */
   readonly timeout?: Duration.Input | undefined
   /**
-   * The name of a command that runs exactly once when the job becomes failed. It gets the fields of the job's payload that it
-   * declares, and the last error if it declares the string `error`.
+   * The name of a command that runs exactly once when the job is marked as failed. It receives those fields of the job's payload that it
+   * declares, and the last error if it declares a string field `error`.
    */
   readonly onFailure?: string | undefined
 }

@@ -22,7 +22,7 @@ export class InvalidCommand extends Invalid<InvalidCommand>()("InvalidCommand", 
 }
 
 /**
- * The query does not match its schema, or its handler has thrown.
+ * The query does not match its schema, or its handler threw.
  *
  * @category errors
  * @since 0.1.0
@@ -37,7 +37,7 @@ export class InvalidQuery extends Invalid<InvalidQuery>()("InvalidQuery", {
 
 /**
  * The reply to a command does not match the caller's Schema. With `isApplied` the command took effect. Otherwise its
- * handler has returned an error, and nothing has changed. It is never retried.
+ * handler returned an error, and nothing changed. It is never retried.
  *
  * @category errors
  * @since 0.1.0
@@ -59,7 +59,7 @@ export class InvalidReply extends Permanent<InvalidReply>()("InvalidReply", {
 }
 
 /**
- * The query has needed more work than its state machine allows, or more disk space than its node can spare, and was ended.
+ * The query needed more work than its state machine allows, or more disk space than its node can spare, and was aborted.
  *
  * @category errors
  * @since 0.1.0
@@ -96,13 +96,13 @@ const quotaAdvice = {
 
 /**
  * The command needs space that its state machine does not have. It had no effect. Queries, backups and commands that free
- * space continue. A handler may throw it before it has changed anything.
+ * space still work. A handler may throw it before it has changed anything.
  *
  * @category errors
  * @since 0.1.0
  */
 export class QuotaExceeded extends Permanent<QuotaExceeded>()("QuotaExceeded", {
-  /** What is full. "store" is a state that counts its own size, as the key-value store does. */
+  /** The resource that is full. "store" is a state that tracks its own size, as the key-value store does. */
   resource: Schema.Literals(["disk", "memory", "schedule", "store"])
 }) {
   override get message() {
@@ -111,7 +111,7 @@ export class QuotaExceeded extends Permanent<QuotaExceeded>()("QuotaExceeded", {
 }
 
 /**
- * The certificate of the client does not allow the request. The call had no effect.
+ * The client's certificate does not allow the request. The call had no effect.
  *
  * @category errors
  * @since 0.1.0
@@ -129,13 +129,13 @@ export class Forbidden extends Denial<Forbidden>()("Forbidden", {
 }
 
 /**
- * No `allow` of the state machine admits this caller. The call had no effect.
+ * None of the state machine's `allow` rules admits this caller. The call had no effect.
  *
  * @category errors
  * @since 0.1.0
  */
 export class AccessDenied extends Denial<AccessDenied>()("AccessDenied", {
-  /** The client has not said who it is; its credentials are wrong or have expired; or it lacks a permission. */
+  /** The client has not identified itself; its credentials are wrong or have expired; or it lacks a permission. */
   kind: Schema.Literals(["Unauthenticated", "InvalidCredentials", "PermissionDenied"]),
   detail: Schema.String,
   /** Set if `allow` threw or returned no valid result. Then `detail` is about the application's code. */

@@ -25,7 +25,7 @@ const majoritySteps = [
 ]
 
 /**
- * The node stopped because its state differs from that of a majority, or at its start, its database from that of a voter.
+ * The node stopped because its state differs from the majority's, or because its database differed from a voter's at startup.
  *
  * @category errors
  * @since 0.1.0
@@ -34,11 +34,11 @@ export class StateDiverged extends Stop<StateDiverged>()("StateDiverged", {
   machine: Schema.String,
   /** The states after this entry were compared. */
   index: LogIndex,
-  /** The members with another state. */
+  /** The members with a different state. */
   others: Schema.Array(NodeId),
   /** Present for a database, whose state does not depend on this node's handlers. `isOutvoted`: `others` are a majority that agrees. */
   database: Schema.optional(Schema.Struct({ isOutvoted: Schema.Boolean })),
-  /** The versions of V8, if the other state was computed on another one. */
+  /** The versions of V8, if the other state was computed on a different version. */
   v8: Schema.optional(V8Difference)
 }) {
   override get message() {
@@ -76,11 +76,11 @@ export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
   /** The entries that this node has applied to its saved state, both inclusive. */
   fromIndex: LogIndex,
   toIndex: LogIndex,
-  /** The members with another state; empty if it differs from what this node has recorded itself. */
+  /** The members with a different state; empty if the mismatch is with this node's own record. */
   others: Schema.Array(NodeId),
   /** Whether `others` share one state and are a majority. */
   isOutvoted: Schema.Boolean,
-  /** The versions of V8, if the other state was computed on another one. */
+  /** The versions of V8, if the other state was computed on a different version. */
   v8: Schema.optional(V8Difference)
 }) {
   override get message() {

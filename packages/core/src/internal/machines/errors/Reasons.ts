@@ -22,7 +22,7 @@ import { AlreadyAcknowledged, IdempotencyKeyReused, SessionExpired, StaleToken }
 import { BinaryTooOld, EngineMismatch, MigrationChanged, MigrationFailed } from "./Stops.ts"
 
 /**
- * What exactly has happened: the `cause` of a reason that is a group, or any other reason. Transports carry these.
+ * Exactly what happened: the `cause` of a reason that is a group, or any other reason. Transports carry these.
  *
  * @category models
  * @since 0.1.0
@@ -79,7 +79,7 @@ type InGroup<Group> = Extract<SpecificReason, { readonly group: Group }>
 export type InvalidInput = ReasonGroup<InGroup<"InvalidInput">>
 
 /**
- * The caller, or the certificate of its client, may not make the call. It had no effect.
+ * The caller, or its client's certificate, is not allowed to make the call. It had no effect.
  *
  * @category errors
  * @since 0.1.0
@@ -87,7 +87,7 @@ export type InvalidInput = ReasonGroup<InGroup<"InvalidInput">>
 export type Denied = ReasonGroup<InGroup<"Denied">>
 
 /**
- * The call needs a release that the cluster does not fully run. It had no effect.
+ * The call needs a release that is not fully rolled out in the cluster. It had no effect.
  *
  * @category errors
  * @since 0.1.0
@@ -103,7 +103,7 @@ export type RolloutPending = ReasonGroup<InGroup<"RolloutPending">>
 export type NodeStopped = ReasonGroup<InGroup<"NodeStopped">>
 
 /**
- * The reasons with which a method of a state machine can fail, to be told apart by `_tag`.
+ * The reasons that a state machine's methods can fail with, discriminated by `_tag`.
  *
  * @category models
  * @since 0.1.0

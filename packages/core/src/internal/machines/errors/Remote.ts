@@ -3,15 +3,15 @@ import * as Schema from "effect/Schema"
 import { type Outcome, Permanent, Temporary } from "../../raft/errors/Reason.ts"
 
 /**
- * No node accepted the request of a remote client within `waitedMillis`. The call had no effect.
+ * No node accepted a remote client's request within `waitedMillis`. The call had no effect.
  *
  * @category errors
  * @since 0.1.0
  */
 export class Unreachable extends Temporary<Unreachable>()("Unreachable", {
-  /** 0 if the nodes refuse the client or its request, so that a retry does not help. */
+  /** 0 if the nodes refuse the client or its request, in which case retrying will not help. */
   waitedMillis: Schema.Finite,
-  /** The last problem. */
+  /** The most recent failure. */
   detail: Schema.String
 }) {
   override get message() {
@@ -25,7 +25,7 @@ export class Unreachable extends Temporary<Unreachable>()("Unreachable", {
 }
 
 /**
- * A node stopped responding while it had the query of a remote client. The query may be the cause, so it is not sent to
+ * A node stopped responding while handling a remote client's query. The query may be the cause, so it is not sent to
  * another node.
  *
  * @category errors

@@ -25,7 +25,7 @@ export class VersionNotActive extends Rollout<VersionNotActive>()("VersionNotAct
 }
 
 /**
- * The state machine does not exist in the cluster: it was added to the list of some nodes, but not yet of all, or it was removed.
+ * The state machine does not exist in the cluster: either some nodes do not list it yet, or it was removed.
  *
  * @category errors
  * @since 0.1.0
@@ -48,7 +48,7 @@ export class MachineNotActive extends Rollout<MachineNotActive>()("MachineNotAct
 }
 
 /**
- * The node still waits for the migrations of its release. The call had no effect.
+ * The node is still waiting for its release's migrations. The call had no effect.
  *
  * @category errors
  * @since 0.1.0
@@ -69,7 +69,7 @@ export class MigrationPending extends Rollout<MigrationPending>()("MigrationPend
 
 /**
  * The members have different methods or Schemas for a SQL machine, and this node cannot decode the call exactly. The call had no
- * effect. Sessions and remote clients retry it, until a node that understands it has taken over or their time is up.
+ * effect. Sessions and remote clients retry it until a node that understands it has taken over or they time out.
  *
  * @category errors
  * @since 0.1.0

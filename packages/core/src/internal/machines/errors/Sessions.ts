@@ -6,7 +6,7 @@ import { SessionId, show } from "../model/SessionId.ts"
 
 /**
  * The session was closed, has expired, or never existed. This call had no effect, but an earlier attempt with the
- * same command may have been applied before the session ended; then `outcome` is "unknown". Open another session.
+ * same command may have been applied before the session ended; then `outcome` is "unknown". Open a new session.
  * Commands of the old session with an unknown outcome cannot be retried safely.
  *
  * @category errors
@@ -45,7 +45,7 @@ export class AlreadyAcknowledged extends Permanent<AlreadyAcknowledged>()("Alrea
 }
 
 /**
- * The caller has used the `idempotencyKey` for a different command or payload. This call had no effect.
+ * The caller has already used the `idempotencyKey` for a different command or payload. This call had no effect.
  *
  * @category errors
  * @since 0.1.0
@@ -57,7 +57,7 @@ export class IdempotencyKeyReused extends Invalid<IdempotencyKeyReused>()("Idemp
 }
 
 /**
- * The command has a fencing token of a leader that was replaced since. It was not applied, and never will be. Stop the
+ * The command carries the fencing token of a leader that has since been replaced. It was not applied, and never will be. Stop the
  * task that the token belongs to: another node runs it now.
  *
  * @category errors

@@ -15,7 +15,7 @@ import { withSteps } from "../../util/ErrorText.ts"
  */
 export class BinaryTooOld extends Stop<BinaryTooOld>()("BinaryTooOld", {
   machine: Schema.String,
-  /** Where the version changed, or the last index of the snapshot with this version. */
+  /** The index at which the version changed, or the last index of the snapshot with this version. */
   index: LogIndex,
   version: Schema.Natural,
   /** The highest version that this binary supports. */
@@ -31,7 +31,7 @@ export class BinaryTooOld extends Stop<BinaryTooOld>()("BinaryTooOld", {
 }
 
 /**
- * The node did not start, because the Schemas of its state machine are not those with which its data was written, or
+ * The node did not start, because its state machine's Schemas differ from the ones its data was written with, or
  * because the version of that data was deleted from the code. Nothing was changed.
  *
  * @category errors
@@ -41,9 +41,9 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
   machine: Schema.String,
   version: Schema.Natural,
   detail: Schema.String,
-  /** The version with which this binary begins, if `version` is older. */
+  /** The oldest version that this binary supports, if `version` is older. */
   firstVersion: Schema.optionalKey(Schema.Natural),
-  /** For an imported database: the number of migrations with whose schema it was compared. `detail` has every difference. */
+  /** For an imported database: the number of migrations that make up the expected schema. `detail` lists every difference. */
   importedMigrations: Schema.optionalKey(Schema.Natural)
 }) {
   override get message() {
@@ -68,14 +68,14 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
 }
 
 /**
- * The node stopped because one of its new migrations has failed, or they are too large. None of them is applied.
+ * The node stopped because one of its new migrations failed, or because together they are too large. None of them was applied.
  *
  * @category errors
  * @since 0.1.0
  */
 export class MigrationFailed extends Stop<MigrationFailed>()("MigrationFailed", {
   machine: Schema.String,
-  /** Its position and name, such as "migration 3 (0002_prices)". */
+  /** The migration's position and name, such as "migration 3 (0002_prices)". */
   migration: Schema.String,
   detail: Schema.String,
   /** Present if the new migrations are too large for one release: the position of the last one that fits. */
@@ -98,14 +98,14 @@ export class MigrationFailed extends Stop<MigrationFailed>()("MigrationFailed", 
 }
 
 /**
- * The node did not start, because one of its migrations is not the applied one.
+ * The node did not start, because one of its migrations differs from the one that the cluster applied.
  *
  * @category errors
  * @since 0.1.0
  */
 export class MigrationChanged extends Stop<MigrationChanged>()("MigrationChanged", {
   machine: Schema.String,
-  /** Its position and name, such as "migration 3 (0002_prices)". */
+  /** The migration's position and name, such as "migration 3 (0002_prices)". */
   migration: Schema.String
 }) {
   override get message() {
@@ -127,11 +127,11 @@ export class EngineMismatch extends Stop<EngineMismatch>()("EngineMismatch", {
   machine: Schema.String,
   /** The versions of SQLite (`name`) and of Node.js (`runtime`) in this process. */
   own: Engine,
-  /** Those of the leader that has written the entry, or those of `voter`. */
+  /** The versions on the leader that wrote the entry, or on `voter`. */
   needed: Engine,
   /** The statement or the migration. */
   detail: Schema.String,
-  /** Present if the node has not asked for its migration, because this voter could not run it. */
+  /** Present if the node did not request its migration, because this voter could not run it. */
   voter: Schema.optionalKey(NodeId)
 }) {
   override get message() {

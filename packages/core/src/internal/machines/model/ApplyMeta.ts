@@ -18,7 +18,7 @@ export interface ApplyMeta {
 
   /**
    * The timestamp of the first entry of `term`. It may be far ahead of the entry before it, because the new leader's
-   * clock may be.
+   * clock may be ahead.
    */
   readonly termStartMillis: number
 
@@ -32,8 +32,8 @@ export interface ApplyMeta {
   readonly machineVersion: number
 
   /**
-   * Only while the machine is over its quota. With "Refuse", a command that makes a state on disk grow must throw
-   * `QuotaExceeded`. A scheduled command gets "Allow", because it would not be repeated, and so does one with `freesSpace`.
+   * Set only while the machine is over its quota. With "Refuse", a command that makes a state on disk grow must throw
+   * `QuotaExceeded`. A scheduled command gets "Allow", because it would not be retried, and so does one with `freesSpace`.
    */
   readonly overQuota?: "Refuse" | "Allow"
 }
@@ -49,24 +49,22 @@ export type LogClock = Omit<ApplyMeta, "machineVersion" | "overQuota">
  */
 export interface ScheduleOptions {
   /**
-   * The delay after `meta.timestampMillis`, up to 1,000 years. The item never runs earlier by the log's time. What has become
-   * due during an outage runs as soon as there is a leader. A negative delay means now. Default: none.
+   * The delay after `meta.timestampMillis`, up to 1,000 years. The item never runs earlier by the log's time. An item that becomes due during an outage runs as soon as there is a leader. A negative delay means now. Default: none.
    */
   readonly after?: Duration.Input | undefined
   /** Instead of `after`: when the item is due. A number is milliseconds since the epoch. A time in the past means now. */
   readonly at?: DateTime.DateTime | Date | number | undefined
-  /** Names the item for `meta.cancel`, and replaces the item that has this key. At most 1,024 characters. */
+  /** Names the item for `meta.cancel`, and replaces any existing item with this key. The key may have up to 1,024 characters. */
   readonly key?: string | undefined
-  /** `false` keeps operators from cancelling an item without which the machine would not work. If such a timer throws, it is repeated every second. Default: true. */
+  /** `false` keeps operators from cancelling an item that the machine depends on. If such a timer throws, it is retried every second. Default: true. */
   readonly cancellable?: boolean | undefined
 }
 
 /**
  * The third argument of `apply`. `Item` has the names and payloads of the machine's commands and jobs.
  *
- * `schedule` and `cancel` count only if the command succeeds. They throw if an argument is invalid or a payload is larger than
- * 64 KiB (`CommandFailed`), or if the schedule of a Structure with `hasOwnQuota` has reached 8 MiB (`QuotaExceeded`). So the handler of a
- * Structure calls them before it changes anything.
+ * `schedule` and `cancel` take effect only if the command succeeds. They throw if an argument is invalid or a payload is larger than
+ * 64 KiB (`CommandFailed`), or if the schedule of a Structure with `hasOwnQuota` has reached 8 MiB (`QuotaExceeded`). So a Structure's handler must call them before it changes anything.
  *
  * @category models
  * @since 0.1.0
@@ -74,11 +72,11 @@ export interface ScheduleOptions {
 export interface CommandMeta<
   Item extends { readonly _tag: string } = { readonly _tag: string }
 > extends ApplyMeta {
-  /** Who has sent the command. */
+  /** The caller that sent the command. */
   readonly caller: Caller
   /**
    * Schedules a command of this machine, which runs exactly once with a caller of the kind `timer`, or a job, which runs at least once (see
-   * `layerJobs`). A scheduled command that fails is logged, and not repeated. If it throws, it is kept as failed.
+   * `layerJobs`). A scheduled command that fails is logged and not retried. If it throws, it is kept as failed.
    */
   readonly schedule: <const Name extends Item["_tag"]>(
     name: Name,
@@ -91,7 +89,7 @@ export interface CommandMeta<
 
 /**
  * The third argument of `apply` for a state on disk, as in a `SqlMachine`. The leader runs that handler before the command is in
- * the log, so there is no index or term yet, and the times are those of the evaluation.
+ * the log, so there is no index or term yet, and the times refer to when the handler ran.
  *
  * @category models
  * @since 0.1.0
@@ -111,7 +109,7 @@ export type HandlerMeta = LeaseTime & Pick<ApplyMeta, "overQuota"> & Partial<Que
  * @since 0.1.0
  */
 export interface QueryMeta {
-  /** Who asks. A live query that reads it runs once for each caller; otherwise all subscribers share one run. */
+  /** The caller that sent the query. A live query that reads this field runs once for each caller; otherwise all subscribers share one run. */
   readonly caller: Caller
 }
 
@@ -124,7 +122,7 @@ interface Lease {
   readonly ttlMillis: number
 }
 
-/** The parts of {@link ApplyMeta} by which leases expire. */
+/** The parts of {@link ApplyMeta} that determine when leases expire. */
 export type LeaseTime = Pick<ApplyMeta, "timestampMillis" | "termStartMillis" | "uptimeMillis">
 
 /** The time until a lease expires if it is not renewed, in milliseconds; 0 if it has expired. See {@link hasLeaseEnded}. */
@@ -134,17 +132,16 @@ export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: 
 }
 
 /**
- * Whether a lease in the state of a state machine has ended. `renewedMillis` is the `meta.uptimeMillis` of the command
- * that granted or last renewed it, `ttlMillis` is its duration in milliseconds, and `meta` is that of the command that
- * is being applied. The result is the same on every node.
+ * Whether a lease stored in a state machine has expired. `renewedMillis` is the `meta.uptimeMillis` of the command
+ * that granted or last renewed it, `ttlMillis` is its duration in milliseconds, and `meta` belongs to the command being applied. The result is the same on every node.
  *
- * - It does not end early: since the client sent its last renewal, at least 9/10 of `ttlMillis` have passed, less a
+ * - It does not expire early: since the client sent its last renewal, at least 9/10 of `ttlMillis` have passed, less a
  *   millisecond of rounding. Wall clocks may be wrong and may jump. Monotonic clocks are assumed to run at most 1 % fast.
- * - It ends, also while leaders change: each term counts from its first entry to its last, at least half as fast as
- *   true time. Time without a leader does not count, because clients cannot renew a lease then.
- * - It does not end in the first 2 seconds of a term, or for half of `ttlMillis` if that is shorter.
+ * - It does expire eventually, even across leader changes: each term counts from its first entry to its last, at least half as fast as
+ *   real time. Time without a leader does not count, because clients cannot renew a lease then.
+ * - It does not expire in the first 2 seconds of a term, or for half of `ttlMillis` if that is shorter.
  *
- * So remove a lease that has ended from the state. At the start of a later term the result for it is `false` again.
+ * Remove an expired lease from the state, because at the start of a later term the result would be `false` again.
  *
  * @example
  * ```ts

@@ -9,7 +9,7 @@ export class LimitExceeded extends Error {}
 
 /**
  * The error that `apply` throws when a command has failed and the state is unchanged. The caller gets the message,
- * and the cluster continues. Any other error of `apply` stops every node, because the state may be partially updated.
+ * and the cluster continues. Any other error thrown by `apply` stops every node, because the state may be partially updated.
  */
 export class CommandDefect extends Error {
   readonly isOverLimit: boolean

@@ -8,21 +8,20 @@ import type { RaftHandle } from "../../raft/RaftHandle.ts"
 export const Health = Schema.Struct({
   ...NodeStatus.Health.fields,
   /**
-   * A state of Raft (see `Raft.NodeStatus`), or one of two that replace `Healthy`. `MigrationPending`: the node answers no call, because
-   * the migrations of its release are not applied yet. `Migrating`: it answers reads, but runs a migration. Writes wait for the leader's.
+   * One of Raft's health states (see `Raft.NodeStatus`), or one of two that replace `Healthy`. `MigrationPending`: the node answers no calls, because its release's migrations have not been applied yet. `Migrating`: it answers reads, but is running a migration. Writes wait while the leader runs one.
    */
   state: Schema.Literals([...NodeStatus.Health.fields.state.literals, "MigrationPending", "Migrating"]),
-  /** The migration that this node is running, whichever release has asked for it. It can accompany any state but `Healthy`. */
+  /** The migration that this node is running, whichever release requested it. It can accompany any state but `Healthy`. */
   migration: Schema.optionalKey(Maintenance),
-  /** Present beside `migration` if the node has not compared its state since it started. That has to wait for the migration. */
+  /** Present alongside `migration` if the node has not compared its state since it started. The comparison has to wait for the migration. */
   isUnchecked: Schema.optionalKey(Schema.Literal(true))
 })
 export type Health = typeof Health.Type
 
-/** Whether a node is up to date and answers reads. All nodes run a migration at once, so that must not take them out of service. */
+/** Whether a node is up to date and answers reads. All nodes run a migration at the same time, so a migration must not take them out of service. */
 export const isServing = ({ state }: Health): boolean => state === "Healthy" || state === "Migrating"
 
-/** All states that apply, of which `state` is only the most urgent: a node may run a migration while it lags, or is unchecked. */
+/** All states that apply, of which `state` is only the most urgent: a node may be running a migration while it is lagging or unchecked. */
 export const statesOf = ({ isUnchecked, migration, state }: Health): ReadonlyArray<Health["state"]> => {
   const states = new Set([state])
   if (migration !== undefined) states.add("Migrating")

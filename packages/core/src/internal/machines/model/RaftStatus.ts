@@ -16,17 +16,17 @@ export const ScheduledItem = Schema.Struct({
   kind: Schema.Literals(["Command", "Job"]),
   /**
    * Only the leader runs jobs, so the other nodes list a "Running" one as "Pending". A "Failed" item gets no more attempts unless
-   * it is retried. A "Cron" adds a pending item at each of its times.
+   * it is retried. A "Cron" adds a pending item each time it fires.
    */
   state: Schema.Literals(["Pending", "Running", "Failed", "Cron"]),
   paused: Schema.Boolean,
   /** The expression and the time zone of a cron. */
   cron: Schema.NullOr(Schema.String),
   key: Schema.NullOr(Schema.String),
-  /** When it is due, or when it has failed, in milliseconds since the epoch. */
+  /** When it is due, or when it failed, in milliseconds since the epoch. */
   dueMillis: Schema.Finite,
   cancellable: Schema.Boolean,
-  /** The failed attempts of a job, and the message of the last one. */
+  /** The number of failed attempts at a job, and the last error message. */
   attempts: Schema.Natural,
   lastError: Schema.NullOr(Schema.String)
 })
@@ -49,14 +49,14 @@ export const ScheduleStatus = Schema.Struct({
   count: Schema.Natural,
   /** The approximate size of all items. */
   bytes: Schema.Natural,
-  /** For how long `oldestOverdue` has been due by the log's time; 0 if nothing is. It grows if nobody runs the jobs. */
+  /** How long `oldestOverdue` has been due by the log's time; 0 if nothing is. It grows if nothing is running the jobs. */
   overdueMillis: Schema.Natural,
   oldestOverdue: Schema.NullOr(ScheduledItem),
   /** How many of `count` get no more attempts unless an operator retries them. */
   failed: Schema.Natural,
   /** "All", or the names of the paused commands and jobs, which do not count as overdue. Absent if nothing is paused. */
   paused: Schema.optionalKey(Paused),
-  /** The jobs whose last attempt has failed, and the one with the most attempts. */
+  /** The number of jobs whose last attempt failed, and the one with the most attempts. */
   failingJobs: Schema.Natural,
   mostFailed: Schema.NullOr(ScheduledItem)
 })
@@ -67,7 +67,7 @@ export const MachineStatus = Schema.Struct({
   name: Schema.String,
   /** For a SQL machine: this node's versions, such as `{ name: "SQLite 3.53.4", runtime: "Node.js 26.10.0" }`. */
   engine: Schema.optionalKey(Engine),
-  /** `Waiting`: it was added to this node's list, and is created when every member has it. */
+  /** `Waiting`: it was added to this node's list, and will be created once every member has it. */
   state: Schema.Literals(["Active", "Waiting", "Removed"]),
   /** The version that the group runs. Commands that older binaries cannot decode are accepted only when it is high enough. */
   version: Schema.Natural,
@@ -76,12 +76,12 @@ export const MachineStatus = Schema.Struct({
   /** Present for a SQL machine. It has no versions, so `version` stays 0. */
   migrations: Schema.optionalKey(
     Schema.Struct({
-      /** How many are applied, and the name of the last one if it has one. */
+      /** How many migrations have been applied, and the name of the last one if it has one. */
       applied: Schema.Natural,
       lastName: Schema.NullOr(Schema.String),
       /** How many this node's release has. An older release has fewer than `applied`. */
       listed: Schema.Natural,
-      /** The last eight that have failed since one was applied, oldest first. They run again after `retryMigration`. */
+      /** The last eight failures since a migration was last applied, oldest first. These migrations run again after `retryMigration`. */
       failed: Schema.Array(
         Schema.Struct({
           position: Schema.Natural,
@@ -116,8 +116,7 @@ export type MachineStatus = typeof MachineStatus.Type
  */
 export const ArchiveStatus = Schema.Struct({
   /**
-   * The age of the oldest write that cannot be restored from the archive yet; 0 if there is none. `null` unless this node
-   * leads. A migration or another change of the machines counts until a backup has it.
+   * The age of the oldest write that cannot be restored from the archive yet; 0 if there is none. `null` unless this node is the leader. A migration or another change to the machines counts until a backup includes it.
    */
   lagMillis: Schema.NullOr(Schema.Natural),
   /** Set until a new leader has read where the archive ends. `lagMillis` is then the age of the oldest write in its log. */
@@ -136,7 +135,7 @@ export const RaftStatus = Schema.Struct({
   /** The state machines in this node's list, as of the entries that it has applied. */
   machines: Schema.Array(MachineStatus),
   /**
-   * The releases of this node and of the members that are connected to it. `apiHash` stands for the methods and jobs of a SQL
+   * The releases of this node and of the members that are connected to it. `apiHash` identifies the methods and jobs of a SQL
    * machine, and `label` is the node's option `release`. Nodes with neither are left out.
    */
   releases: Schema.optionalKey(

@@ -23,7 +23,7 @@ import type { Item } from "./Item.ts"
 import { deposedError, toLastError } from "./ScheduleRules.ts"
 
 /**
- * The error with which a job's handler fails for good: the job gets no more attempts, and `message` is its last error.
+ * Fail a job's handler with this error to stop retries: the job gets no more attempts, and `message` becomes its last error.
  *
  * @category errors
  * @since 0.1.0

@@ -134,9 +134,9 @@ export const layerClient = (machines: unknown, options: ClientOptions) =>
   )
 
 export interface JobsOptions {
-  /** How many jobs of each name run at a time. Default: 16. */
+  /** How many jobs with the same name run at a time. Default: 16. */
   readonly concurrency?: number | undefined
-  /** How long running jobs may take to finish at SIGTERM, or when the layer closes (except with storage in memory). Default: 5 seconds. */
+  /** How long running jobs may take to finish after SIGTERM, or when the layer closes (except with in-memory storage). Default: 5 seconds. */
   readonly gracePeriod?: Duration.Input | undefined
 }
 

@@ -25,7 +25,7 @@ import type { TraceParent } from "../../raft/model/Spans.ts"
 export class ConnectFailed extends Schema.TaggedError<ConnectFailed>()("ConnectFailed", {
   endpoint: Schema.String,
   detail: Schema.String,
-  /** The node refuses this client, so another attempt does not help. */
+  /** The node refused this client, so retrying will not help. */
   isRefusal: Schema.Boolean
 }) {
   override get message() {
@@ -36,13 +36,13 @@ export class ConnectFailed extends Schema.TaggedError<ConnectFailed>()("ConnectF
 }
 
 /**
- * The functions of a client that the transport calls. All are synchronous and fast, and never throw.
+ * The client callbacks that the transport invokes. All are synchronous and fast, and never throw.
  *
  * @category models
  * @since 0.1.0
  */
 export interface ConnectionHandler {
-  /** Answers arrived. Their bytes may be views of a buffer, which is never modified afterwards. */
+  /** Called when answers arrive. Their bytes may be views of a buffer, which is never modified afterwards. */
   readonly onAnswers: (answers: ReadonlyArray<ClientAnswer>) => void
   /** The connection broke. Called at most once; no other function is called afterwards. */
   readonly onLost: (
@@ -50,7 +50,7 @@ export interface ConnectionHandler {
     options?: {
       /** The node has closed an idle connection, and guarantees that requests without an answer have had no effect. */
       readonly isEvicted?: boolean
-      /** The transport has given up because the node sent nothing. A query may be blocking it, so none is sent again. */
+      /** The transport gave up because the node sent nothing. A query may be blocking it, so queries are not retried. */
       readonly isSilent?: boolean
     }
   ) => void
@@ -63,7 +63,7 @@ export interface ConnectionHandler {
  * @since 0.1.0
  */
 export interface ConnectOptions {
-  /** A node's address for clients, in the format of the transport ("127.0.0.1:7201"). */
+  /** A node's client address, in the transport's format ("127.0.0.1:7201"). */
   readonly endpoint: string
   readonly clusterName: ClusterName
   /** The cluster to which the client was connected before; `null` at first. */
@@ -102,20 +102,18 @@ export class RaftClientTransport extends Context.Service<
 >()("@effect-raft/core/RaftClientTransport") {}
 
 /**
- * A client's connection on the side of the node. The listener passes requests to it and sends the answers.
+ * The node's end of a client connection. The listener passes requests to it and sends the answers.
  *
  * @category models
  * @since 0.1.0
  */
 export interface AcceptedConnection {
   /**
-   * Accepts requests and returns immediately. Each request gets exactly one answer, unless the connection ends
-   * before, or the request is an `Abandon` or concerns a stream. The bytes may be views of a buffer, which must not be modified afterwards.
+   * Accepts requests and returns immediately. Each request gets exactly one answer, unless the connection closes first, or the request is an `Abandon` or concerns a stream. The bytes may be views of a buffer, which must not be modified afterwards.
    */
   readonly take: (requests: ReadonlyArray<ClientRequest>) => void
   /**
-   * The client has received earlier answers, so queries for which `room` returned "Later" can be answered now, and items
-   * can be sent for which `isDrained` returned `false`.
+   * The client has received earlier answers, so queries for which `room` returned "Later" can be answered now, and items held back by `isDrained` can be sent.
    */
   readonly resume: () => void
   /** The connection has ended, so no more answers are needed. */
@@ -131,7 +129,7 @@ export interface AcceptedConnection {
 export type Capacity = "Now" | "Later" | Overloaded
 
 /**
- * How a listener takes the answers for one connection.
+ * How a listener receives the answers for one connection.
  *
  * @category models
  * @since 0.1.0
@@ -145,7 +143,7 @@ export interface AcceptOptions {
    */
   readonly room?: () => Capacity
   /**
-   * Called before items of streams are sent. They wait while earlier answers are on their way, so that a client that does
+   * Called before stream items are sent. They wait while earlier answers are in flight, so that a client that does
    * not read uses little memory. After `false`, the listener must call {@link AcceptedConnection.resume}. Default: always
    * `true`.
    */
@@ -156,14 +154,14 @@ export interface AcceptOptions {
    * the reply is encoded. Default: always `true`.
    */
   readonly admitReply?: (sizeBytes: number) => boolean
-  /** The largest reply, answer or item. The request or stream of a larger one fails. Default: no limit. */
+  /** The maximum size of a reply, answer or item. A larger one fails its request or stream. Default: no limit. */
   readonly maxAnswerBytes?: number
   /**
-   * The role of the client's certificate. Requests that need another one (`neededRoles`) fail with `Forbidden`. Default: all
+   * The role of the client's certificate. Requests that need a higher role (`neededRoles`) fail with `Forbidden`. Default: all
    * are allowed.
    */
   readonly role?: CertificateRole
-  /** Who the client has proved to be. Default: anonymous. */
+  /** The client's authenticated identity. Default: anonymous. */
   readonly caller?: Caller
   /** Called for every answer, possibly before `take` has returned. Must be fast and must not throw. */
   readonly answer: (answer: ClientAnswer) => void
@@ -201,14 +199,14 @@ export class RaftClientService extends Context.Service<
  * @since 0.1.0
  */
 export interface ClientListener {
-  /** The address at which clients reach it, to which other nodes redirect them; `null` if there is none. */
+  /** The address at which clients reach the listener, and to which other nodes redirect them; `null` if there is none. */
   readonly address: string | null
   /** Serves the clients of a node until the Scope closes; then their connections are closed. */
   readonly serve: (service: RaftClientService["Service"]) => Effect.Effect<void, never, Scope.Scope>
   /**
-   * Sets the function that identifies clients which connect with credentials, if the transport carries any. `owner` is the
-   * caller that the client's certificate proves, and the result while credentials are ignored. If the function fails, the
-   * client connects again.
+   * Sets the function that authenticates clients that connect with credentials, if the transport carries any. `owner` is the
+   * caller identified by the client's certificate, and is the result while credentials are ignored. If the function fails, the
+   * client reconnects.
    */
   readonly authenticateWith?: (
     authenticate: (login: {
@@ -440,15 +438,15 @@ export const creditOf = (item: Uint8Array): number => item.byteLength + itemOver
  */
 export interface ServerHandshake {
   readonly clusterName: ClusterName
-  /** The id of the cluster; `null` while the node belongs to none. */
+  /** The id of the cluster; `null` while the node does not belong to one. */
   readonly clusterId: ClusterId | null
   readonly groupId: GroupId
   /** The state machines that the node runs. A connection is for one of them. */
   readonly machineNames: ReadonlyArray<string>
   readonly nodeId: NodeId
-  /** The largest number of pending requests on one connection. Further ones fail with `Overloaded`. */
+  /** The maximum number of pending requests on one connection. Further requests fail with `Overloaded`. */
   readonly maxClientRequests: number
-  /** The size of the largest command or other request. The client sends no larger ones. */
+  /** The maximum size of a command or other request. The client never sends a larger one. */
   readonly maxCommandBytes: number
   /** The leader's address for clients; `null` if this node is the leader, or does not know it. */
   readonly leaderAt: string | null
