@@ -13,7 +13,7 @@ import * as StoreUrl from "./internal/stores/StoreUrl.ts"
 
 export {
   /**
-   * A call of a store failed. `reason` is `NotFound` if no object has the key, `Misconfigured` if the URL, the key or
+   * A call to a store failed. `reason` is `NotFound` if no object has the key, `Misconfigured` if the URL, the key or
    * the credentials are wrong, and otherwise `Unavailable`: a later call may succeed.
    *
    * @category errors
@@ -31,7 +31,7 @@ export type {
    */
   ObjectInfo,
   /**
-   * The calls of a store. A key is names joined by `/`; no name is empty or begins with a dot.
+   * The operations of a store. A key consists of names joined by `/`; no name is empty or begins with a dot.
    * A `put` or `delete` that fails may have taken effect, and may be repeated.
    *
    * @category models
@@ -63,7 +63,7 @@ export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValid
  *
  * - `file:DIRECTORY` needs a file system with hard links. The directory is created if its parent exists.
  * - `s3://BUCKET/PREFIX?endpoint=URL&region=NAME`, where all but the bucket is optional, needs the package
- *   `@aws-sdk/client-s3`, which finds the credentials. An object can have up to 78 GiB.
+ *   `@aws-sdk/client-s3`, which finds the credentials. An object can be up to 78 GiB.
  *
  * @example
  * ```ts

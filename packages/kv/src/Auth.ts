@@ -1,6 +1,6 @@
 /**
  * Users, roles and permissions for key ranges, as in etcd's Auth service. They are part of the replicated state. Once
- * enabled, they hold on every API of the store; see docs/guides/store/etcd-api.md.
+ * enabled, they are enforced on every API of the store; see docs/guides/store/etcd-api.md.
  *
  * The node's own process is trusted: `Kv` and the methods here are checked only while `Caller.Current` is provided.
  *
@@ -19,7 +19,7 @@ export type { Credentials, Password, Permission } from "./internal/auth/AuthApi.
 export { AuthError } from "./internal/auth/AuthError.ts"
 
 /**
- * Manages users and roles, and checks clients. A `KvError` with the reason `Denied` means that the caller may not do
+ * Manages users and roles, and authenticates clients. A `KvError` with the reason `Denied` means that the caller may not do
  * this. All changes need the role root, and a certificate with the role `operator` if the client has one.
  *
  * @example
@@ -43,7 +43,7 @@ export { AuthError } from "./internal/auth/AuthError.ts"
  * @since 0.1.0
  */
 export class Auth extends Context.Service<Auth, AuthApi>()("effect-raft/kv/Auth") {
-  /** On a node of the store. It also lets native clients log in there. The permissions hold without this layer too. */
+  /** Provides `Auth` on a node of the store, and lets native clients log in to that node. Permissions are enforced even without this layer. */
   static readonly layer: Layer.Layer<
     Auth,
     never,

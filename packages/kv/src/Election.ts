@@ -1,7 +1,7 @@
 /**
- * Elections: one of several processes does a task as long as it runs, and then another one.
+ * Leader election: one of several processes runs a task, and another takes over when that process stops.
  *
- * An election is a lock (`Lock`), with the same keys, for which a process tries again after it has lost it.
+ * An election is a lock (`Lock`), with the same keys, that a process tries to reacquire after losing it.
  *
  * @example
  * ```ts
@@ -27,10 +27,9 @@ import type { Changes, Reset } from "./internal/Changes.ts"
 import * as Errors from "./internal/Errors.ts"
 
 /**
- * Runs a task while this process is the leader. If it loses the leadership, the task is interrupted, and begins again when the process is the leader
- * the next time. Ends with the task. As long as the store cannot be reached, it tries again.
+ * Runs a task while this process is the leader. If it loses leadership, the task is interrupted, and restarts when the process is next elected. The effect completes when the task does. It keeps retrying while the store is unreachable.
  *
- * For a moment, a suspended leader and its successor can both run the task, so give the fencing token to everything that the task changes.
+ * For a moment, a suspended leader and its successor can both run the task, so pass the fencing token to everything that the task changes.
  *
  * @category functions
  * @since 0.1.0
@@ -65,12 +64,12 @@ export const runWhileLeader =
  * @since 0.1.0
  */
 export interface Leader extends Lock.Held {
-  /** The value that the leader has given. */
+  /** The value that the leader published. */
   readonly value: string
 }
 
 /**
- * The leader now and after each change.
+ * Emits the current leader, and then every change of leader.
  *
  * @category functions
  * @since 0.1.0

@@ -1,6 +1,6 @@
 /**
- * Keys are any bytes, in byte order, and the API passes them as strings. A key that is valid UTF-8 is the ordinary text,
- * so most applications do not need this module. Any other byte is one of the lone surrogates U+DC80 to U+DCFF, as with
+ * Keys are arbitrary bytes, sorted in byte order, and the API passes them as strings. A key that is valid UTF-8 is ordinary text,
+ * so most applications do not need this module. Any other byte maps to one of the lone surrogates U+DC80 to U+DCFF, as with
  * Python's `surrogateescape` (PEP 383).
  *
  * @since 0.1.0
@@ -9,7 +9,7 @@ import * as KeyText from "./internal/store/KeyText.ts"
 import * as KvKey from "./internal/store/KvKey.ts"
 
 /**
- * The string of a key, a prefix or the bound of a range. It accepts any bytes, and `toBytes` returns them.
+ * Converts a key, prefix or range bound to a string. It accepts any bytes, and `toBytes` returns them.
  *
  * @example
  * ```ts
@@ -25,7 +25,7 @@ import * as KvKey from "./internal/store/KvKey.ts"
 export const fromBytes: (bytes: Uint8Array) => string = KeyText.fromBytes
 
 /**
- * The bytes of a key, a prefix or the bound of a range.
+ * Converts a key, prefix or range bound to bytes.
  *
  * @category conversions
  * @since 0.1.0
@@ -33,7 +33,7 @@ export const fromBytes: (bytes: Uint8Array) => string = KeyText.fromBytes
 export const toBytes: (key: string) => Uint8Array = KeyText.toBytes
 
 /**
- * Compares keys in the store's order, which `<` does not: negative if `one` is first, 0 if they are equal.
+ * Compares keys in the store's order, which `<` does not: negative if `one` sorts first, 0 if they are equal.
  *
  * @category functions
  * @since 0.1.0
@@ -41,7 +41,7 @@ export const toBytes: (key: string) => Uint8Array = KeyText.toBytes
 export const compare: (one: string, other: string) => number = KeyText.compare
 
 /**
- * Why a string is not a key: it is empty, longer than `maxBytes`, or not the string of any bytes. `undefined` for a key.
+ * Returns why a string is not a valid key: it is empty, is longer than `maxBytes`, or does not represent any byte sequence. Returns `undefined` for a valid key.
  *
  * @category functions
  * @since 0.1.0
@@ -49,7 +49,7 @@ export const compare: (one: string, other: string) => number = KeyText.compare
 export const validate: (key: string) => string | undefined = KvKey.validate
 
 /**
- * The size of the longest key. A prefix or the bound of a range can be twice as long.
+ * The maximum size of a key. A prefix or range bound can be twice as long.
  *
  * @category constants
  * @since 0.1.0

@@ -18,9 +18,8 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
 /**
- * The keys with a prefix, which is not part of the keys that the application sees. Texts are stored in UTF-8, and bytes after
- * a byte 255, so that `get` can return them in base64, as Effect's stores do. `modify` is atomic; its function is called
- * again if another process has changed the value meanwhile.
+ * Stores the keys under a prefix, which the application does not see. Strings are stored as UTF-8. Binary values get a leading byte of 255, so that `get` can return them in base64, as Effect's stores do. `modify` is atomic; its function is called
+ * again if another process has changed the value in the meantime.
  *
  * @category layers
  * @since 0.1.0
@@ -92,7 +91,7 @@ const make = (kv: Kv["Service"], prefix: string): KeyValueStore.KeyValueStore =>
   })
 }
 
-/** No text in UTF-8 has this byte. */
+/** This byte never occurs in UTF-8. */
 const bytesMarker = 255
 
 const toStored = (value: string | Uint8Array): Uint8Array => {

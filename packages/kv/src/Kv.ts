@@ -1,7 +1,7 @@
 /**
  * The key-value service, a linearizable store.
  *
- * `Kv.layer` is built on the methods of `KvMachine`, so it is the same on a node, in a remote client and in memory.
+ * `Kv.layer` is built on the methods of `KvMachine`, so it works the same on a node, in a remote client and in memory.
  *
  * @since 0.1.0
  */
@@ -61,8 +61,8 @@ export interface Options {
    */
   readonly maxValueBytes?: ByteSize.Input | undefined
   /**
-   * On a node: the size of all records above which writes fail with `QuotaExceeded`, from 1 byte to 2 GiB. The cluster has
-   * one quota, which this node sets while it is the leader. Default: it stays as it is, 2 GiB in a new cluster.
+   * On a node: the total size of all records above which writes fail with `QuotaExceeded`, from 1 byte to 2 GiB. The cluster has
+   * one quota, which this node sets while it is the leader. Default: unchanged, which is 2 GiB in a new cluster.
    */
   readonly quotaBytes?: ByteSize.Input | undefined
 }
@@ -115,7 +115,7 @@ export class Kv extends Context.Service<Kv, Store>()("effect-raft/kv/Kv") {
 
   /**
    * The store on a single node in memory, for tests of applications that use it. It is lost when the layer is
-   * released. Leases expire by the time of the `Clock`. Values are limited as on a node with the default `maxCommandBytes`.
+   * released. Leases expire according to the `Clock`. Values are limited as on a node with the default `maxCommandBytes`.
    */
   static readonly layerMemory: Layer.Layer<Kv> = Layer.provide(
     // Without the warnings about the quota, whose timer would run for every second by which a test moves its clock.
@@ -173,7 +173,7 @@ export const getText = (
   )
 
 /**
- * Writes a text as UTF-8.
+ * Writes a string as UTF-8.
  *
  * @category functions
  * @since 0.1.0

@@ -20,7 +20,7 @@ import { format, LeaseId } from "./internal/store/LeaseId.ts"
  */
 export class ConditionFailed extends Permanent<ConditionFailed>()("ConditionFailed", {
   key: Key,
-  /** The revision of the current value; `null` if there is none. */
+  /** The revision of the current value; `null` if the key does not exist. */
   revision: Schema.NullOr(Revision)
 }) {
   override get message() {
@@ -31,7 +31,7 @@ export class ConditionFailed extends Permanent<ConditionFailed>()("ConditionFail
 }
 
 /**
- * The key, or a bound of a range, is invalid. Nothing was changed.
+ * The key, or a range bound, is invalid. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -43,7 +43,7 @@ export class InvalidKey extends Invalid<InvalidKey>()("InvalidKey", { detail: Sc
 }
 
 /**
- * No value and no state can have this revision. Nothing was changed.
+ * The number is not a valid revision. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -57,7 +57,7 @@ export class InvalidRevision extends Invalid<InvalidRevision>()("InvalidRevision
 }
 
 /**
- * The limit of a range is not a number of entries. Nothing was changed.
+ * The limit of a range is not a valid number of entries. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -93,7 +93,7 @@ export class ValueTooLarge extends Invalid<ValueTooLarge>()("ValueTooLarge", {
  * @since 0.1.0
  */
 export class Compacted extends Temporary<Compacted>()("Compacted", {
-  /** The first revision that the history reaches. */
+  /** The oldest revision in the history. */
   oldest: Schema.Natural,
   /** The current revision, if the request was for a single one. */
   newest: Schema.optionalKey(Schema.Natural)
@@ -122,7 +122,7 @@ export class FutureRevision extends Permanent<FutureRevision>()("FutureRevision"
 }
 
 /**
- * The duration of a lease is too short, too long or not a duration. Nothing was changed.
+ * The lease's TTL is too short, too long or not a duration. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -139,7 +139,7 @@ export class InvalidTtl extends Invalid<InvalidTtl>()("InvalidTtl", {
 }
 
 /**
- * The id of a lease is 0, or not a signed integer of 64 bits. Nothing was changed.
+ * The lease id is 0, or not a signed 64-bit integer. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -154,7 +154,7 @@ export class InvalidLeaseId extends Invalid<InvalidLeaseId>()("InvalidLeaseId", 
 }
 
 /**
- * There is a lease with the chosen id already. Nothing was changed.
+ * A lease with the chosen id already exists. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -166,7 +166,7 @@ export class LeaseExists extends Permanent<LeaseExists>()("LeaseExists", { lease
 }
 
 /**
- * The lease does not exist: it has ended, was revoked, or was never granted. Nothing was changed.
+ * The lease does not exist: it has expired, was revoked, or was never granted. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -178,7 +178,7 @@ export class LeaseNotFound extends Permanent<LeaseNotFound>()("LeaseNotFound", {
 }
 
 /**
- * The lease has as many keys as it can have. Nothing was changed.
+ * The lease already has the maximum number of keys. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -190,7 +190,7 @@ export class LeaseFull extends Permanent<LeaseFull>()("LeaseFull", { lease: Leas
 }
 
 /**
- * There are as many leases as there can be. Nothing was changed.
+ * The store already has the maximum number of leases. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -202,7 +202,7 @@ export class TooManyLeases extends Permanent<TooManyLeases>()("TooManyLeases", {
 }
 
 /**
- * This process can no longer rely on its lease. The keys of the lease are deleted, or will be soon.
+ * This process can no longer rely on its lease. The lease's keys have been deleted, or will be soon.
  *
  * @category errors
  * @since 0.1.0
@@ -217,7 +217,7 @@ export class LeaseLost extends Permanent<LeaseLost>()("LeaseLost", {
 }
 
 /**
- * Another process held the lock for as long as the caller wanted to wait.
+ * Another process held the lock for as long as the caller was willing to wait.
  *
  * @category errors
  * @since 0.1.0
@@ -261,7 +261,7 @@ export class DuplicateKey extends Invalid<DuplicateKey>()("DuplicateKey", { key:
 }
 
 /**
- * The transaction keeps the value or the lease of a key that does not exist. Nothing was changed.
+ * The transaction tries to keep the value or the lease of a key that does not exist. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -279,7 +279,7 @@ export class KeyNotFound extends Permanent<KeyNotFound>()("KeyNotFound", { key: 
  * @since 0.1.0
  */
 export class RangeTooLarge extends Permanent<RangeTooLarge>()("RangeTooLarge", {
-  /** The number of keys that it removes, or has looked at so far. */
+  /** The number of keys that the request would remove, or has scanned so far. */
   count: Schema.Natural
 }) {
   override get message() {
@@ -368,7 +368,7 @@ export type WriteReason =
   | RaftError.InvalidReply
 
 /**
- * The reasons of `put`.
+ * The reasons why `put` can fail.
  *
  * @category errors
  * @since 0.1.0
@@ -376,7 +376,7 @@ export type WriteReason =
 export type PutReason = WriteReason | ConditionFailed | LeaseNotFound | LeaseFull
 
 /**
- * The reasons of `txn`.
+ * The reasons why `txn` can fail.
  *
  * @category errors
  * @since 0.1.0
@@ -391,7 +391,7 @@ export type TxnReason =
   | LeaseFull
 
 /**
- * The reasons of a lock or an election.
+ * The reasons why a lock or an election can fail.
  *
  * @category errors
  * @since 0.1.0
@@ -399,7 +399,7 @@ export type TxnReason =
 export type LockReason = ReadReason | WriteReason | TooManyLeases | LeaseLost | LockBusy
 
 /**
- * The reasons of all methods, to be told apart by `_tag`.
+ * Every reason why a method can fail. Tell them apart by `_tag`.
  *
  * @category errors
  * @since 0.1.0
@@ -425,7 +425,7 @@ export class KvError<Reason extends KvErrorReason = KvErrorReason> extends Data.
   /** Without this declaration, `instanceof` would give `reason` the type `any`. */
   declare static readonly [Symbol.hasInstance]: (value: unknown) => value is KvError
 
-  /** What has happened. Tell the reasons apart by `_tag`. */
+  /** What went wrong. Tell the reasons apart by `_tag`. */
   declare readonly reason: Reason
 
   override get message(): string {
@@ -437,7 +437,7 @@ export class KvError<Reason extends KvErrorReason = KvErrorReason> extends Data.
     return this.reason._tag === "OutcomeUnknown" ? "unknown" : "none"
   }
 
-  /** Whether the same call may succeed later. `outcome` says whether a write may have taken effect already. */
+  /** Whether the same call may succeed later. `outcome` says whether a write may already have taken effect. */
   get isRetryable(): boolean {
     // The work of the store's queries is bounded, so none of them is the cause of a stall.
     return this.reason.isRetryable || this.reason._tag === "QueryStalled"

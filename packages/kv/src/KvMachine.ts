@@ -2,7 +2,7 @@
  * The state machine of the key-value store, an ordinary `StateMachine`. Run it with `NodeRaft.layer(KvMachine, …)` and
  * connect to it with `NodeRaft.layerClient(KvMachine, …)`; `Kv.layer` turns either into the service that applications use.
  *
- * A revision is the log index of a write, so it identifies this write.
+ * A revision is the log index of a write, so it identifies that write.
  *
  * @since 0.1.0
  */
@@ -81,7 +81,7 @@ const define = <Self>(historyBytes: number) =>
         error: Schema.Union([KvError.Compacted, KvError.FutureRevision]),
         apply: (state, { revision }) => resultOf(state, KeyCommand.compact(state.store, revision))
       },
-      /** Deletes nothing, also if the store is larger. */
+      /** Deletes nothing, even if the store exceeds the new quota. */
       SetQuota: {
         payload: { bytes: QuotaBytes },
         role: "operator",
@@ -120,7 +120,7 @@ const define = <Self>(historyBytes: number) =>
           return { state }
         }
       },
-      /** A command, because only the log has the time by which leases expire. */
+      /** A command, because only the log has the clock that lease expiry uses. */
       LeaseGet: {
         payload: ofLease,
         success: LeaseCommand.LeaseStatus,
@@ -164,7 +164,7 @@ const define = <Self>(historyBytes: number) =>
         allow: Rules.toAllow(Rules.anyUser),
         read: (state) => state.revision
       },
-      /** The ids of all leases, the oldest first. */
+      /** The ids of all leases, oldest first. */
       Leases: {
         success: Schema.Array(LeaseId),
         read: (state) => Array.from(state.store.leases.all(), ({ id }) => id)

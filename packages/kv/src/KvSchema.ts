@@ -24,7 +24,7 @@ import type { Changes as StoredChanges, Reset as StoredReset } from "./internal/
 import * as Errors from "./internal/Errors.ts"
 
 /**
- * An entry with its decoded key, without the prefix, and value.
+ * An entry with its decoded key (without the prefix) and decoded value.
  *
  * @category models
  * @since 0.1.0
@@ -35,7 +35,7 @@ export interface Entry<Key, Value> extends Omit<StoredEntry, "key" | "value"> {
 }
 
 /**
- * One change of one key, decoded.
+ * A decoded change to one key.
  *
  * @category models
  * @since 0.1.0
@@ -45,7 +45,7 @@ export type Change<Key, Value> =
   | { readonly _tag: "Delete"; readonly key: Key }
 
 /**
- * All entries, or the changes after them; see `Kv.follow`.
+ * All entries, or the changes that follow them; see `Kv.follow`.
  *
  * @category models
  * @since 0.1.0
@@ -103,7 +103,7 @@ export interface KvSchema<Key, Value> {
 }
 
 /**
- * Reads and writes the keys below `prefix` as the types of two schemas. The values are stored as JSON.
+ * Reads and writes the keys under `prefix`, with one schema for keys and one for values. The values are stored as JSON.
  *
  * @category functions
  * @since 0.1.0

@@ -1,5 +1,5 @@
 /**
- * A lease that a process holds: keys that are deleted when the process has crashed or has lost the connection.
+ * A lease held by a process. Its keys are deleted if the process crashes or loses its connection.
  *
  * @example
  * ```ts
@@ -23,7 +23,7 @@ import type * as KvError from "./KvError.ts"
 import * as LeaseId from "./internal/store/LeaseId.ts"
 
 /**
- * The id of a lease, as in etcd: a signed integer of 64 bits other than 0. The store never generates an id twice.
+ * The id of a lease, as in etcd: a signed 64-bit integer other than 0. The store never generates an id twice.
  *
  * @category models
  * @since 0.1.0
@@ -31,7 +31,7 @@ import * as LeaseId from "./internal/store/LeaseId.ts"
 export type Id = bigint
 
 /**
- * An id in hexadecimal without leading zeros, as in JSON, URLs, the command and the keys of locks.
+ * Formats an id in hexadecimal without leading zeros, as in JSON, URLs, the CLI and lock keys.
  *
  * @category functions
  * @since 0.1.0
@@ -53,14 +53,14 @@ export const parseId: (text: string) => Id | undefined = LeaseId.parse
  * @since 0.1.0
  */
 export interface Lease {
-  /** For the option `lease` of a put. */
+  /** Pass this as the `lease` option of a put. */
   readonly id: Id
   /** Never succeeds. Fails when the lease has ended, or may end soon because no renewal was confirmed. */
   readonly lost: Effect.Effect<never, KvError.KvError<KvError.LeaseLost>>
 }
 
 /**
- * A lease as the store has it.
+ * The store's view of a lease.
  *
  * @category models
  * @since 0.1.0
@@ -74,38 +74,38 @@ export interface LeaseStatus {
 }
 
 /**
- * The operations of a store on leases, for processes that renew them by themselves.
+ * Low-level lease operations, for processes that handle renewal themselves.
  *
  * @category models
  * @since 0.1.0
  */
 export interface LeaseOperations {
   /**
-   * Grants a lease of a second to 285 years, and returns its id. It ends when it is not renewed for so long. Fails with `LeaseExists` if you choose
+   * Grants a lease with a TTL from 1 second to 285 years, and returns its id. The lease expires unless it is renewed within its TTL. Fails with `LeaseExists` if you choose
    * an `id` that is in use.
    */
   readonly grant: (
     ttl: Duration.Input,
     options?: { readonly id?: Id | undefined }
   ) => Effect.Effect<Id, KvError.KvError<KvError.WriteReason | KvError.LeaseExists | KvError.TooManyLeases>>
-  /** Restarts the time of a lease, and returns its TTL in milliseconds. */
+  /** Resets a lease's timer, and returns its TTL in milliseconds. */
   readonly renew: (
     id: Id
   ) => Effect.Effect<number, KvError.KvError<KvError.WriteReason | KvError.LeaseNotFound>>
-  /** Ends a lease, and deletes its keys. */
+  /** Revokes a lease, and deletes its keys. */
   readonly revoke: (
     id: Id
   ) => Effect.Effect<void, KvError.KvError<KvError.WriteReason | KvError.LeaseNotFound>>
-  /** The remaining time and the keys of a lease. Takes an entry of the log, like a write. */
+  /** The remaining time and the keys of a lease. Appends a log entry, like a write. */
   readonly get: (
     id: Id
   ) => Effect.Effect<LeaseStatus, KvError.KvError<KvError.WriteReason | KvError.LeaseNotFound>>
-  /** The ids of all leases, the oldest first. */
+  /** The ids of all leases, oldest first. */
   readonly list: Effect.Effect<ReadonlyArray<Id>, KvError.KvError<KvError.ReadReason>>
 }
 
 /**
- * Runs an effect, and interrupts it when the lease is lost. Ends when the effect has ended.
+ * Runs an effect, and interrupts it if the lease is lost. Returns only once the effect has finished.
  *
  * @category functions
  * @since 0.1.0

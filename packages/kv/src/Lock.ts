@@ -1,11 +1,11 @@
 /**
- * Locks: of several processes, one at a time does something.
+ * Distributed locks: mutual exclusion between processes.
  *
- * Each process that wants the lock writes a key with a lease of its own, `deploy/LEASE`. The lock is held by the one whose key was created first;
- * each of the others waits until the key before its own is deleted or written. This is etcd's recipe with etcd's keys, so `etcdctl lock` and etcd's clients share these locks.
+ * Each process that wants the lock writes a key with a lease of its own, `deploy/LEASE`. The lock is held by the process whose key was created first;
+ * each of the others waits until the key before its own is deleted or overwritten. This is etcd's recipe with etcd's keys, so `etcdctl lock` and etcd's clients share these locks.
  *
- * A process that was suspended believes for a moment that it still holds a lock which another one has got meanwhile. So write to this store in
- * transactions with `held.condition`, and give `held.fencingToken` to other systems, which should refuse a lower one than they have seen. See
+ * A process that was suspended may briefly believe that it still holds a lock that another process has since acquired. So write to this store in
+ * transactions with `held.condition`, and give `held.fencingToken` to other systems, which should reject any token lower than the highest they have seen. See
  * docs/guides/store/locks.md.
  *
  * @example
@@ -52,7 +52,7 @@ export interface Options {
   readonly value?: string
   /** How long to wait while others hold the lock, before the call fails with `LockBusy`. 0 does not wait. Default: no limit. */
   readonly wait?: Duration.Input
-  /** Runs once if the call has to wait, with the value of the holder's key, or an empty one if that could not be read. */
+  /** Runs once if the call has to wait, with the value of the holder's key, or an empty string if the key could not be read. */
   readonly onWait?: (holder: string) => Effect.Effect<void>
 }
 
@@ -70,9 +70,8 @@ const schema = OptionSchema.struct<Options>()({
 })
 
 /**
- * Waits for the lock, runs `use`, and releases the lock. If the lock is lost, also because another process has deleted or written its key,
- * `use` is interrupted, and the call fails with `LeaseLost`. Waits as long as others hold the lock, or for `wait`, and fails with `LeaseLost` too when the store cannot be reached
- * any more. If it cannot be reached at the beginning, the call fails with the error of `kv.lease`.
+ * Waits for the lock, runs `use`, and releases the lock. If the lock is lost, for example because another process has deleted or overwritten its key,
+ * `use` is interrupted, and the call fails with `LeaseLost`. It waits for as long as others hold the lock, up to `wait`, and also fails with `LeaseLost` if the store becomes unreachable. If the store is unreachable from the start, the call fails with the error of `kv.lease`.
  *
  * @category functions
  * @since 0.1.0
@@ -170,8 +169,8 @@ const acquire = (
 }
 
 /**
- * The entries below a name without their values, page after page. `kv.entries` needs a stream, of which a client can have only so many, and the
- * holder of a lock must not wait for one. All keys that are older than that of the caller are there, unless they are deleted meanwhile.
+ * The entries under a name without their values, page by page. `kv.entries` needs a stream, of which a client can have only so many, and the
+ * holder of a lock must not wait for one. The result includes every key older than the caller's, unless it is deleted in the meantime.
  */
 const keysBelow = (kv: Kv["Service"], name: string) =>
   Stream.runCollect(
@@ -189,7 +188,7 @@ const lost = (lease: Lease.Id, detail: string) =>
 const keyLost = (lease: Lease.Id, key: string) =>
   lost(lease, `${key} was deleted or overwritten by another process`)
 
-/** Fails when the key of a holder was deleted or written. */
+/** Fails when the holder's key is deleted or overwritten. */
 const changeOf = (kv: Kv["Service"], held: Held, lease: Lease.Id) =>
   awaitChange(kv, held.key, held.fencingToken).pipe(
     Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
@@ -203,7 +202,7 @@ const awaitChange = (kv: Kv["Service"], key: string, revision: Revision) =>
     Stream.runDrain
   )
 
-/** The pauses after errors. They end with the lease. */
+/** The backoff after errors. Retries stop when the lease ends. */
 const pauses = Schedule.jittered(
   Schedule.min([Schedule.exponential("10 millis"), Schedule.spaced("500 millis")])
 )

@@ -1,11 +1,9 @@
 /**
  * Transactions: functions for comparisons and operations, which are plain data, and the types of the results.
  *
- * All comparisons, also those of nested transactions, are decided on the state before the transaction. Operations see the writes of those before
- * them. All writes have the same revision, so a transaction can write a key only once.
+ * All comparisons, including those in nested transactions, are evaluated against the state before the transaction. Operations see the writes of earlier operations. All writes have the same revision, so a transaction can write a key only once.
  *
- * As in etcd, a transaction has at most 128 comparisons and 128 operations in each branch, and a nested one what the longest of these three lists
- * leaves. All together are at most 1,024, nested 8 deep.
+ * As in etcd, a transaction has at most 128 comparisons and 128 operations in each branch. A nested transaction gets whatever the longest of these three lists leaves unused. The total is limited to 1,024, and nesting to 8 levels.
  *
  * These functions do not return Effects, so they throw `InvalidOptions` if an option or a range has an unknown name or the wrong type.
  *
@@ -66,8 +64,7 @@ const toBounds = (range: KeyRange.KeyRange): KeyRange.Bounds => {
 }
 
 /**
- * Compares a number of each key in a range with any integer. The comparison holds if it does for every key. A missing key has 0 in all
- * numbers.
+ * Compares a numeric field of each key in a range with an integer. The comparison holds if it is true for every key. For a missing key, all fields are 0.
  *
  * @category functions
  * @since 0.1.0
@@ -80,7 +77,7 @@ export const compare = (
 ): Comparison => ({ range: toBounds(range), field, relation, to })
 
 /**
- * Compares the value of each key in a range, byte by byte. Does not hold if there is no key.
+ * Compares the value of each key in a range, byte by byte. Does not hold if the range is empty.
  *
  * @category functions
  * @since 0.1.0
@@ -92,7 +89,7 @@ export const compareValue = (
 ): Comparison => ({ range: toBounds(range), field: "value", relation, to })
 
 /**
- * Compares the lease of each key in a range. A key without a lease and a missing key have `0n`.
+ * Compares the lease of each key in a range. A missing key, or a key without a lease, counts as `0n`.
  *
  * @category functions
  * @since 0.1.0
@@ -104,7 +101,7 @@ export const compareLease = (
 ): Comparison => ({ range: toBounds(range), field: "lease", relation, to })
 
 /**
- * The key has this revision, so it was not written since.
+ * The key has this revision, so it has not been written since.
  *
  * @category functions
  * @since 0.1.0
@@ -121,7 +118,7 @@ export const hasRevision = (key: string, revision: Revision): Comparison =>
 export const exists = (key: string): Comparison => compare(key, "version", ">", 0)
 
 /**
- * The key, or every key of the range, is missing.
+ * The key, or every key in the range, is missing.
  *
  * @category functions
  * @since 0.1.0
@@ -129,8 +126,8 @@ export const exists = (key: string): Comparison => compare(key, "version", ">", 
 export const isMissing = (range: KeyRange.KeyRange): Comparison => compare(range, "version", "=", 0)
 
 /**
- * Writes a key. `"keep"` as the value changes only the lease, and as the lease only the value. The key must then exist. With `previous`, the
- * result has the previous entry.
+ * Writes a key. Pass `"keep"` as the value to change only the lease, or as the lease to change only the value. The key must then exist. With `previous`, the
+ * result includes the previous entry.
  *
  * @category functions
  * @since 0.1.0
@@ -144,7 +141,7 @@ export const put = (
   return { _tag: "Put", key, value: value === "keep" ? null : value, lease, previous }
 }
 
-/** Removes the keys of a range. With `previous`, the result has the previous entries. */
+/** Removes the keys in a range. With `previous`, the result includes the previous entries. */
 const del = (range: KeyRange.KeyRange, options: { readonly previous?: boolean } = {}): DeleteOperation => ({
   _tag: "Delete",
   range: toBounds(range),
@@ -164,7 +161,7 @@ export const range = (range: KeyRange.KeyRange, options?: RangeOptions): RangeOp
 })
 
 /**
- * Reads a key. The result has one entry or none. All results of a transaction have room for 10,000 entries and 4 MiB; if that is used up, `next`
+ * Reads a key. The result has one entry or none. The results of a transaction share a budget of 10,000 entries and 4 MiB; if that is used up, `next`
  * has the key, and the entry has to be read again.
  *
  * @category functions
@@ -173,7 +170,7 @@ export const range = (range: KeyRange.KeyRange, options?: RangeOptions): RangeOp
 export const get = (key: string): RangeOperation => range(key)
 
 /**
- * A transaction in another one.
+ * Nests a transaction inside another.
  *
  * @category functions
  * @since 0.1.0

@@ -1,7 +1,7 @@
 /**
  * The internals that `@effect-raft/etcd` needs to serve watches, and to import the data of an etcd cluster.
  *
- * **Not for applications or adapters.** Anything here may change in any release, also a patch release.
+ * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *
  * @since 0.1.0
  */

@@ -33,7 +33,7 @@ export { redactMachine } from "./internal/admin/Machines.ts"
 export { toMembers } from "./internal/admin/Members.ts"
 
 /**
- * An operation has failed.
+ * An admin operation failed.
  *
  * @category errors
  * @since 0.1.0
@@ -42,11 +42,11 @@ export class AdminError extends Data.TaggedError("AdminError")<{
   readonly message: string
   /**
    * `Invalid`: the request, the certificate or the endpoints are wrong. `Refused`: the cluster does not allow it in its
-   * current state. `Unavailable`: no leader could be reached in time; a retry is safe. These three have changed nothing.
-   * `OutcomeUnknown`: it may have taken effect; the status shows it.
+   * current state. `Unavailable`: no leader could be reached in time; a retry is safe. In these three cases, nothing was changed.
+   * `OutcomeUnknown`: it may have taken effect; check the status to find out.
    */
   readonly kind: "Invalid" | "Refused" | "Unavailable" | "OutcomeUnknown"
-  /** Why the leader has refused: the tag of a `MembershipRejection`, or of a `RaftError`'s reason. */
+  /** Why the leader refused: the tag of a `MembershipRejection`, or of a `RaftError`'s reason. */
   readonly reason?: string | undefined
 }> {}
 
@@ -57,12 +57,12 @@ export class AdminError extends Data.TaggedError("AdminError")<{
  * @since 0.1.0
  */
 export interface Options {
-  /** The URL of any node, or of several of one cluster, such as "http://127.0.0.1:7101". */
+  /** The URL of any node, or the URLs of several nodes of one cluster, such as "http://127.0.0.1:7101". */
   readonly endpoints: ReadonlyArray<string>
-  /** The id of the cluster, as in its status. Nodes of other clusters are not used. Default: that of the endpoints. */
+  /** The id of the cluster, as in its status. Nodes of other clusters are not used. Default: the cluster of the endpoints. */
   readonly clusterId?: string | undefined
   /**
-   * The time for a whole operation, including the search for the leader and all retries. A backup that a node has begun
+   * The timeout for a whole operation, including the search for the leader and all retries. A backup that has already started
    * may take longer. Default: 10 seconds.
    */
   readonly timeout?: Duration.Input | undefined
@@ -81,49 +81,49 @@ const schema = OptionSchema.struct<Options>()({
  * @since 0.1.0
  */
 export interface Admin {
-  /** The status of the leader, with the members. */
+  /** The leader's status, including the members. */
   readonly status: Effect.Effect<Status, AdminError>
   /**
    * Changes the membership, and returns the members when the change is committed. `retryOn` names rejections that are
-   * expected to pass, such as `LearnerLags`.
+   * expected to be temporary, such as `LearnerLags`.
    */
   readonly changeMembership: (
     change: MembershipChange,
     options?: { readonly retryOn?: ReadonlyArray<string> }
   ) => Effect.Effect<ReadonlyArray<Member>, AdminError>
-  /** Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader. */
+  /** Transfers leadership to `to`, or to the voter with the highest applied index, and returns the new leader. */
   readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, AdminError>
-  /** Asks a member whether it can stop now (see `Autopilot`). `Invalid` for an unknown one, and `Refused` if it has no autopilot. */
+  /** Asks a member whether it can stop now (see `Autopilot`). Fails with `Invalid` for an unknown member, and with `Refused` if it has no autopilot. */
   readonly okToStop: (nodeId: string) => Effect.Effect<StopVerdict, AdminError>
   /** The state machines as in the leader's status, with the keys and last errors that a status leaves out. */
   readonly machines: Effect.Effect<ReadonlyArray<MachineStatus>, AdminError>
-  /** Deletes a state machine for good (see `RaftNode.removeMachine`). `Invalid` for one that is unknown, waiting or the last. */
+  /** Deletes a state machine permanently (see `RaftNode.removeMachine`). Fails with `Invalid` if the machine is unknown, is waiting, or is the last one. */
   readonly removeMachine: (name: string) => Effect.Effect<void, AdminError>
   /** Lets a failed migration run again (see `RaftNode.retryMigration`). Returns whether one had failed. */
   readonly retryMigration: (machine: string) => Effect.Effect<boolean, AdminError>
-  /** The scheduled commands, jobs and crons, the earliest first. */
+  /** The scheduled commands, jobs and crons, earliest first. */
   readonly scheduled: (options?: ScheduleQuery) => Effect.Effect<ReadonlyArray<ScheduledItem>, AdminError>
-  /** One of those items with its payload, or `null` if there is none with this id. */
+  /** A scheduled item with its payload, or `null` if there is none with this id. */
   readonly scheduledItem: (id: string) => Effect.Effect<ScheduledItemDetails | null, AdminError>
   /** Runs a failed item again, and returns whether a failed item had this id. */
   readonly retryScheduled: (id: string) => Effect.Effect<boolean, AdminError>
-  /** Keeps items from starting (see `RaftNode.pauseSchedule`). `Invalid` for an unknown machine or name. */
+  /** Keeps items from starting (see `RaftNode.pauseSchedule`). Fails with `Invalid` for an unknown machine or name. */
   readonly pauseSchedule: (options?: ScheduleSelector) => Effect.Effect<void, AdminError>
-  /** Ends the pause of a name, or without one, every pause. */
+  /** Resumes the items with the given name, or lifts every pause if no name is given. */
   readonly resumeSchedule: (options?: ScheduleSelector) => Effect.Effect<void, AdminError>
-  /** Removes an item from the schedule, and returns whether it was there. `Invalid` for one that is not `cancellable`. */
+  /** Removes an item from the schedule, and returns whether it existed. Fails with `Invalid` if the item is not `cancellable`. */
   readonly cancelScheduled: (id: string) => Effect.Effect<boolean, AdminError>
-  /** Calls a command or query, with at most 64 KiB of JSON. `Invalid` for an unknown name or an invalid payload. */
+  /** Calls a command or query, with at most 64 KiB of JSON. Fails with `Invalid` for an unknown name or an invalid payload. */
   readonly call: (call: Call) => Effect.Effect<Answer, AdminError>
   /**
-   * Like `call`, for a query that may take longer than `timeout`: it waits for as long as the node answers its status. The node
-   * ends a SQL query at its `queryTimeout`. With `url` it asks that node instead of the leader.
+   * Like `call`, for a query that may take longer than `timeout`: it waits for as long as the node responds to status requests. The node
+   * aborts a SQL query at its `queryTimeout`. With `url` it asks that node instead of the leader.
    */
   readonly query: (
     call: Call,
     options?: { readonly url?: string | undefined }
   ) => Effect.Effect<Answer, AdminError>
-  /** The answers of a live query, through changes of the leader. A declared error is the last one. */
+  /** Streams the answers of a live query, across leader changes. A declared error is the final answer. */
   readonly follow: (call: Call) => Stream.Stream<Answer, AdminError>
   /** The bytes of a backup (see `Backup`), from the first endpoint that can make one. */
   readonly backup: Stream.Stream<Uint8Array, AdminError>
@@ -138,7 +138,7 @@ export interface Admin {
 export type Node = Endpoint.Endpoint<typeof api>
 
 /**
- * A client of the node at a URL, whether it leads or not. Its errors say whether a request may have taken effect.
+ * A client of the node at a URL, whether or not it is the leader. Its errors say whether a request may have taken effect.
  *
  * @category constructors
  * @since 0.1.0
@@ -147,7 +147,7 @@ export const makeNode = (url: string): Effect.Effect<Node, Endpoint.EndpointsInv
   Endpoint.make(api, url)
 
 /**
- * The status of the node at a URL, whether it leads or not. `timeout` is 1 second by default.
+ * The status of the node at a URL, whether or not it is the leader. `timeout` is 1 second by default.
  *
  * @category functions
  * @since 0.1.0
@@ -159,8 +159,7 @@ export const fetchStatus = (
   Effect.flatMap(makeNode(url), (node) => ask(node, timeout))
 
 /**
- * The id of the cluster that these nodes belong to, if any of them has one. Fails if they belong to several, or to another
- * than `expected`.
+ * The id of the cluster that these nodes belong to, if any of them has one. Fails if they belong to several, or to a cluster other than `expected`.
  *
  * @category functions
  * @since 0.1.0
@@ -254,7 +253,7 @@ export const make: (
       })
     })
 
-    /** Repeats an attempt only if there is time for it, because the outcome of one that is cut off is unknown. */
+    /** Retries only if enough time remains, because an attempt that times out has an unknown outcome. */
     const retry = Effect.fnUntraced(function* <A>(
       attempt: (deadlineMillis: number) => Effect.Effect<A, AdminError>,
       retryOn: ReadonlyArray<string> = []
@@ -410,7 +409,7 @@ export const make: (
   }
 )
 
-/** A read without an answer has changed nothing, so it is repeated. */
+/** An unanswered read has changed nothing, so it is safe to retry. */
 const asRead = (error: AdminError): AdminError =>
   error.kind === "OutcomeUnknown" ? new AdminError({ kind: "Unavailable", message: error.message }) : error
 
@@ -457,7 +456,7 @@ const checkEncodable = (call: Call) =>
 
 const livenessTimeout = "5 seconds"
 
-/** Fails when the node no longer answers, which an open connection does not show. */
+/** Fails when the node stops responding, which an open connection alone does not reveal. */
 const untilSilent = (node: Node) => Effect.forever(Effect.delay(ask(node, livenessTimeout), "1 second"))
 
 const ofRead = ({ kind, message }: Pick<Endpoint.RequestFailed, "kind" | "message">): AdminError =>

@@ -1,9 +1,9 @@
 /**
- * The autopilot: the cluster looks after its members, where nobody is there to run `effect-raft member`.
+ * The autopilot: the cluster manages its own membership, so that no operator has to run `effect-raft member`.
  *
  * * A voter that comes back with a different directory, empty or old, is made a voter again.
- * * With a {@link MemberSource}, the leader adds and removes members until they are the declared ones.
- * * With `maxStopDelay`, a node that the majority needs delays its stop.
+ * * With a {@link MemberSource}, the leader adds and removes members until they match the declared members.
+ * * With `maxStopDelay`, a node that the majority needs delays its shutdown.
  *
  * Turn it on with the option `autopilot` of `NodeRaft.layer` or `NodeRaft.layerService`. {@link layer} is for a node that
  * you assemble yourself, and for test clusters. It never touches data. The guide "Let the cluster look after itself" explains it.
@@ -36,7 +36,7 @@ export {
  * Runs the autopilot on a node until the layer is released. `node` is the service of that node: `RaftNode`, or `Raft`. Give every
  * member the same options. It needs nothing but the node and the `Clock`, so it runs in a test cluster under `TestClock`.
  *
- * Fails with `InvalidOptions` for a wrong option, or if the node already has an autopilot.
+ * Fails with `InvalidOptions` for an invalid option, or if the node already has an autopilot.
  *
  * @example
  * ```ts
@@ -63,8 +63,7 @@ export const layer = <Node>(
 
 /**
  * Declares the pods of a StatefulSet as the members: `NAME-0` to `NAME-(replicas - 1)`, so each node's id must be the name of its
- * pod. It reads the StatefulSet's `scale` from the API server, with the pod's service account, which needs only the right to `get`
- * that. Fails with `InvalidOptions` outside a pod, and if the pod has no token.
+ * pod. It reads the StatefulSet's `scale` from the API server, with the pod's service account, which needs only permission to `get` that resource. Fails with `InvalidOptions` outside a pod, and if the pod has no token.
  *
  * @example
  * ```ts

@@ -1,9 +1,9 @@
 /**
  * The HTTP server of a node, and how an application adds routes to it.
  *
- * `NodeRaft.layer(Counter, { http })` starts the server with the routes of `Admin.api`. Routes that are added get the same
- * protection: TLS with certificate roles, a check of the `Host` header, no changes from pages of other sites, the header
- * `raft-cluster-id`, and bounds for connections, bodies (64 KiB) and memory.
+ * `NodeRaft.layer(Counter, { http })` starts the server with the routes of `Admin.api`. Added routes get the same
+ * protection: TLS with certificate roles, a check of the `Host` header, no cross-site writes, the header
+ * `raft-cluster-id`, and limits on connections, bodies (64 KiB) and memory.
  *
  * @since 0.1.0
  */

@@ -1,5 +1,5 @@
 /**
- * The log of a process in production, as `effect-raft serve` writes it: one line of logfmt for each message, on standard error.
+ * Production logging, as used by `effect-raft serve`: one logfmt line per message, on standard error.
  *
  * @since 0.1.0
  */
@@ -21,7 +21,7 @@ import * as Log from "./internal/Log.ts"
 export const logger: Logger.Logger<unknown, void> = Log.make()
 
 /**
- * Runs a whole program with {@link logger} in place of Effect's default logger. Other loggers stay, and so does a `Logger` that the
+ * Runs a whole program with {@link logger} in place of Effect's default logger. Other loggers are kept, as is a `Logger` that the
  * program provides to its own layers. The error that ends the program is logged here too, and `runMain` does not print it again.
  *
  * @example
@@ -58,7 +58,7 @@ const report = <E>(cause: Cause.Cause<E>): Effect.Effect<void> => {
 
 /**
  * For text that goes to standard error without a `Logger`. If standard error is systemd's journal, each line gets the prefix from
- * which the journal takes its priority, such as `<3>` for an error. Otherwise the text stays as it is.
+ * which the journal takes its priority, such as `<3>` for an error. Otherwise the text is unchanged.
  *
  * @category functions
  * @since 0.1.0

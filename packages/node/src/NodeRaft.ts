@@ -1,5 +1,5 @@
 /**
- * Runs replicated state machines on Node.js: their logs in files, their peers and remote clients over TCP, and the admin
+ * Runs replicated state machines on Node.js, with their logs in files, their peers and remote clients over TCP, and the admin
  * API over HTTP. {@link layerService} does the same for a service that is built directly on `Raft`, and {@link layerOnDisk} for a
  * storage engine on `OnDiskRaft`.
  *
@@ -72,8 +72,8 @@ export const layer = <const M extends StateMachine.Machines, Http extends string
 /**
  * Runs a node without state machines, and provides `Raft` to a service of your own. With `http`, it serves the same status,
  * probes, metrics, membership changes and leadership transfer as {@link layer}, and `NodeHttp.layerApi` can add the
- * service's routes. The node is ready when it is healthy and the service has taken all that is committed from `applyCh`.
- * The routes for backups, schedules, calls and machines answer with 409. See docs/guides/operate/service-on-raft.md.
+ * service's routes. The node is ready when it is healthy and the service has taken every committed entry from `applyCh`.
+ * The routes for backups, schedules, calls and machines respond with 409. See docs/guides/operate/service-on-raft.md.
  *
  * @example
  * ```ts
@@ -101,7 +101,7 @@ export const layerService = <Http extends string | NodeHttp.Options = never>(
 
 /**
  * Like {@link layerService}, for a storage engine of your own: provides `OnDiskRaft`, and needs your `OnDiskStateMachine`. `directory`
- * has only Raft's files, so keep the engine's beside it and not in it. See docs/guides/machines/own-storage-engine.md.
+ * holds only Raft's files, so keep the engine's files next to it, not inside it. See docs/guides/machines/own-storage-engine.md.
  *
  * @example
  * ```ts
@@ -135,13 +135,12 @@ export const layerOnDisk = <Http extends string | NodeHttp.Options = never>(
   ) as never
 
 /**
- * The options of a node from the variable `RAFT_OPTIONS`, which has them as JSON. Pass the result to {@link layerConfig},
+ * Reads a node's options from the JSON in the `RAFT_OPTIONS` environment variable. Pass the result to {@link layerConfig},
  * {@link layerServiceConfig} or {@link layerOnDiskConfig}.
  *
- * The variable overrides `defaults`, and `overrides`, such as your flags, override both. They are merged key by key, also within
+ * The variable overrides `defaults`, and `overrides`, such as your flags, override both. They are merged key by key, including within
  * `config`, `http`, `clients`, `tls`, `autopilot` and `attributes`. `members` and lists are replaced as a whole, and `members` and
- * `join: true` replace each other. `undefined` overrides nothing, and `null` is refused. In the variable, `autopilot.kubernetes` has
- * the options of `Autopilot.layerKubernetes`, which then is the source of members.
+ * `join: true` replace each other. `undefined` overrides nothing, and `null` is refused. In the variable, `autopilot.kubernetes` holds the options of `Autopilot.layerKubernetes`, which then becomes the source of members.
  *
  * Fails with `ConfigError` if the JSON is malformed, or if an option is missing, unknown or invalid.
  *
@@ -222,9 +221,9 @@ export const layerOnDiskConfig = <Given extends Parameters<typeof layerOnDisk>[0
 /**
  * Runs a single node for development, with HTTP, under `node --watch`. **It discards data, so never use it in production.**
  *
- * After an edit that {@link layer} would refuse, such as a changed Schema or handler, or a machine or version that is gone,
+ * After an edit that {@link layer} would refuse, such as a changed Schema or handler, or a machine or version that was removed,
  * it moves its data aside, logs why, and starts empty. The last three copies stay in `directory`. A new version with
- * `previous` keeps the data, and so does every edit of a SQL machine but that of an applied migration.
+ * `previous` keeps the data, and so does every edit to a SQL machine, except to an already applied migration.
  * It waits up to 3 seconds for a previous process to release the directory and the ports.
  *
  * Fails with `InvalidOptions` if `directory` belongs to a real cluster or has other files, and otherwise like {@link layer}.
@@ -267,7 +266,7 @@ export const layerDev = <const M extends StateMachine.Machines>(
 
 /**
  * Moves the data of a stopped {@link layerDev} aside, and returns the directory and the ids with which a backup can be restored
- * in its place. `effect-raft restore --dev` calls it. Fails while the node runs, and for the directory of a real node.
+ * in its place. `effect-raft restore --dev` calls it. Fails while the node is running, and for the directory of a real node.
  *
  * @category functions
  * @since 0.1.0
@@ -284,7 +283,7 @@ export const clearDev: (directory?: string) => Effect.Effect<
 > = Dev.clear
 
 /**
- * V8's heap, which gives machines in memory their quota. {@link layer} includes it; provide it to a node that you assemble
+ * V8's heap, which determines the quota of in-memory machines. {@link layer} includes it; provide it to a node that you assemble
  * from its ports.
  *
  * @category layers
@@ -300,7 +299,7 @@ interface Connectable<Self, Own> {
 
 /**
  * Connects to a cluster from a process that is not a node. Takes the class of a state machine or a list of them with {@link ClientOptions},
- * or that of a `Groups.Service` with its options. `endpoints` are the nodes' addresses for `clients`.
+ * or the class of a `Groups.Service` with its options. `endpoints` are the nodes' addresses for `clients`.
  *
  * @example
  * ```ts
@@ -362,22 +361,22 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
 }
 
 /**
- * Runs `app`, which contains a node with state machines, `Raft` or `OnDiskRaft`, like `Layer.launch`, and logs when the node starts, leads and stops. It logs as the node does:
+ * Runs `app`, which contains a node with state machines, `Raft` or `OnDiskRaft`, like `Layer.launch`, and logs when the node starts, becomes leader and stops. It logs as the node does:
  * a `Logger` or a minimum level that `app` provides to the node applies to these lines too.
  *
  * When it is interrupted, jobs and web servers drain, and then a leader transfers its leadership,
  * while its clients are still connected; under
  * `NodeRuntime.runMain`, SIGTERM and SIGINT then exit with code 0. It fails when the node has stopped because of a failure,
- * for example of its disk or of any state machine, also during that shutdown, so that the process exits and can be restarted.
+ * for example of its disk or of any state machine, even during that shutdown, so that the process exits and can be restarted.
  *
- * The exit code tells a supervisor whether a restart can help. It is 2 for a wrong setting (`InvalidOptions`, `InvalidAddress`, or a `Config` that
- * is missing or malformed), 5 if the node's state differs from that of the others (`StateDiverged`, `HistoryChanged`), and otherwise 1.
+ * The exit code tells a supervisor whether a restart can help. It is 2 for an invalid setting (`InvalidOptions`, `InvalidAddress`, or a `Config` that
+ * is missing or malformed), 5 if the node's state differs from the other nodes' state (`StateDiverged`, `HistoryChanged`), and otherwise 1.
  * An error that has a `Runtime.errorExitCode` keeps it.
  *
  * SIGHUP reloads the certificates. If it comes from a terminal that has closed, it stops the node as SIGTERM does.
  *
- * `main` runs meanwhile, with the services of `app`, and `launch` fails if it fails. Pass the apply loop of a service on `Raft`,
- * or an effect that fails when that loop has ended. It is interrupted only after the transfer of the leadership.
+ * `main` runs concurrently, with the services of `app`, and `launch` fails if it fails. Pass the apply loop of a service on `Raft`,
+ * or an effect that fails when that loop has ended. It is interrupted only after the leadership transfer.
  *
  * @example
  * ```ts

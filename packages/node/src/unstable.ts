@@ -1,7 +1,7 @@
 /**
  * The internals that the dashboard needs to pass requests on to other nodes.
  *
- * **Not for applications or adapters.** Anything here may change in any release, also a patch release.
+ * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *
  * @since 0.1.0
  */

@@ -13,7 +13,7 @@ import * as Sqlite from "./internal/sql/Sqlite.ts"
 
 /**
  * Verifies the checksum of the node's own record in the database: its log position and sessions. The rows of the
- * application and of the schedule are not read. It changes no data, works while the node runs, and succeeds if there is no database.
+ * application and of the schedule are not read. It changes no data, works while the node is running, and succeeds if there is no database.
  *
  * Fails with `DamagedStore`, or with `IoFailed` if the file cannot be read or this runtime has no suitable SQLite.
  *

@@ -23,7 +23,7 @@ import { ioFailed, isFullDisk, messageOf, toStorageError } from "./internal/file
 import * as Import from "./internal/files/Import.ts"
 
 /**
- * The backup is intact, but is not that of a `SqlMachine`, or has a newer format.
+ * The backup is intact, but does not come from a `SqlMachine`, or has a newer format.
  *
  * @category errors
  * @since 0.1.0
@@ -40,7 +40,7 @@ export class NotADatabase extends Schema.TaggedError<NotADatabase>()("NotADataba
 /**
  * Writes the database in a backup to the new file `path`, which only its owner can read. It has none of the node's
  * own tables. Memory use is bounded. The file appears only when it is complete, verified and durable. Fails with
- * `StorageError` if it exists already or cannot be written, and with `BackupError` if the backup is damaged.
+ * `StorageError` if it already exists or cannot be written, and with `BackupError` if the backup is damaged.
  *
  * @example
  * ```ts
@@ -92,7 +92,7 @@ const refuseOverwriting = (path: string) =>
   })
 
 /**
- * The file cannot be read, is no database, is damaged, or has what a migration would reject.
+ * The file cannot be read, is not a database, is damaged, or contains something that a migration would reject.
  *
  * @category errors
  * @since 0.1.0
@@ -121,7 +121,7 @@ export const fromFile = Effect.fnUntraced(function* (
   options: {
     /** The name of the `SqlMachine`. */
     readonly machine: string
-    /** How many of the machine's migrations the database has had, at least 1. They are not run again. */
+    /** How many of the machine's migrations have already been applied to the database, at least 1. They are not run again. */
     readonly migrations: number
     /** Holds a copy of the database until the Scope closes. */
     readonly directory: string
@@ -164,7 +164,7 @@ const importSchema = Schema.Struct({
   directory: Schema.String
 })
 
-/** As if a cluster of one had applied a single entry. A restore replaces the members and the index. */
+/** As if a single-node cluster had applied a single entry. A restore replaces the members and the index. */
 const makeHeader = (name: string, imported: number, nowMillis: number) =>
   Schema.decodeUnknownEffect(BackupHeader)({
     clusterName: "effect-raft",

@@ -5,12 +5,11 @@
  * A node with a directory keeps the database in a file there; tests keep it in memory. A node needs Node 24.16 or a later 24,
  * or 26.1 or later, while a remote client runs anywhere.
  *
- * Only the leader runs the handler of a command, and the log gets the statements that it wrote. A handler may run more than
- * once, and takes effect once. It is synchronous and does no I/O, but it may read the clock, random numbers and settings.
+ * Only the leader runs the handler of a command, and the log records the statements that it wrote. A handler may run more than
+ * once, but takes effect only once. It is synchronous and does no I/O, but it may read the clock, random numbers and settings.
  *
  * Every node replays those statements, so SQL must be deterministic. In a command or migration, `'now'`, `CURRENT_TIMESTAMP`
- * and `random()` come from the log entry, and are predictable. A query has the time of its node, unless it is a live query, and
- * no random values. SQL whose result could differ between nodes is refused, with a message that names the alternative. A
+ * and `random()` come from the log entry, and are predictable. A query can use its node's time, unless it is a live query, but cannot use random values. SQL whose result could differ between nodes is refused, with a message that names the alternative. A
  * recursive CTE fails beyond 1,000,000 rows.
  *
  * @since 0.1.0
@@ -65,8 +64,7 @@ export type Errors<Out, E> = {
  * Defines a state machine by its migrations, commands and queries. Each of them becomes a typed method of the service.
  *
  * A command is a transaction. If its handler returns an `error`, violates a constraint or throws, it changes nothing, and
- * the caller gets that error, a {@link ConstraintViolated} or a `RaftError` with `CommandFailed`. One that would make a full
- * database grow fails with the reason `QuotaExceeded`. Damage, an I/O error or a full disk stops the node. A statement blocks the event loop until it ends; see {@link fullScans}.
+ * the caller gets that error, a {@link ConstraintViolated} or a `RaftError` with `CommandFailed`. A command that would grow a full database fails with the reason `QuotaExceeded`. Damage, an I/O error or a full disk stops the node. A statement blocks the event loop until it ends; see {@link fullScans}.
  *
  * Once a cluster has data, only append to `migrations`. Earlier releases keep running on the new schema, so add first, and
  * remove a release later.
@@ -125,11 +123,10 @@ export const Service =
     name: Name,
     definition: {
       /**
-       * The SQL scripts that create and change the tables: at most 2,000, of 512 KiB each. Each is a transaction, at whose end
-       * foreign keys are checked.
+       * The SQL scripts that create and change the tables: at most 2,000, of up to 512 KiB each. Each runs in a transaction, and foreign keys are checked at its end.
        *
-       * A node that starts with new ones has the cluster apply them, and until then is not ready, and its calls wait. It stops
-       * with `MigrationFailed` if one fails, and with `MigrationChanged` if the text of an applied one was edited.
+       * A node that starts with new migrations asks the cluster to apply them. Until then, the node is not ready and its calls wait. It stops
+       * with `MigrationFailed` if one fails, and with `MigrationChanged` if the text of an applied migration was edited.
        */
       readonly migrations: ReadonlyArray<string | { readonly name: string; readonly sql: string }>
       /** Which clients are operators, as in `StateMachine.Service`. If a rule throws, access is denied. */
@@ -155,18 +152,15 @@ export const Service =
       /**
        * How many rows of tables and recursions a query may visit on the event loop before it fails with `QueryTooExpensive`.
        * Default: 250,000. A statement that visits more than 5,000 rows usually continues in a child process, where only
-       * `queryTimeout` applies. Live queries cannot do that. Neither can the reading statements of a command, nor an `allow`,
-       * which denies the call beyond the limit.
+       * `queryTimeout` applies. Live queries, a command's reads and `allow` rules cannot move to the child process. An `allow` rule that exceeds the limit denies the call.
        */
       readonly maxQueryRows?: number
       /**
-       * How long a query with slow statements may run before it fails with `QueryTooExpensive`. Before that, it may wait as
-       * long for the child process, or fails with `Overloaded`. So does a query that got less than a quarter of this time on
-       * a CPU. Default: 10 seconds; at most an hour.
+       * How long a query with slow statements may run before it fails with `QueryTooExpensive`. Before that, it may wait equally long for the child process, after which it fails with `Overloaded`. It also fails with `Overloaded` if it got less than a quarter of this time on a CPU. Default: 10 seconds; at most an hour.
        */
       readonly queryTimeout?: Duration.Input
       /**
-       * Deterministic functions for statements that only read, not for a write or a migration. Names are in lower case.
+       * Deterministic functions for read-only statements; writes and migrations cannot call them. Names must be lowercase.
        */
       readonly functions?: Readonly<Record<string, (...values: Array<never>) => Value>>
     }
@@ -250,13 +244,13 @@ type ApplyResults<All> = {
 export const fullScans = (machine: Any): ReadonlyArray<FullScan> => Machine.reportsOf(machine).fullScans()
 
 /**
- * For tests: which writes run each live query again, such as `{ Cards: ["cards.team", "users"], "Cards.allow": ["members.team"] }`.
+ * For tests: which writes rerun each live query, such as `{ Cards: ["cards.team", "users"], "Cards.allow": ["members.team"] }`.
  * Like {@link fullScans}, this examines the statements that have run in this process. A new index can change the result.
  *
- * A table alone stands for every write to it. All virtual tables count as one.
+ * A bare table name means any write to that table. All virtual tables count as one.
  *
- * A column is searched by keys: values or literals that `=`, `IS` or an `IN` list compares with the rowid or the first
- * column of an index. Then only writes of rows with these keys, before or after, run the query again. The exceptions are a
+ * A column name means that the query searches that column by keys: values or literals that `=`, `IS` or an `IN` list compares with the rowid or the first
+ * column of an index. Then only writes to rows that have one of these keys, before or after the write, rerun the query. The exceptions are a
  * query with about 1,000 keys or more, a command that writes over 10,000 rows or catches a violated constraint, and `REPLACE`,
  * unless the column is in every unique constraint of its table.
  *
@@ -267,8 +261,8 @@ export const dependencies = (machine: Any): Readonly<Record<string, ReadonlyArra
   Machine.reportsOf(machine).dependencies()
 
 /**
- * The client for `drizzle` of `drizzle-orm/durable-sqlite`, which runs statements on the `sql` of a handler. End each with
- * `.all()`, `.get()`, `.run()` or `.sync()`, not with `await`. `transaction` throws, because a command is one already.
+ * The client for `drizzle` of `drizzle-orm/durable-sqlite`, which runs statements on the `sql` of a handler. End each statement with
+ * `.all()`, `.get()`, `.run()` or `.sync()`, not with `await`. `transaction` throws, because a command is already a transaction.
  *
  * @category constructors
  * @since 0.1.0
@@ -278,11 +272,11 @@ export const toDrizzleClient = (sql: ReadSql): object => Drizzle.makeClient(sql)
 /**
  * Reads a machine's `migrations` from a folder as drizzle-kit writes it: `NAME.sql` in the order of `meta/_journal.json`, or
  * without a journal, `NAME/migration.sql` and `NAME.sql` in the order of their names. A string is a path.
- * Of the folders of golang-migrate, dbmate, goose and Diesel, it reads only the up parts.
+ * In folders written for golang-migrate, dbmate, goose and Diesel, it reads only the up parts.
  *
  * With `new URL("migrations", import.meta.url)`, a bundle needs a copy of the folder beside its files. In a browser, where
  * only clients run, the list is empty. Throws if the folder is missing or empty, disagrees with its journal, or has a
- * migration in code or what looks like the down script of another tool.
+ * migration written in code or what looks like the down script of another tool.
  *
  * @example
  * ```ts

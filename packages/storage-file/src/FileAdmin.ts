@@ -46,7 +46,7 @@ const restoreSchema = OptionSchema.struct<Restore.RestoreOptions<unknown, unknow
 
 /**
  * Reports the contents of a node's store, and whether a node can start on it. It changes nothing, and also works on a
- * damaged directory and while the node runs. Fails with `IoFailed` if it cannot read, and with `NotAStore` if the
+ * damaged directory and while the node is running. Fails with `IoFailed` if it cannot read, and with `NotAStore` if the
  * directory contains other files.
  *
  * @example
@@ -63,7 +63,7 @@ const restoreSchema = OptionSchema.struct<Restore.RestoreOptions<unknown, unknow
 export const inspect = (
   directory: string,
   options?: {
-    /** Checks the files of a state on disk, such as `SqlAdmin.verify(directory)`. Damage becomes the verdict. Default: no check. */
+    /** Checks the files of an on-disk state, such as `SqlAdmin.verify(directory)`. Any damage is reported in the verdict. Default: no check. */
     readonly verifyState?: Effect.Effect<void, StorageError> | undefined
   }
 ): Effect.Effect<Inspect.InspectionReport, InvalidOptions | StorageError> =>
@@ -74,8 +74,8 @@ export const inspect = (
   )
 
 /**
- * Makes the stopped node of this directory the only member of a new cluster, durably. Use it only when a majority of the
- * voters is lost for good: acknowledged writes that are not in this log are lost.
+ * Durably makes the stopped node in this directory the only member of a new cluster. Use it only when a majority of the
+ * voters is permanently lost: acknowledged writes that are not in this log are lost.
  *
  * @category functions
  * @since 0.1.0
@@ -88,7 +88,7 @@ export const recover = (
   )
 
 /**
- * Creates the store of a node of a new cluster from a snapshot, such as the contents of `Backup.open`. Returns the index
+ * Creates the store for a node in a new cluster from a snapshot, such as the contents of `Backup.open`. Returns the index
  * after which its log continues.
  *
  * @category functions
@@ -106,7 +106,7 @@ export const restore = <E, R>(
   )
 
 /**
- * Replaces the store of a stopped node that has no cluster by the one that {@link restore} has created in `from`, on the same file
+ * Replaces the store of a stopped node that has no cluster with the store that {@link restore} has created in `from`, on the same file
  * system. Returns false, and changes nothing, if the node has a cluster. After a crash, call it again with the same arguments.
  *
  * @category functions
@@ -117,9 +117,9 @@ export const install = (directory: string, from: string): Effect.Effect<boolean,
 
 /**
  * Renames the directory of a stopped node to `DIRECTORY.1`, and returns that path. Earlier copies become `.2` and `.3`, and
- * a fourth is deleted. Fails with `StoreLocked` while a node runs in one of them, and with `NotAStore` if one has other files.
+ * a fourth is deleted. Fails with `StoreLocked` while a node is running in one of them, and with `NotAStore` if one has other files.
  *
- * For development: a member of a real cluster must not start again without its votes and its log.
+ * For development: a member of a real cluster must not restart without its votes and its log.
  *
  * @example
  * ```ts
@@ -136,7 +136,7 @@ export const moveAside = (directory: string): Effect.Effect<string, StorageError
   Effect.provide(MoveAside.moveAside(directory), NodeLogFileSystem.layer)
 
 /**
- * Creates a directory and its missing parents as the store does: durably, and only for this user. Fails with `IoFailed`.
+ * Creates a directory and its missing parents as the store does: durably, and accessible only to this user. Fails with `IoFailed`.
  *
  * @category constructors
  * @since 0.1.0
@@ -150,7 +150,7 @@ export const makeDirectory = (directory: string): Effect.Effect<void, StorageErr
   )
 
 /**
- * Makes the names in a directory durable (fsync), such as that of a backup that was renamed into it. It does nothing on
+ * Makes a directory's entries durable (fsync), such as the name of a backup that was renamed into it. It does nothing on
  * Windows. Fails with `IoFailed`.
  *
  * @category functions

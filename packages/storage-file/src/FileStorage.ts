@@ -1,5 +1,5 @@
 /**
- * A `RaftStorage` in files: a directory for each node, with a write-ahead log and snapshots.
+ * A file-based `RaftStorage`: a directory for each node, with a write-ahead log and snapshots.
  *
  * The directory is locked while a store in it is open. It always belongs to the same node and must not contain other files.
  *
@@ -16,15 +16,15 @@ import * as FileStore from "./internal/FileStore.ts"
 import * as NodeLogFileSystem from "./internal/fs/NodeLogFileSystem.ts"
 
 /**
- * Where the files are, and how large.
+ * The location and size of the files.
  *
  * @category models
  * @since 0.1.0
  */
 export interface Options {
-  /** Created if it does not exist. A function, if one process has several nodes. */
+  /** Created if it does not exist. Pass a function if one process runs several nodes. */
   readonly directory: string | ((owner: StoreOwner) => string)
-  /** Size of a segment of the log. Default: 16 MiB, at most 1 GiB. A larger batch gets a larger segment. */
+  /** Size of a log segment. Default: 16 MiB, at most 1 GiB. A larger batch gets a larger segment. */
   readonly segmentBytes?: ByteSize.Input | undefined
 }
 

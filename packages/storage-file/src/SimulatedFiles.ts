@@ -1,9 +1,9 @@
 /**
- * The write-ahead log for the simulator: the real `FileStorage` of each node on files in memory, with power failures, torn writes, and
+ * The write-ahead log for the simulator: the real `FileStorage` of each node on in-memory files, with power failures, torn writes, and
  * fsyncs that are slow, hang or fail.
  *
  * Segments and chunks are small, so that a short run uses many of them. A crash with the fate "Lost" is a power failure, after which a
- * random part of the unsynced bytes and names is left. With the fate "Kept" only the process exits, and a later power failure can still
+ * random part of the unsynced bytes and names survives. With the fate "Kept" only the process exits, and a later power failure can still
  * lose unsynced data. At each start the contents are compared with what was acknowledged.
  *
  * This module needs `@effect-raft/testing`, which is an optional peer dependency.
@@ -178,7 +178,7 @@ const release = (machine: Machine): void => {
 const operationsAhead = [0, 6] as const
 
 /**
- * Makes one of the next operations fail with an error of the disk, or with a power failure, after which nothing works until the node is
+ * Makes one of the next operations fail with a disk error, or with a power failure, after which nothing works until the node is
  * restarted.
  */
 const failSoon = ({ rng, disk, onEvent }: Machine, fate: Faults.Fate): void => {
@@ -221,7 +221,7 @@ const toSlowFile = (machine: Machine, file: LogFile): LogFile => ({
   sync: slowly(machine, file.sync)
 })
 
-/** Delays an fsync. Until it has ended, a power failure can lose its data. */
+/** Delays an fsync. Until it completes, a power failure can lose its data. */
 const slowly = (machine: Machine, fsync: Effect.Effect<void, StorageError>) =>
   Effect.suspend(() =>
     machine.isHanging || fsyncMillisOf(machine) > 0

@@ -1,7 +1,7 @@
 /**
  * Listens for remote clients and checks each connection.
  *
- * The connections of clients that do not complete the handshake, send nothing, or do not read are closed.
+ * A connection is closed if its client does not complete the handshake, sends nothing, or stops reading.
  *
  * @since 0.1.0
  */
@@ -27,7 +27,7 @@ import { fitToMemory } from "./internal/net/MemoryBudget.ts"
 export type { Options }
 
 /**
- * The address at which the node listens for clients, with the actual port if port 0 was requested.
+ * The address on which the node listens for clients, with the actual port if port 0 was requested.
  *
  * @category services
  * @since 0.1.0
@@ -44,7 +44,7 @@ export class ClientAddress extends Context.Service<ClientAddress, PeerAddress>()
  */
 export interface TcpClientServer {
   readonly listener: ClientListener
-  /** The address at which it listens. */
+  /** The address on which the server listens. */
   readonly address: PeerAddress
 }
 
@@ -100,7 +100,7 @@ const isEveryAddress = (address: PeerAddress): boolean => {
 }
 
 /**
- * Listens at `options.listen` for the clients of every node that is provided with this layer.
+ * Listens on `options.listen` for the clients of every node that is provided with this layer.
  *
  * @example
  * ```ts

@@ -1,7 +1,7 @@
 /**
  * Connects clients to nodes over TCP.
  *
- * When nothing has arrived on a connection for a while, or the client has sent nothing, it sends a ping. It closes the
+ * The client sends a ping when it has not received, or not sent, anything for a while. It closes the
  * connection if no reply comes. A node that is suspended, or whose machine is down, does not close its connections itself.
  *
  * @since 0.1.0
@@ -130,7 +130,7 @@ const makeWith = (settings: Settings) =>
     connect: (options) => connect(options, settings)
   })
 
-/** The caller limits its time. */
+/** The caller sets the timeout. */
 const connect: (
   options: ConnectOptions,
   settings: Settings

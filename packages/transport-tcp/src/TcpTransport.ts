@@ -1,8 +1,8 @@
 /**
  * Sends Raft messages between nodes over TCP.
  *
- * The layer owns the listening port and the connections. Several groups can share it, with one node of each, and can be opened
- * and closed while it runs. Each has connections of its own. When a node closes, its connections, fibers and timers end; when the layer closes, the port is
+ * The layer owns the listening port and the connections. Several groups can share it, with one node per group, and can be opened
+ * and closed while it runs. Each group has its own connections. When a node closes, its connections, fibers and timers end; when the layer closes, the port is
  * closed. With `tls` both ends present certificates that prove their node ids. Without it, addresses outside this machine are
  * refused unless `insecure` is set.
  *
@@ -44,7 +44,7 @@ export { lookupForSocket as lookup } from "./internal/net/Address.ts"
  * @since 0.1.0
  */
 export interface Options {
-  /** Where to listen for peers: "127.0.0.1:7001", "[::1]:7001", "db-1:7001". Port 0 takes any free port. */
+  /** Where to listen for peers: "127.0.0.1:7001", "[::1]:7001", "db-1:7001". Port 0 picks any free port. */
   readonly listen: PeerAddress
   /**
    * Certificates. Connections are encrypted, and each end proves its node id. Either all nodes of a cluster have
@@ -53,7 +53,7 @@ export interface Options {
   readonly tls?: TlsFiles | undefined
   /** Whether connections without `tls` may leave this machine. Default: false. */
   readonly insecure?: boolean | undefined
-  /** How many bytes may wait for one peer. Default: 64 MiB. */
+  /** How many bytes may be queued for one peer. Default: 64 MiB. */
   readonly maxUnsentBytes?: ByteSize.Input | undefined
   /** Time limit for connecting, and again for the handshake including TLS. Default: 5 seconds. */
   readonly handshakeTimeout?: Duration.Input | undefined
@@ -62,8 +62,8 @@ export interface Options {
   /** A connection is closed when nothing has arrived for this long. Default: 5 seconds. */
   readonly idleTimeout?: Duration.Input | undefined
   /**
-   * A further connection evicts the oldest one that is still in its handshake, or is closed. Each peer has one for each group. Default: 1024, or an eighth of
-   * the files that the process may open.
+   * At the limit, a new connection evicts the oldest one that is still in its handshake, or is closed. Each peer uses one connection per group. Default: 1024, or an eighth of
+   * the process's open file limit.
    */
   readonly maxConnections?: number | undefined
 }
@@ -79,7 +79,7 @@ const schema = OptionSchema.struct<Options>()({
 })
 
 /**
- * The address at which a transport listens, with the actual port if port 0 was requested.
+ * The address on which a transport listens, with the actual port if port 0 was requested.
  *
  * @category services
  * @since 0.1.0
@@ -89,7 +89,7 @@ export class ListenAddress extends Context.Service<ListenAddress, PeerAddress>()
 ) {}
 
 /**
- * The connections between nodes, and the address at which this node listens.
+ * The connections between nodes, and the address on which this node listens.
  *
  * @category models
  * @since 0.1.0
@@ -147,7 +147,7 @@ export const make: (
 )
 
 /**
- * Listens at `options.listen`. Provides the transport and its address.
+ * Listens on `options.listen`. Provides the transport and its address.
  *
  * @example
  * ```ts

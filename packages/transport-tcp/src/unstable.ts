@@ -1,8 +1,8 @@
 /**
  * The internals that the HTTP, etcd and web servers share with the transports: the listener behind all ports of a
- * node, with its limit of connections, its memory budget, its queue of requests and its HTTP server, and the TLS credentials.
+ * node, with its connection limit, its memory budget, its request queue and its HTTP server, and the TLS credentials.
  *
- * **Not for applications or adapters.** Anything here may change in any release, also a patch release.
+ * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *
  * @since 0.1.0
  */

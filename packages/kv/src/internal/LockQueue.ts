@@ -4,7 +4,7 @@ import * as Lease from "../Lease.ts"
 import * as Txn from "../Txn.ts"
 
 /**
- * A lock that this process has.
+ * A lock that this process holds.
  *
  * @category models
  * @since 0.1.0
@@ -13,15 +13,15 @@ export interface Held {
   /** The key of this holder. */
   readonly key: string
   /**
-   * A number that is higher than that of every holder before: the revision of the key. To compare it, use `condition`.
+   * The key's revision, which is higher than any previous holder's token. To check it in a transaction, use `condition`.
    */
   readonly fencingToken: Revision
-  /** Holds as long as this process has the lock. A transaction with it changes nothing when another one may have got the lock. */
+  /** Holds as long as this process has the lock. A transaction guarded by it changes nothing once another process may have acquired the lock. */
   readonly condition: Txn.Comparison
 }
 
 /**
- * The key with which a lease takes part in a lock: `NAME/ID`, with the id in hexadecimal, as etcd's clients write it.
+ * The key that represents a lease in a lock's queue: `NAME/ID`, with the id in hexadecimal, as etcd's clients write it.
  *
  * @category functions
  * @since 0.1.0

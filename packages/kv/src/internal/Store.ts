@@ -19,7 +19,7 @@ import type * as KeyRange from "./store/KeyRange.ts"
  * @since 0.1.0
  */
 export type PutOptions = {
-  /** The lease with which the key ends; see `lease`. Without it, the key belongs to no lease from now on. */
+  /** The lease to attach the key to; see `lease`. If omitted, the key is detached from any lease. */
   readonly lease?: Lease.Id
 } & (
   | { readonly ifAbsent?: false; readonly ifMatch?: Revision }
@@ -27,7 +27,7 @@ export type PutOptions = {
 )
 
 /**
- * The result of a compare-and-set. If it did not write, `revision` is that of the current value, or `null`.
+ * The result of a compare-and-set. If it did not write, `revision` is the key's current revision, or `null`.
  *
  * @category models
  * @since 0.1.0
@@ -42,8 +42,7 @@ export interface Store {
   readonly maxValueBytes: number
 
   /**
-   * Reads a key, linearizable by default. For a remote client, "lease" means "linearizable". You may change the value. Small values of
-   * a remote store share a buffer of a few kilobytes, so copy them if you keep only a few of many for a long time.
+   * Reads a key, linearizable by default. For a remote client, "lease" means "linearizable". You may modify the returned value. Small values from a remote store share a buffer of a few kilobytes, so copy them if you keep only a few of many for a long time.
    */
   readonly get: (
     key: string,
@@ -64,14 +63,13 @@ export interface Store {
   ) => Effect.Effect<boolean, KvError.KvError<KvError.WriteReason | KvError.ConditionFailed>>
 
   /**
-   * Reads the keys of a range in order, at most 10,000 entries and 4 MiB. The rest is in `next`: read it in the same way, or use `entries` for
-   * all at one revision.
+   * Reads the keys of a range in order, at most 10,000 entries and 4 MiB. The rest is in `next`: read it in the same way, or use `entries` to read everything at one revision.
    */
   readonly range: (
     range: KeyRange.KeyRange,
     options?: Txn.RangeOptions & {
       readonly consistency?: Consistency
-      /** Reads an older state. Fails with `Compacted` if it is not in the history, and with `FutureRevision` if it is not reached. */
+      /** Reads an older state. Fails with `Compacted` if it is not in the history, and with `FutureRevision` if the store has not reached it. */
       readonly revision?: number
     }
   ) => Effect.Effect<
@@ -86,8 +84,7 @@ export interface Store {
   >
 
   /**
-   * Removes all keys of a range, and returns their number. Up to some thousand keys are removed at once, and more in several steps, between
-   * which others see a part of them.
+   * Removes all keys in a range, and returns how many there were. Up to a few thousand keys are removed atomically. Larger ranges take several steps, and other clients can see the intermediate states.
    */
   readonly deleteAll: (
     range: KeyRange.KeyRange
@@ -97,8 +94,7 @@ export interface Store {
   >
 
   /**
-   * Applies operations together, depending on comparisons: see the module `Txn`. `revision` is that of the state afterwards, and of all its
-   * writes. If neither branch has a write, it is a read with this `consistency`, and takes no entry of the log.
+   * Applies operations atomically, depending on comparisons: see the module `Txn`. `revision` is the store's revision afterwards, which all of the transaction's writes share. If neither branch has a write, it is a read with this `consistency`, and adds no log entry.
    */
   readonly txn: <
     const Then extends ReadonlyArray<Txn.Operation> = readonly [],
@@ -127,13 +123,13 @@ export interface Store {
   ) => Effect.Effect<CompareAndSetResult, KvError.KvError<KvError.WriteReason>>
 
   /**
-   * The changes of a range, in order: all of a revision at once, each once, and none is left out. They begin after the revision `after`, by
-   * default after the state when the stream is started. Remember the last revision that you have processed, and continue there after an error or a
+   * Streams the changes to a range in order, grouped by revision, with no duplicates and no gaps. They begin after the revision `after`, by
+   * default after the state when the stream is started. Remember the last revision that you have processed, and resume from it after an error or a
    * restart.
    *
-   * A remote client continues at another node when its node stops. Fails with `Compacted` if the node does not have all changes after
+   * A remote client fails over to another node when its node stops. Fails with `Compacted` if the node does not have all changes after
    * that revision; `follow` continues in that case. Fails with `FutureRevision` if the cluster has not reached it, and with `NoLeader` or `Unreachable` when
-   * there is no leader for some seconds.
+   * there is no leader for several seconds.
    */
   readonly watch: (
     range: KeyRange.KeyRange,
@@ -144,7 +140,7 @@ export interface Store {
   >
 
   /**
-   * All entries of a range, and then its changes; see `watch`. If changes are missing in the history, all entries follow again, as another
+   * All entries of a range, and then its changes; see `watch`. If changes are missing from the history, all entries follow again, as another
    * `Reset`.
    */
   readonly follow: (
@@ -153,8 +149,8 @@ export interface Store {
   ) => Stream.Stream<Reset | Changes, KvError.KvError<KvError.ReadReason>>
 
   /**
-   * All entries of a range at one revision, in the order of their keys, however many they are. Fails with `Compacted` if the node is lost and
-   * no other one has the rest of them in its history, or if you read slowly while much is written.
+   * All entries of a range at one revision, in key order, however many there are. Fails with `Compacted` if the node is lost and
+   * no other node has the rest of them in its history, or if you read slowly under a heavy write load.
    * Values share buffers of 64 kilobytes, so copy them if you keep only a few for a long time.
    */
   readonly entries: (
@@ -163,7 +159,7 @@ export interface Store {
 
   /**
    * Requests a lease, renews it in the background, and revokes it when the Scope closes. Keys that are put with `lease.id` are deleted when the
-   * lease ends: then, or after this time if the process has crashed or cannot reach the store. From a second to 285 years.
+   * lease ends: when it is revoked, or after its TTL if the process has crashed or cannot reach the store. The TTL can be from 1 second to 285 years.
    */
   readonly lease: (
     ttl: Duration.Input

@@ -4,7 +4,7 @@ import type { Entry } from "./store/Entry.ts"
 import type * as KeyRange from "./store/KeyRange.ts"
 
 /**
- * A condition of a transaction. The functions of `Txn` make them: `hasRevision`, for example.
+ * A condition of a transaction. Create one with a function of `Txn`, such as `hasRevision`.
  *
  * @category models
  * @since 0.1.0
@@ -14,7 +14,7 @@ export type PutOperation = typeof TxnCommand.PutOperation.Type
 export type DeleteOperation = typeof TxnCommand.DeleteOperation.Type
 export type RangeOperation = typeof TxnCommand.RangeOperation.Type
 /**
- * A transaction as an operation of another one.
+ * A transaction nested inside another as an operation.
  *
  * @category models
  * @since 0.1.0
@@ -55,10 +55,10 @@ export interface Txn<Then extends ReadonlyArray<Operation>, Else extends Readonl
  * @since 0.1.0
  */
 export interface RangeOptions {
-  /** The most entries. Default: as many as fit, which is 10,000 and 4 MiB without `complete`. With 0, the keys are only counted. */
+  /** The maximum number of entries. Default: as many as fit, which is 10,000 and 4 MiB without `complete`. With 0, the keys are only counted. */
   readonly limit?: number | undefined
   /**
-   * Default: `"key"`. Equal entries are in the order of their keys. Any other order, and each filter, looks at the whole range, and fails with
+   * Default: `"key"`. Ties are ordered by key. Any other order, and any filter, scans the whole range, and fails with
    * `RangeTooLarge` above 20,000 keys.
    */
   readonly sortBy?: "key" | "version" | "createRevision" | "revision" | "value" | undefined
@@ -67,11 +67,11 @@ export interface RangeOptions {
   /** Whether the entries have empty values. Default: false. */
   readonly keysOnly?: boolean | undefined
   /**
-   * Returns all entries that `limit` allows. If the whole answer had more than 20,000 entries or 12 MiB, the call fails with `ResultTooLarge`,
+   * Returns all entries that `limit` allows. If the whole response would exceed 20,000 entries or 12 MiB, the call fails with `ResultTooLarge`,
    * and changes nothing. Default: false.
    */
   readonly complete?: boolean | undefined
-  /** A filter: only entries with at least this `revision`. All filters include their bound. */
+  /** A filter: only entries with at least this `revision`. All filters are inclusive. */
   readonly minRevision?: number | undefined
   readonly maxRevision?: number | undefined
   readonly minCreateRevision?: number | undefined
@@ -85,19 +85,19 @@ export interface RangeOptions {
  * @since 0.1.0
  */
 export interface RangeResult {
-  /** The revision of the state. A watch with `after: revision` has every later change. */
+  /** The revision of the state. A watch with `after: revision` sees every later change. */
   readonly revision: number
   readonly entries: ReadonlyArray<Entry>
-  /** The number of keys in the range, before the filters. */
+  /** The number of keys in the range, before filtering. */
   readonly count: number
   /** Whether more entries pass the filters than were returned. Always false with `limit: 0`, as for etcd's `count_only`. */
   readonly more: boolean
-  /** The rest of the range; `null` if all entries are there, or if they are not sorted by key. */
+  /** The rest of the range; `null` if all entries were returned, or if they are not sorted by key. */
   readonly next: KeyRange.Bounds | null
 }
 
 /**
- * The result of an operation. `revision` is that of the state after it: that of the transaction from its first write on.
+ * The result of an operation. `revision` is the store's revision after the operation, which is the transaction's own revision from its first write onward.
  *
  * @category models
  * @since 0.1.0
@@ -113,7 +113,7 @@ export type ResultOf<Op> = Op extends PutOperation
         : never
 
 /**
- * The result of each operation, in their order.
+ * The result of each operation, in order.
  *
  * @category models
  * @since 0.1.0

@@ -34,10 +34,10 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
   extends RaftNode.Options, NodeHttp.Security {
   /** The directory of the node's log and snapshots. Created if it does not exist. */
   readonly directory: string
-  /** The address at which the node listens for its peers. Default: the address of this node in `members`, or `address`. */
+  /** The address on which the node listens for its peers. Default: the address of this node in `members`, or `address`. */
   readonly listen?: string | undefined
   /**
-   * The address at which it listens for remote clients, or an object with that address, the advertised one, and limits.
+   * The address on which the node listens for remote clients, or an object with that address, the advertised one, and limits.
    * Default: none.
    */
   readonly clients?: string | Omit<TcpClientServer.Options, keyof NodeHttp.Security> | undefined
@@ -49,8 +49,8 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
    */
   readonly http?: Http | undefined
   /**
-   * Lets the cluster look after its members (see `Autopilot`): `true`, or an object with a source of members and a delay for stops.
-   * With a source, `members` are only those that create the cluster, and a node that is not one of them joins. Default: false.
+   * Lets the cluster manage its own membership (see `Autopilot`): `true`, or an object with a source of members and a shutdown delay.
+   * With a source, `members` lists only the bootstrap members, and any other node joins. Default: false.
    */
   readonly autopilot?: boolean | AutopilotOptions | undefined
   /**

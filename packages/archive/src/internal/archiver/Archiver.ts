@@ -25,13 +25,13 @@ import * as Uploader from "./Uploader.ts"
  * @since 0.1.0
  */
 export interface Settings {
-  /** Every time since so long ago can be restored. Older objects stay while such a time needs them. Default: 7 days. */
+  /** How far back you can restore. Older objects are kept for as long as a restore within this window needs them. Default: 7 days. */
   readonly retention?: Duration.Input | undefined
-  /** How long a write waits for others to share its segment. The upload comes on top. Default: 750 milliseconds. */
+  /** How long a write waits for others to share its segment. This does not include the upload time. Default: 750 milliseconds. */
   readonly interval?: Duration.Input | undefined
   /** A new backup is taken after this many segments, or after 128 MiB of log (the size of the last backup, if that is more). Default: 10,000. */
   readonly backupAfterSegments?: number | undefined
-  /** How much of the latest log each node keeps in memory. An outage with more writes can leave a gap. Default: 32 MiB. */
+  /** How much of the latest log each node keeps in memory. An outage during which more than this is written can leave a gap. Default: 32 MiB. */
   readonly bufferBytes?: ByteSize.Input | undefined
 }
 

@@ -23,7 +23,7 @@ export interface Options extends Archiver.Settings {
   readonly url: string
   /**
    * The history to restore if all bootstrap members are empty: `HISTORY` for its latest state, `HISTORY@TIME` or `HISTORY@INDEX`.
-   * The restore waits while the history still grows. A history is restored only once, so the setting can stay.
+   * The restore waits while the history is still growing. A history is restored only once, so the setting can stay.
    * Default: none.
    */
   readonly restore?: string | undefined
@@ -36,7 +36,7 @@ export interface Options extends Archiver.Settings {
  * @since 0.1.0
  */
 export interface Archive {
-  /** For a node that you assemble from its ports, such as one in memory: that node, with this archive. It cannot `restore`. */
+  /** Adds this archive to a node that you assemble from its ports, such as an in-memory node. It cannot `restore`. */
   readonly layer: <A, E, R>(
     node: Layer.Layer<A | RaftNode, E, R>
   ) => Layer.Layer<A | RaftNode, E | InvalidOptions, R>
@@ -54,14 +54,13 @@ const schema = OptionSchema.struct<Options>()({
 })
 
 /**
- * An archive for `NodeRaft.layer`. Give it to every node. The leader uploads a backup from time to time, and every committed entry.
+ * An archive for `NodeRaft.layer`. Give it to every node. The leader uploads periodic backups and every committed entry.
  *
  * Nodes that are all empty create a cluster only if the archive has no history of a cluster with their name and group. Otherwise,
  * and while they cannot use the archive, they wait, and `creationObstacle` in their status says why. With `restore` they
  * continue a history. The layer of the lowest bootstrap member is then built only when that node has a cluster.
  *
- * The node's layer fails with `InvalidOptions` if an option is malformed. Once the cluster exists, a store that fails holds up no
- * start and no write, and delays a stop by about five seconds. The log and `archive` in the node's status report it.
+ * The node's layer fails with `InvalidOptions` if an option is malformed. Once the cluster exists, a failing store never blocks startup or writes, but delays shutdown by about five seconds. The log and `archive` in the node's status report it.
  *
  * @example
  * ```ts

@@ -3,7 +3,7 @@ import * as Schema from "effect/Schema"
 import * as Catalog from "../Catalog.ts"
 
 /**
- * An archive cannot give what was asked for.
+ * The archive cannot provide what was requested.
  *
  * @category errors
  * @since 0.1.0

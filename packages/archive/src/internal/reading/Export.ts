@@ -28,11 +28,11 @@ import * as Reader from "./Reader.ts"
  * @since 0.1.0
  */
 export interface ExportOptions extends Reader.ReadOptions {
-  /** Leaves out the machines in memory, which then need no code. */
+  /** Leaves out the in-memory machines, so their code is not needed. */
   readonly sqlOnly?: boolean | undefined
   /** An empty directory with room for twice the database; the caller removes it. Without it, the database is in memory. */
   readonly directory?: string | undefined
-  /** Is told how far each step of the export has come. */
+  /** Called with the progress of each step of the export. */
   readonly onProgress?:
     | ((step: {
         readonly label: string
@@ -61,7 +61,7 @@ export interface Exported {
   /** An ordinary backup. It can be read once, until the Scope closes. */
   readonly bytes: Stream.Stream<Uint8Array, StorageError, Digest>
   readonly replayedEntries: number
-  /** The last index at which the state was compared with a majority's digest; `undefined` if the replay has passed none. */
+  /** The last index at which the state was compared with a majority's digest; `undefined` if the replay encountered no digest. */
   readonly checkedIndex: number | undefined
   /** The machines that `sqlOnly` has left out. */
   readonly omitted: ReadonlyArray<string>
@@ -69,7 +69,7 @@ export interface Exported {
 
 /**
  * Computes the state that the cluster had at an index or a time. No job runs. If an object is damaged, an overlapping segment or
- * an earlier backup takes its place, with a warning. If that very state cannot be reached, it fails with an `ArchiveError` that
+ * an earlier backup takes its place, with a warning. If that exact state cannot be reached, it fails with an `ArchiveError` that
  * names the nearest times. A `StorageError` concerns `directory`.
  *
  * @example

@@ -10,7 +10,7 @@ import { type ArchiveError, toUnreachable } from "./ArchiveError.ts"
 import * as Reader from "./Reader.ts"
 
 /**
- * An entry of the log. The state before it is that at `index - 1`.
+ * A log entry. The state before it is the state at `index - 1`.
  *
  * @category models
  * @since 0.1.0

@@ -16,23 +16,23 @@ import { ArchiveError, BadObject } from "./ArchiveError.ts"
 import * as ClockWarning from "./ClockWarning.ts"
 
 /**
- * The place in an archive to read, and the code of its state machines.
+ * The point in an archive to read, and the code of its state machines.
  *
  * @category models
  * @since 0.1.0
  */
 export interface ReadOptions {
   /**
-   * An index, a time of the log in whole milliseconds since the epoch, or the last archived entry. A warning is logged if the
+   * An index, a log time in whole milliseconds since the epoch, or the last archived entry. A warning is logged if the
    * log's time was far from the clock at that time.
    */
   readonly at: { readonly index: number } | { readonly millis: number } | "latest"
   /** A name from `list`. Required if there are several. */
   readonly history?: string | undefined
-  /** Classes of state machines. Of several with one name, the highest version that can load the archived state counts. */
+  /** Classes of state machines. If several have the same name, the highest version that can load the archived state is used. */
   readonly machines?: ReadonlyArray<{ readonly key: string }> | undefined
   /**
-   * Replaces the class of the SQL machine, whose entries need no application:
+   * Replaces the class of the SQL machine, whose entries need no application code:
    * `(name) => SqlMachine.Service()(name, { migrations: [] })`.
    */
   readonly makeDatabase?: ((name: string) => { readonly key: string }) | undefined
@@ -40,14 +40,14 @@ export interface ReadOptions {
 
 /**
  * The objects of one cluster. A restored or recovered cluster has a history of its own. If a cluster with copied
- * disks has written to the same history, each branch of that fork is listed as one: `NAME~1` and `NAME~2`.
+ * disks has written to the same history, each branch of that fork is listed as a separate history: `NAME~1` and `NAME~2`.
  *
  * @category models
  * @since 0.1.0
  */
 export interface HistoryInfo {
   readonly name: string
-  /** What can be exported, oldest first and with both ends. Between two ranges is a gap. */
+  /** The inclusive ranges that can be exported, oldest first. There is a gap between any two ranges. */
   readonly ranges: ReadonlyArray<Catalog.Range>
   /** The last archived entry. If the last range ends earlier, a gap follows it. */
   readonly lastIndex: number

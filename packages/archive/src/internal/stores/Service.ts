@@ -7,7 +7,7 @@ export interface ObjectInfo {
   readonly sizeBytes: number
 }
 
-/** Limits a listing to the keys between these two, without them. */
+/** Limits a listing to the keys strictly between these two. */
 export interface KeyRange {
   readonly after: string
   readonly before: string
@@ -16,7 +16,7 @@ export interface KeyRange {
 export interface Service {
   /** Names the store in messages. It holds no credentials. */
   readonly url: string
-  /** Stores all of `content` durably, or nothing. If the key is taken, that object stays and the call succeeds. */
+  /** Stores all of `content` durably, or nothing. If the key already exists, its object is kept and the call succeeds. */
   readonly put: <E>(
     key: string,
     content: Stream.Stream<Uint8Array, E>

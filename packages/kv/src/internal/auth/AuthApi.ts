@@ -29,7 +29,7 @@ export interface Permission {
 }
 
 /**
- * What a client has presented. A token counts before a password, and a password before a certificate.
+ * The credentials that a client presented. A token takes precedence over a password, and a password over a certificate.
  *
  * @category models
  * @since 0.1.0
@@ -37,7 +37,7 @@ export interface Permission {
 export interface Credentials {
   readonly token?: string | undefined
   readonly user?: { readonly name: string; readonly password: Password } | undefined
-  /** The name in a verified certificate, as the servers of a node find it. */
+  /** The name in a verified certificate, as extracted by the node's servers. */
   readonly certificateName?: string | undefined
   /** The role that this certificate names. */
   readonly role?: Caller["role"]
@@ -48,26 +48,26 @@ export interface Credentials {
 type Answer<A> = Effect.Effect<A, AuthError | KvError<ReadReason>>
 type Result = Effect.Effect<void, AuthError | KvError<ReadReason | WriteReason>>
 
-/** The operations on users and roles, and the checks of clients. */
+/** The operations on users and roles, and the authentication of clients. */
 export interface AuthApi {
-  /** `revision` is 1 in a new store, and one more after each change of users or roles. */
+  /** `revision` is 1 in a new store, and increases by one with each change to users or roles. */
   readonly status: Effect.Effect<
     { readonly enabled: boolean; readonly revision: number },
     KvError<ReadReason>
   >
   /** Needs the user root with the role root. */
   readonly enable: Result
-  /** Also ends all tokens. */
+  /** Also invalidates all tokens. */
   readonly disable: Result
 
-  /** A name has 1 to 255 bytes of UTF-8. All users, roles and permissions together can take 512 KiB. */
+  /** A name has 1 to 255 bytes of UTF-8. All users, roles and permissions together are limited to 512 KiB. */
   readonly users: {
     readonly list: Effect.Effect<ReadonlyArray<string>, KvError<ReadReason>>
-    /** A user may read itself. */
+    /** A user may read their own record. */
     readonly get: (name: string) => Answer<{ readonly roles: ReadonlyArray<string> }>
     /** With `null` or an empty password, only a certificate with this common name identifies the user. */
     readonly add: (name: string, password: Password | null) => Result
-    /** Ends the user's tokens, and the watches that were opened with the previous password. */
+    /** Invalidates the user's tokens, and closes the watches that were opened with the previous password. */
     readonly changePassword: (name: string, password: Password | null) => Result
     readonly delete: (name: string) => Result
     /** The role root allows everything, and need not be added first. */
@@ -77,7 +77,7 @@ export interface AuthApi {
 
   readonly roles: {
     readonly list: Effect.Effect<ReadonlyArray<string>, KvError<ReadReason>>
-    /** A user may read its own roles. */
+    /** A user may read their own roles. */
     readonly get: (name: string) => Answer<{ readonly permissions: ReadonlyArray<Permission> }>
     readonly add: (name: string) => Result
     /** Also revokes it from all users. */
@@ -94,7 +94,7 @@ export interface AuthApi {
     password: Password,
     options?: Pick<Credentials, "address">
   ) => Answer<string>
-  /** Who a client is. Fails if a token or password is wrong; while authentication is disabled they are ignored. */
+  /** Identifies a client. Fails if a token or password is wrong; while authentication is disabled they are ignored. */
   readonly identify: (credentials: Credentials) => Effect.Effect<Caller, KvError<ReadReason>>
   /** The store on behalf of a caller. Each call fails unless the caller's roles allow it when it takes effect. */
   readonly kvFor: (caller: Caller) => Store

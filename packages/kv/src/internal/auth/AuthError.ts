@@ -1,7 +1,7 @@
 import * as Schema from "effect/Schema"
 
 /**
- * A request about users, roles or permissions is refused. Nothing was changed.
+ * A request about users, roles or permissions was refused. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0

@@ -32,7 +32,7 @@ export type JsonEntry = typeof JsonEntry.Type
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 
 /**
- * Bytes as text; `undefined` if they are not UTF-8.
+ * Decodes bytes as text. Returns `undefined` if they are not UTF-8.
  *
  * @category json
  * @since 0.1.0

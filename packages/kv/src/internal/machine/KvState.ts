@@ -9,7 +9,7 @@ import * as RangeRead from "./RangeRead.ts"
 import type * as RangeRequest from "./RangeRequest.ts"
 
 /**
- * The state of the store, as `RaftNode.read` passes it. Values of `get` may be kept, but not changed.
+ * The state of the store, as `RaftNode.read` passes it. You may keep the values that `get` returns, but must not modify them.
  *
  * @category models
  * @since 0.1.0
@@ -59,7 +59,7 @@ export class KvState {
     for (const listener of this.authListeners) listener()
   }
 
-  /** The size of all records, its limit, and the numbers of leases and of this node's watches. */
+  /** The total size of all records, the quota, the number of leases, and the number of watches on this node. */
   usage(): Record<"bytes" | "quotaBytes" | "leases" | "watches", number> {
     const { current, leases, quotaBytes } = this.store
     return { bytes: current.index.byteLength, quotaBytes, leases: leases.size, watches: this.watches.size }

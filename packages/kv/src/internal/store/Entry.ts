@@ -5,7 +5,7 @@ import * as KeyText from "./KeyText.ts"
 import * as KvKey from "./KvKey.ts"
 import { LeaseId } from "./LeaseId.ts"
 
-/** The log index of a write, from 1. All writes of a transaction have the same revision. */
+/** The log index of a write, starting at 1. All writes of a transaction have the same revision. */
 export const Revision = Schema.Natural.check(Schema.isGreaterThan(0))
 export type Revision = typeof Revision.Type
 
@@ -25,7 +25,7 @@ export const Key = Schema.Uint8Array.pipe(Schema.decodeTo(ValidKey, asBytes))
 /** As `Key`, for the bound of a range. */
 export const Bound = Schema.Uint8Array.pipe(Schema.decodeTo(Schema.String, asBytes))
 
-/** A key with its value and its history in numbers. */
+/** A key with its value and its revision metadata. */
 export const Entry = Schema.Struct({
   key: Key,
   value: Schema.Uint8Array,
@@ -33,7 +33,7 @@ export const Entry = Schema.Struct({
   revision: Revision,
   /** The revision of the write that created the key. */
   createRevision: Revision,
-  /** The number of writes since the key was created, from 1. */
+  /** The number of writes since the key was created, starting at 1. */
   version: Revision,
   /** The lease that the key belongs to. */
   lease: Schema.NullOr(LeaseId)

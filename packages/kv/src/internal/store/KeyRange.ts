@@ -3,7 +3,7 @@ import * as KeyText from "./KeyText.ts"
 import * as KvKey from "./KvKey.ts"
 
 /**
- * One key, all keys with a prefix, or all keys from `from` to before `to`. Without `from` it begins at the first key, and without `to` it ends
+ * One key, all keys with a prefix, or all keys from `from` up to but excluding `to`. Without `from` it begins at the first key, and without `to` it ends
  * after the last.
  */
 export type KeyRange =
@@ -11,7 +11,7 @@ export type KeyRange =
   | { readonly prefix: string }
   | { readonly from?: string | undefined; readonly to?: string | null | undefined }
 
-/** The keys from `from` to before `to`; to the last key if that is `null`. The bounds need not be valid keys. */
+/** The keys from `from` up to but excluding `to`, or through the last key if `to` is `null`. The bounds need not be valid keys. */
 export interface Bounds {
   readonly from: string
   readonly to: string | null

@@ -22,22 +22,22 @@ import { Access, CrossSite, Role } from "../http/Rules.ts"
  */
 export const Member = Schema.Struct({
   id: Schema.String,
-  /** Its address for other nodes. */
+  /** The member's peer address. */
   address: Schema.String,
   /**
-   * A voter counts for the majority, a learner does not. While one set of voters replaces another, "joining" are voters only in the new
-   * set, and "leaving" only in the old one.
+   * A voter counts toward the majority; a learner does not. While one set of voters replaces another, "joining" members are voters only in the new
+   * set, and "leaving" members only in the old one.
    */
   membership: Schema.Literals(["voter", "learner", "joining", "leaving"]),
   /** The URL of its HTTP API, if known. */
   http: Schema.NullOr(Schema.String),
   /** Its address for native clients, if known. */
   clients: Schema.NullOr(Schema.String),
-  /** Why it and this node refuse each other, if they do. */
+  /** Why the member and this node refuse each other, if they do. */
   refusal: Schema.NullOr(Schema.String),
-  /** For a voter, at the leader: it runs with a different directory than the one that votes, so it counts for no majority. */
+  /** Reported by the leader for a voter that is running with a different directory than the one that holds its vote. It does not count toward any majority. */
   hasWrongStore: Schema.optionalKey(Schema.Literal(true)),
-  /** For a learner, at the leader: about how many bytes it still lacks. */
+  /** Reported by the leader for a learner: roughly how many bytes it needs to catch up. */
   missingBytes: Schema.optionalKey(Schema.Natural)
 })
 export type Member = typeof Member.Type
@@ -50,9 +50,9 @@ export type Member = typeof Member.Type
  */
 export const Status = Schema.Struct({
   clusterName: Schema.String,
-  /** The cluster's random id; `null` while the node belongs to no cluster. */
+  /** The cluster's random id; `null` while the node does not belong to a cluster. */
   clusterId: Schema.NullOr(Schema.String),
-  /** Why the node creates no cluster although all bootstrap members are empty, such as an archive with a history. */
+  /** Why the node is not creating a cluster although all bootstrap members are empty, such as an archive with a history. */
   creationObstacle: Schema.NullOr(Schema.String),
   groupId: Schema.String,
   nodeId: Schema.String,
@@ -77,7 +77,7 @@ export const Status = Schema.Struct({
   /** Present if the node runs with the autopilot. */
   autopilot: Schema.optionalKey(Autopilot.Status),
   members: Schema.Array(Member),
-  /** On the leader: whether each other member is reachable, and how far it has come. Empty on all other nodes. */
+  /** On the leader: whether each other member is reachable, and its replication progress. Empty on all other nodes. */
   peers: RaftNode.RaftStatus.fields.peers
 }).annotate({ identifier: "Status" })
 export type Status = typeof Status.Type
@@ -264,7 +264,7 @@ const cancelScheduled = HttpApiEndpoint.post("cancelScheduled", "/schedule/cance
 }).annotate(OpenApi.Summary, "Remove an item from the schedule. Returns whether it was there")
 
 /**
- * A call of a command or query of any state machine.
+ * A call to a command or query of any state machine.
  *
  * @category models
  * @since 0.1.0
@@ -279,7 +279,7 @@ export const Call = Schema.Struct({
 export type Call = typeof Call.Type
 
 /**
- * The result of a {@link Call}. `value` is the success, `null` if the method has none, or the error that it declares.
+ * The result of a {@link Call}. `value` is the success value, `null` if the method has none, or the error that it declares.
  *
  * @category models
  * @since 0.1.0

@@ -7,8 +7,7 @@ import type { Member } from "./Api.ts"
 import type { Administration } from "@effect-raft/core/RaftNode"
 
 /**
- * The members according to the status of a node, whose own URL is `url`. It knows the URLs of the others from their
- * attribute `http`.
+ * The members according to the status of a node, whose own URL is `url`. The other members' URLs come from their `http` attribute.
  *
  * @category functions
  * @since 0.1.0

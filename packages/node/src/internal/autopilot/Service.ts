@@ -7,7 +7,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 
 /**
- * A {@link MemberSource} has no answer. Until it has one, the autopilot adds and removes nobody.
+ * A {@link MemberSource} could not be read. Until it recovers, the autopilot does not add or remove members.
  *
  * @category errors
  * @since 0.1.0
@@ -17,7 +17,7 @@ export class SourceUnavailable extends Schema.TaggedError<SourceUnavailable>()("
 }) {}
 
 /**
- * Says which nodes the cluster is meant to have. **All nodes must read the same source**, and not each its own copy of a list:
+ * Says which nodes the cluster is meant to have. **All nodes must read the same source**, rather than their own copies of a list:
  * during a rollout, two leaders with different lists would undo each other's work.
  *
  * @category services
@@ -27,9 +27,9 @@ export class MemberSource extends Context.Service<
   MemberSource,
   {
     /**
-     * The declared members by node id, each with the address at which its peers reach it. Every node runs it once in two election
-     * timeouts, and gives up after five seconds. Without any member, the cluster is taken to be shutting down, and keeps its members.
-     * A member that is left out is removed once the answers have agreed for ten election timeouts, or when it announces its stop.
+     * The declared members by node id, each with the address at which its peers reach it. Every node runs it once every two election
+     * timeouts, and gives up after five seconds. If the result is empty, the cluster is assumed to be shutting down, and keeps its members.
+     * A member that is left out is removed once the answers have agreed for ten election timeouts, or when it announces that it is stopping.
      * An address is used only to add a member.
      */
     readonly read: Effect.Effect<Readonly<Record<string, string>>, SourceUnavailable>
@@ -37,20 +37,20 @@ export class MemberSource extends Context.Service<
 >()("@effect-raft/node/Autopilot/MemberSource") {}
 
 /**
- * What the autopilot does besides making a node with a different directory a voter again.
+ * What the autopilot does in addition to rebuilding a voter that comes back with a different directory.
  *
  * @category options
  * @since 0.1.0
  */
 export interface Options {
   /**
-   * Declares the members, such as `Autopilot.layerKubernetes`. If the layer fails, the start fails with `InvalidOptions` and its message.
+   * Declares the members, such as `Autopilot.layerKubernetes`. If the layer fails, startup fails with `InvalidOptions` and its message.
    * Default: none, and an operator adds and removes members.
    */
   readonly source?: Layer.Layer<MemberSource, unknown> | undefined
   /**
-   * For how long, from the signal on, a node may put off its stop while the majority needs it. Make it about 30 seconds shorter than the
-   * time after which the process is killed. Default: none, and a node stops at once.
+   * How long after the signal a node may delay its shutdown while the majority needs it. Make it about 30 seconds shorter than the
+   * time after which the process is killed. Default: none, and a node stops immediately.
    */
   readonly maxStopDelay?: Duration.Input | undefined
 }
@@ -66,15 +66,15 @@ export const optionsSchema = OptionSchema.struct<Options>()({
 })
 
 /**
- * The StatefulSet whose pods are the members. It is in the namespace of this pod, and its ordinals begin with 0.
+ * The StatefulSet whose pods are the members. It is in this pod's namespace, and its ordinals start at 0.
  *
  * @category options
  * @since 0.1.0
  */
 export interface KubernetesOptions {
-  /** Its name. */
+  /** The name of the StatefulSet. */
   readonly statefulSet: string
-  /** The port at which each pod listens for its peers. */
+  /** The port on which each pod listens for its peers. */
   readonly port: number
   /** The headless Service that gives the pods their names, so that a peer is at `POD.SERVICE:PORT`. Default: the name of the StatefulSet. */
   readonly service?: string | undefined
@@ -99,11 +99,11 @@ export const kubernetesSchema = OptionSchema.struct<KubernetesOptions>()({
  * @since 0.1.0
  */
 export const Status = Schema.Struct({
-  /** What it is doing or waiting for, as a phrase; `null` if all is as it should be. Only the leader changes the members. */
+  /** What the autopilot is doing or waiting for, as a phrase; `null` if there is nothing to do. Only the leader changes the members. */
   activity: Schema.NullOr(Schema.String),
-  /** The ids in the source's last answer; `null` without a source, or while that has no answer. */
+  /** The ids in the source's last answer; `null` without a source, or while the source is unavailable. */
   declared: Schema.NullOr(Schema.Array(Schema.String)),
-  /** Whether a defect has ended a part of it, which `activity` then describes. The node keeps serving, but no longer follows its source. */
+  /** Whether a defect has stopped part of the autopilot; `activity` then describes the defect. The node keeps serving, but no longer follows its source. */
   hasDefect: Schema.Boolean,
   /** Whether the node was asked to stop. It is then no longer ready. */
   isStopping: Schema.Boolean
@@ -120,7 +120,7 @@ export const StopVerdict = Schema.Struct({ isOk: Schema.Boolean, reason: Schema.
 export type StopVerdict = typeof StopVerdict.Type
 
 /**
- * The autopilot of the node in this process. `NodeRaft.launch` and the admin API use it if it is there. The type of `NodeRaft.layer` does not
+ * The autopilot of the node in this process. `NodeRaft.launch` and the admin API use it if it is present. The type of `NodeRaft.layer` does not
  * promise it, because that depends on an option, so get it with `Effect.serviceOption(Autopilot)`.
  *
  * @category services
@@ -136,7 +136,7 @@ export class Autopilot extends Context.Service<
      */
     readonly okToStop: Effect.Effect<StopVerdict>
     /**
-     * Announces that this node will stop, runs `drain`, hands over the leadership, and waits until the cluster can do without the
+     * Announces that this node will stop, runs `drain`, hands over leadership, and waits until the cluster can do without the
      * node, or until `maxStopDelay` has passed. Close the node afterwards. `NodeRaft.launch` calls it when it is interrupted.
      */
     readonly prepareStop: (drain?: Effect.Effect<void>) => Effect.Effect<void>

@@ -27,7 +27,7 @@ export const apiError = <const Name extends string, Fields extends Schema.Struct
     .pipe(HttpApiSchema.status(status))
 
 /**
- * 400: a part of the request is invalid.
+ * 400: part of the request is invalid.
  *
  * @category errors
  * @since 0.1.0
@@ -37,7 +37,7 @@ export const BadRequest = apiError(400, "BadRequest", "The request is invalid; n
 })
 
 /**
- * 403: the certificate of the client does not allow the request.
+ * 403: the client's certificate does not allow the request.
  *
  * @category errors
  * @since 0.1.0
@@ -140,8 +140,8 @@ const CallFailed = apiError(500, "CallFailed", "The request had no effect, and a
 })
 
 /**
- * The middleware that answers with `BadRequest` if a request does not match the schemas of its endpoint. It also declares
- * the {@link Denial} and the 500 `CallFailed` that any endpoint can answer with.
+ * The middleware that responds with `BadRequest` if a request does not match the schemas of its endpoint. It also declares
+ * the {@link Denial} and the 500 `CallFailed` that any endpoint can return.
  *
  * @category errors
  * @since 0.1.0

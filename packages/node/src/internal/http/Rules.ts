@@ -16,16 +16,15 @@ import type * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 export interface Rules {
   /**
    * The role that a client's certificate needs (docs/guides/operate/tls.md). Without TLS, every client has every role. A route for
-   * `reader` must change nothing. A route for `anyone` is a probe: it needs no certificate and is exempt from the limit of
-   * connections. Default: `reader` for GET, HEAD and OPTIONS, otherwise `operator`.
+   * `reader` must not change anything. A route for `anyone` is a probe: it needs no certificate and is exempt from the connection limit. Default: `reader` for GET, HEAD and OPTIONS, otherwise `operator`.
    */
   readonly role: CertificateRole | "anyone"
   /**
    * Who may use the route if the state machine has `allow.operate`. `admin`: operators. `caller`: the
-   * handler decides; the machine's methods check `Caller.Current` by themselves. `open`: anyone. Default: `admin`.
+   * handler decides; the machine's methods check `Caller.Current` themselves. `open`: anyone. Default: `admin`.
    */
   readonly access: "admin" | "caller" | "open"
-  /** Whether a page of another site may send the request. Default: true for GET, HEAD and OPTIONS, otherwise false. */
+  /** Whether a page from another site may send the request. Default: true for GET, HEAD and OPTIONS, otherwise false. */
   readonly crossSite: boolean
   /** The content types that a body may have; empty for any. Default: for a POST endpoint, those of its payload. */
   readonly contentTypes: ReadonlyArray<string>

@@ -19,7 +19,7 @@ import type { Denial, Unavailable } from "./ApiError.ts"
 import type { Rules } from "./Rules.ts"
 
 /**
- * Finds the caller of a request with the header `Authorization`. `connection` is the same object for all requests on a
+ * Identifies the caller of a request that has an `Authorization` header. `connection` is the same object for all requests on a
  * connection, and `owner` is the caller that the client's certificate proves.
  *
  * @category models
@@ -44,9 +44,9 @@ export class Server extends Context.Service<
   {
     /** The URL at which clients and other nodes reach the server. */
     readonly url: string
-    /** The port at which it listens. */
+    /** The port on which the server listens. */
     readonly port: number
-    /** Serves an `HttpApi`, and adds it to `/docs`. `NodeHttp.layerApi` is the same as a layer. */
+    /** Serves an `HttpApi`, and adds it to `/docs`. `NodeHttp.layerApi` does the same as a layer. */
     readonly addApi: <Id extends string, Groups extends HttpApiGroup.Constraint>(
       api: HttpApi.HttpApi<Id, Groups>
     ) => Effect.Effect<void, never, HttpApiGroup.ToService<Id, Groups>>
@@ -54,13 +54,13 @@ export class Server extends Context.Service<
     readonly addRoute: (route: HttpRouter.Route<unknown>, rules?: Partial<Rules>) => Effect.Effect<void>
     /** Whether the server has a route for such a request. */
     readonly hasRoute: (method: string, path: string) => boolean
-    /** Sets who checks the header `Authorization`. Without one, only certificates identify callers. */
+    /** Sets the authenticator for the `Authorization` header. Without one, only certificates identify callers. */
     readonly authenticateWith: (authenticator: Authenticator) => Effect.Effect<void>
     /** Completes when the server begins to stop. It then waits two seconds for open responses. */
     readonly stopping: Effect.Effect<void>
-    /** An uncached response without an end of its own, such as server-sent events. It ends at `stopping`. */
+    /** An uncached, open-ended response, such as server-sent events. It ends at `stopping`. */
     readonly stream: (body: Stream.Stream<Uint8Array>, contentType: string) => HttpServerResponse
-    /** Runs `sample` before each answer of `/metrics`, until the scope closes. For gauges. */
+    /** Runs `sample` before each scrape of `/metrics`, until the scope closes. Use it to update gauges. */
     readonly onScrape: (sample: Effect.Effect<void>) => Effect.Effect<void, never, Scope.Scope>
     /** Samples the gauges, and returns all metrics of the process. */
     readonly metrics: Effect.Effect<ReadonlyArray<Metric.Metric.Snapshot>>
@@ -73,7 +73,7 @@ export class Server extends Context.Service<
 
 /**
  * Reserves memory for a large response before the handler builds it, and returns false if the server has none left. The
- * server then answers with 503, whatever the handler returns. Responses are counted without this too, but only once they exist.
+ * server then responds with 503, whatever the handler returns. Responses are counted even without a reservation, but only once they exist.
  *
  * @category services
  * @since 0.1.0

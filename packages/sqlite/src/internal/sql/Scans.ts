@@ -6,13 +6,13 @@ import { inMemory } from "./Database.ts"
 import * as Functions from "./Functions.ts"
 
 /**
- * A statement whose time grows with the size of a table.
+ * A statement whose running time grows with the size of a table.
  *
  * @category models
  * @since 0.1.0
  */
 export interface FullScan {
-  /** The command or query that has run it. */
+  /** The command or query that ran it. */
   readonly handler: string
   readonly statement: string
   /** The step of SQLite's query plan, such as "SCAN orders". */

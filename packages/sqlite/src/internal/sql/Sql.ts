@@ -11,7 +11,7 @@ import * as Schema from "effect/Schema"
 export type Value = string | number | bigint | boolean | Uint8Array | null
 
 /**
- * A row, by the names of its columns. An integer is a `number`, and beyond `Number.MAX_SAFE_INTEGER` a `bigint`.
+ * A row, keyed by column name. An integer is a `number`, or a `bigint` beyond `Number.MAX_SAFE_INTEGER`.
  *
  * @category models
  * @since 0.1.0
@@ -20,26 +20,26 @@ export type Row = Readonly<Record<string, string | number | bigint | Uint8Array 
 
 /**
  * The database for a query, for `allow`, and as the state in a test. All functions are synchronous, run one
- * statement, and throw if it fails. The type of a row is not checked, but an answer is, by its Schema.
+ * statement, and throw if it fails. Row types are not checked, but an answer is validated against its Schema.
  *
  * @category models
  * @since 0.1.0
  */
 export interface ReadSql {
-  /** Only a type, by which `Node.committed` knows that the log has no payloads. */
+  /** A type-level marker that tells `Node.committed` that the log has no payloads. */
   readonly "~evaluated"?: true
-  /** The rows. Throws above 100,000 rows or 64 MiB. Each `${value}` is bound, and is never part of the SQL text. */
+  /** Returns all rows. Throws above 100,000 rows or 64 MiB. Each `${value}` is bound, and is never part of the SQL text. */
   readonly all: <A = Row>(
     text: TemplateStringsArray,
     ...values: ReadonlyArray<Value | ReadonlyArray<Value>>
   ) => Array<A>
-  /** The first row. */
+  /** Returns the first row. */
   // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type of the row
   readonly get: <A = Row>(
     text: TemplateStringsArray,
     ...values: ReadonlyArray<Value | ReadonlyArray<Value>>
   ) => A | undefined
-  /** Like `all`, for a text with a `?` for each {@link Value}, as a query builder makes it. */
+  /** Like `all`, for a SQL string with a `?` for each {@link Value}, as produced by a query builder. */
   readonly execute: <A = Row>(text: string, values?: ReadonlyArray<unknown>) => Array<A>
   /** Like `execute`, with each row as an array. The other functions throw if two columns have the same name. */
   readonly executeArrays: (
@@ -55,14 +55,14 @@ export interface ReadSql {
  * @since 0.1.0
  */
 export interface Sql extends ReadSql {
-  /** Returns the number of rows that the statement has inserted, updated or deleted. */
+  /** Returns the number of rows that the statement inserted, updated or deleted. */
   readonly run: (text: TemplateStringsArray, ...values: ReadonlyArray<Value | ReadonlyArray<Value>>) => number
 }
 
 /**
- * A statement has violated a constraint. Every command can fail with it, and has then changed nothing. The statement
+ * A statement violated a constraint. Any command can fail with this error, in which case it changes nothing. The statement
  * throws it, so a handler can also catch it and continue, or return its own error. A deferred foreign key is checked
- * when the handler has returned.
+ * after the handler returns.
  *
  * @category errors
  * @since 0.1.0

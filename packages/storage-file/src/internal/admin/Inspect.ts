@@ -366,7 +366,7 @@ export const InspectionReport = Schema.Struct({
   /** The last process that opened it, as text; `null` if unknown. */
   lastOpenedBy: Schema.NullOr(Schema.String),
   owner: Schema.NullOr(StoreOwner),
-  /** The ids of the store and of its cluster, and the first members of the cluster; `null` if they cannot be read, or are not there. */
+  /** The ids of the store and of its cluster, and the cluster's bootstrap members; `null` if they cannot be read, or are missing. */
   ids: Schema.NullOr(StoredIdentity),
   /** The names of the state machines with which the node has run. The newest snapshot says which of them were removed. */
   machines: Schema.Array(Schema.String),
@@ -381,10 +381,10 @@ export const InspectionReport = Schema.Struct({
     })
   ),
   segments: Schema.Array(SegmentReport),
-  /** The last is the newest. */
+  /** Ordered from oldest to newest. */
   snapshots: Schema.Array(SnapshotReport),
   parts: Schema.Array(PartReport),
-  /** The files of a state on disk. They are not opened, because closing them would release the locks of a node in this process. */
+  /** The files of an on-disk state. They are not opened, because closing them would release the locks of a node in this process. */
   stateFiles: Schema.Array(Schema.String),
   verdict: Verdict
 })

@@ -31,7 +31,7 @@ export interface RecoverOptions {
   /** The new address of the node. Default: the one in the log. */
   readonly address?: string | undefined
   /**
-   * Only returns what would be done. Nothing is changed or locked, so this also works while the node runs.
+   * Only returns what would be done. Nothing is changed or locked, so this also works while the node is running.
    */
   readonly dryRun?: boolean
 }
@@ -59,8 +59,8 @@ export interface Recovery {
   /** `false` for a node of a service on `Raft.layer`. */
   readonly hasMachines: boolean
   /**
-   * Later entries have indexes after this one, which is above all that the lost cluster has issued. Without state machines it is
-   * just `index`, because a log can skip indexes only with a snapshot, which the service alone can take.
+   * Later entries have indexes after this one, which is above every index that the lost cluster has issued. Without state machines it is
+   * just `index`, because a log can skip indexes only with a snapshot, which only the service can take.
    */
   readonly continuesAfter: LogIndex.LogIndex
 }

@@ -71,12 +71,11 @@ export interface RestoreOptions<E, R> {
   readonly owner: StoreOwner
   /** The position of the snapshot, with the new membership. */
   readonly meta: SnapshotMeta
-  /** The snapshot of the state machine. If it fails, no node can start on the directory. */
+  /** The snapshot of the state machine. If the stream fails, no node can start on the directory. */
   readonly contents: Stream.Stream<Uint8Array, E, R>
   /**
    * The current time in whole seconds since 1970. The index after which the new log continues is derived from it, so that
-   * no revision or fencing token is issued twice. Default: the clock. Several members need the same value, so there it is
-   * required. A time more than 30 minutes from now is rejected, and so is one before the backup, unless the backup's log is
+   * no revision or fencing token is issued twice. Default: the clock. It is required if there are several members, because they all need the same value. A time more than 30 minutes from now is rejected, and so is one before the backup, unless the backup's log is
    * ahead of the clock.
    */
   readonly continueAfter?: number | undefined

@@ -20,7 +20,7 @@ const explanations: Readonly<Record<string, string>> = {
 }
 
 /**
- * An explanation of an error of Node; its own message if there is none.
+ * Explains a Node.js system error, falling back to the error's own message.
  *
  * @category functions
  * @since 0.1.0

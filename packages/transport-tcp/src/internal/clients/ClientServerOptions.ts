@@ -17,11 +17,11 @@ import { securityFields, type TlsFiles } from "../tls/Credentials.ts"
  * @since 0.1.0
  */
 export interface Options {
-  /** Where to listen for clients: "127.0.0.1:7201", "[::1]:7201". Port 0 takes any free port. */
+  /** Where to listen for clients: "127.0.0.1:7201", "[::1]:7201". Port 0 picks any free port. */
   readonly listen: PeerAddress
   /**
    * The address at which clients reach the listener, to which other nodes redirect them. Default: the address of
-   * `listen`, unless that stands for every address of the machine. Port 0 stands for the port at which it listens.
+   * `listen`, unless that is a wildcard address. Port 0 stands for the port on which it listens.
    */
   readonly address?: PeerAddress | undefined
   /** The node's certificate; clients must present one too. Without it connections are not encrypted. */
@@ -31,8 +31,8 @@ export interface Options {
   /** Larger answers fail with `AnswerTooLarge`. Default: 16 MiB. */
   readonly maxAnswerBytes?: ByteSize.Input | undefined
   /**
-   * A further connection evicts the one that has been idle longest, or is closed if all have calls or subscriptions.
-   * Default: 10,000, or an eighth of the files that the process may open.
+   * At the limit, a new connection evicts the one that has been idle longest, or is closed if all have calls or subscriptions.
+   * Default: 10,000, or an eighth of the process's open file limit.
    */
   readonly maxConnections?: number | undefined
   /** Time limit for the handshake. Default: 5 seconds. */
@@ -42,7 +42,7 @@ export interface Options {
    * send pings. Default: 15 seconds.
    */
   readonly idleTimeout?: Duration.Input | undefined
-  /** While this many bytes of answers to one client are unsent, its further queries wait. Default: 1 MiB. */
+  /** While this many bytes of answers to one client are unsent, that client's new queries wait. Default: 1 MiB. */
   readonly maxUnsentBytes?: ByteSize.Input | undefined
   /**
    * While this many bytes of answers to all clients together are unsent, queries fail with `Overloaded`, and commands

@@ -70,8 +70,7 @@ export const lookupFrom =
 
 /**
  * The transports' DNS lookup, for the `lookup` option of `node:net` and `node:http`. It makes one call per name at a time,
- * so a dead name server cannot occupy the threads that the transports need for their own lookups. The caller limits
- * the time.
+ * so a dead name server cannot occupy the threads that the transports need for their own lookups. The caller sets the timeout.
  *
  * @category functions
  * @since 0.1.0

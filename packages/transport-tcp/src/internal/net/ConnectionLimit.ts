@@ -42,7 +42,7 @@ const shares = {
 } as const
 
 /**
- * A connection's place among the listener's `maxConnections`. It begins as idle, and eviction interrupts its handler, so
+ * A connection's place among the listener's `maxConnections`. It starts out idle, and eviction interrupts its handler, so
  * that sockets which never complete a handshake cannot keep others out. The handler replaces these functions.
  *
  * @category models
@@ -50,11 +50,11 @@ const shares = {
  */
 export interface Slot {
   isIdle: () => boolean
-  /** Must end the connection soon. */
+  /** Must close the connection soon. */
   evict: () => void
   /** Records that the connection is in use now. */
   readonly touch: () => void
-  /** It is above the limit: see `acceptsExcess`. */
+  /** Whether the connection is over the limit: see `acceptsExcess`. */
   readonly isExcess: boolean
 }
 

@@ -25,7 +25,7 @@ import { MemoryBudget, type Share } from "./MemoryBudget.ts"
  * @since 0.1.0
  */
 export interface Options extends Credentials.Options {
-  /** Who connects, for messages. */
+  /** Who connects to this port, as named in messages. */
   readonly connectionsFrom: ListenFailed["connectionsFrom"]
   /** Such as "127.0.0.1:7001". */
   readonly listen: string
@@ -35,18 +35,18 @@ export interface Options extends Credentials.Options {
   readonly handshakeTimeoutMillis: number
   /** The protocols that TLS offers (ALPN), the preferred one first. Default: none. */
   readonly protocols?: ReadonlyArray<string> | undefined
-  /** A further connection evicts the one that has been idle longest. If none is idle, it is closed. */
+  /** At the limit, a new connection evicts the one that has been idle longest. If none is idle, it is closed. */
   readonly maxConnections: number
   /** Passes on up to an eighth more connections, with `slot.isExcess`, so that the protocol can tell them why. */
   readonly acceptsExcess?: boolean | undefined
-  /** Passes on a connection that does not use TLS although it must, with a rejected proof, for the same reason. */
+  /** Passes on a connection that does not use TLS although TLS is required, with a rejected proof, for the same reason. */
   readonly acceptsPlaintext?: boolean | undefined
   /** The limit of the memory budget. Default: none. */
   readonly maxHeldBytes?: number | undefined
 }
 
 /**
- * A port that is open.
+ * An open port.
  *
  * @category models
  * @since 0.1.0
@@ -60,8 +60,8 @@ export interface Listener {
   /** Logs a warning, but the same text at most once a minute, because a port scanner would fill the log. */
   readonly warn: (message: string) => Effect.Effect<void>
   /**
-   * Sets the handler of all connections; those that came earlier have waited for it. It is interrupted when the listener
-   * closes, and the socket is destroyed when it ends.
+   * Sets the handler of all connections; connections that arrive earlier wait for it. The handler is interrupted when the listener
+   * closes, and the socket is destroyed when the handler ends.
    */
   readonly serve: (
     handle: (accepted: Accepted) => Effect.Effect<void, never, Scope.Scope>

@@ -8,13 +8,13 @@
 import * as NodeOs from "node:os"
 
 /**
- * The part of one connection.
+ * One connection's share of the budget.
  *
  * @category models
  * @since 0.1.0
  */
 export interface Share {
-  /** False once the connection has ended, or was closed for its memory. */
+  /** False once the connection has ended, or was closed to reclaim its memory. */
   readonly isOpen: boolean
   /** Counts more bytes, or releases them if the number is negative. Does nothing for a connection that has ended. */
   readonly add: (bytes: number) => void

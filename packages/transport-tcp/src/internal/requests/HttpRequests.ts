@@ -26,7 +26,7 @@ interface Upload {
 }
 
 /**
- * What differs between the ports.
+ * The settings that differ between ports.
  *
  * @category options
  * @since 0.1.0

@@ -8,7 +8,7 @@ import { performance } from "node:perf_hooks"
 import { RequestQueue } from "./RequestQueue.ts"
 
 /**
- * Reads and writes have a queue each, so that writes that wait for a leader or a migration never keep a read out.
+ * Reads and writes have a queue each, so that writes that wait for a leader or a migration never block a read.
  *
  * @category models
  * @since 0.1.0

@@ -35,7 +35,7 @@ const checkMillis = 25
 
 /**
  * Call it once, when a request has ended, and say whether its caller was still there. A request is `stalled` if its body has not
- * arrived. It then gives up its place, and says nothing about the server, or anybody could keep others out by sending only headers.
+ * arrived. It then gives up its place, and is not taken as a sign of server load; otherwise anybody could keep others out by sending only headers.
  *
  * @category models
  * @since 0.1.0
@@ -43,7 +43,7 @@ const checkMillis = 25
 export type EndRequest = (outcome: "answered" | "abandoned" | "stalled") => void
 
 /**
- * A request that cannot start at once. At most one of its functions is called, and never before `add` has returned.
+ * A request that cannot start immediately. At most one of its functions is called, and never before `add` has returned.
  *
  * @category models
  * @since 0.1.0
@@ -84,7 +84,7 @@ export interface Host {
 }
 
 /**
- * A queue of a port. Ask `tryStart` for each request, and `add` those that it does not allow.
+ * A queue of a port. Call `tryStart` for each request, and `add` those that it does not allow.
  *
  * @category models
  * @since 0.1.0
@@ -112,7 +112,7 @@ export class RequestQueue {
     this.limit = new ConcurrencyLimit(() => this.sliceBeganMillis)
   }
 
-  /** Returns `undefined` unless a request may start at once. */
+  /** Returns `undefined` unless a request may start immediately. */
   tryStart(): EndRequest | undefined {
     if (this.waiting.size > 0) return undefined
     if (this.started === 0) {
@@ -132,15 +132,15 @@ export class RequestQueue {
   }
 
   /**
-   * Like `add`, for the first request of a connection. Node accepts only one connection in each turn, so in a rush thousands wait
-   * in the kernel, and each is accepted about when its caller leaves. Starting those would keep the turns long, and the rest
+   * Like `add`, for the first request of a connection. Node accepts only one connection in each turn, so in a load spike thousands wait
+   * in the kernel, and each is accepted just as its caller gives up. Starting those would keep the turns long, and the rest
    * waiting. So they are held until a turn has found no further connection, and those whose callers have left cost nothing.
    */
   addFirst(request: WaitingRequest): EndRequest | undefined {
     return this.enter(request, (entry) => this.held.push(entry))
   }
 
-  /** Whether `add` would refuse a request. If so, it is counted. Ask first if it costs something to prepare a request. */
+  /** Whether `add` would refuse a request. If so, it is counted. Call this first if a request is expensive to prepare. */
   refusesNew(nowMillis = this.host.nowMillis()): boolean {
     const isRefused =
       this.held.length + this.waiting.size >= maxWaitingRequests || this.waiting.refusesNew(nowMillis)

@@ -28,7 +28,7 @@ import { toCaller } from "./CertificateCaller.ts"
 import * as Chain from "./Chain.ts"
 
 /**
- * Paths of the certificates and the key; all files are in PEM.
+ * Paths of the certificates and the key; all files are in PEM format.
  *
  * @category models
  * @since 0.1.0
@@ -64,7 +64,7 @@ export interface Pem {
 }
 
 /**
- * The newest certificates that fit together.
+ * The newest consistent set of certificates.
  *
  * @category models
  * @since 0.1.0
@@ -75,7 +75,7 @@ export interface Credentials {
   /** This node's own certificate. */
   readonly certificate: () => NodeCrypto.X509Certificate
   /**
-   * Requires that the certificate belongs to this node, also after it was renewed. Returns why the current one does not,
+   * Requires that the certificate belongs to this node, even after it is renewed. Returns why the current one does not,
    * or `undefined`.
    */
   readonly requireNode: (nodeId: NodeId) => string | undefined
@@ -85,7 +85,7 @@ export interface Credentials {
 }
 
 /**
- * Completes when the files should be read at once, such as at the next SIGHUP. It is run again after each read. Default: never.
+ * Completes when the files should be reloaded immediately, such as at the next SIGHUP. It is run again after each read. Default: never.
  *
  * @category services
  * @since 0.1.0
@@ -115,7 +115,7 @@ export class CredentialsInvalid extends Schema.TaggedError<CredentialsInvalid>()
 const reloadMillis = 10_000
 
 /**
- * Reads the files, and reads them again when they change, until the scope closes.
+ * Reads the files, and reloads them when they change, until the scope closes.
  *
  * @category constructors
  * @since 0.1.0
@@ -305,7 +305,7 @@ const describe = (certificate: NodeCrypto.X509Certificate): string =>
 
 /**
  * What the other end's certificate proves. A certificate belongs to node n1 if its common name or one of its DNS names
- * is exactly `n1`, and it has no role for clients. OpenSSL checks everything else: signatures, dates, purposes.
+ * is exactly `n1`, and it has no client role. OpenSSL checks everything else: signatures, dates, purposes.
  *
  * @category models
  * @since 0.1.0
@@ -368,8 +368,7 @@ export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): 
 
 /**
  * The `checkServerIdentity` of a client that reaches a node by its host name. Besides Node's check of that name, it
- * rejects a certificate with a client's role: its owner could otherwise pose as a node and collect passwords. One
- * without a role, such as that of a proxy, is accepted.
+ * rejects a certificate with a client's role: its owner could otherwise pose as a node and collect passwords. A certificate without a role, such as a proxy's, is accepted.
  *
  * @category functions
  * @since 0.1.0
@@ -484,7 +483,7 @@ export const checkPlainText = (security: Security, host: Host.Host): string | un
       "configure certificates (tls, --tls-cert), or allow unencrypted connections (insecure: true, --insecure) on a trusted network"
 
 /**
- * Whether a host is certainly this machine. A name other than `localhost` may resolve to any address.
+ * Whether a host is guaranteed to be this machine. A name other than `localhost` may resolve to any address.
  *
  * @category functions
  * @since 0.1.0
