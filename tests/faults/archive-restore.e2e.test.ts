@@ -65,7 +65,9 @@ const loseEverythingTwice = Effect.fnUntraced(function* ({ read, start, write }:
       expect((yield* Http.request("GET", `${url}/readyz`)).status).toBe(503)
     }
     const { errorLines } = yield* run("status", "--endpoint", urls[0]!)
-    expect(errorLines.join("\n")).toContain(`n1: it has no data, and creates no cluster, because ${reason}`)
+    expect(errorLines.join("\n")).toContain(
+      `n1: it has no data but is not creating a cluster, because ${reason}`
+    )
     return offer.exec(errorLines.join("\n"))![1]!
   })
   const expectRestored = Effect.gen(function* () {

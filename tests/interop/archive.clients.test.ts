@@ -25,7 +25,7 @@ const checkStore = Effect.fnUntraced(function* (toUrl: (prefix: string) => strin
   const { stderr } = yield* Serving.serveWith(place!, ["--archive", toUrl("kv")], {
     env: { AWS_SECRET_ACCESS_KEY: "wrong-secret" }
   })
-  yield* Command.until(Effect.sync(() => /creates no cluster.*SignatureDoesNotMatch/.test(stderr())))
+  yield* Command.until(Effect.sync(() => /is not creating a cluster.*SignatureDoesNotMatch/.test(stderr())))
   expect(stderr()).not.toMatch(/wrong-secret|test-id/)
 }, Effect.scoped)
 

@@ -109,7 +109,7 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     yield* writeAndArchive
     const outage = Effect.gen(function* () {
       yield* loseVolumes(0, 1, 2)
-      const log = yield* awaitLog(0, "has no data, and creates no cluster")
+      const log = yield* awaitLog(0, "has no data but is not creating a cluster")
       expect(yield* release.read(0, ".status.containerStatuses[0].ready")).toBe("false")
       yield* writeValues({ restore: / on all nodes to (\S+)/.exec(log)![1] })
       yield* upgradeAndDeletePods

@@ -75,9 +75,9 @@ describe("empty nodes", () => {
       expect(yield* status).toMatchObject({
         clusterId: null,
         creationObstacle:
-          "it has no data, and creates no cluster, because it cannot use the archive; the node's log has the cause"
+          "it has no data but is not creating a cluster, because it cannot use the archive; the node's log has the cause"
       })
-      expect(log).toContainEqual(expect.stringMatching(/creates no cluster.*injected/))
+      expect(log).toContainEqual(expect.stringMatching(/is not creating a cluster.*injected/))
       isDown = false
       yield* TestClock.adjust("5 seconds")
       expect(yield* status).toMatchObject({ role: "Leader", creationObstacle: null })

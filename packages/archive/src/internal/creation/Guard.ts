@@ -72,7 +72,7 @@ export const make = (store: Service, restore?: Restore, quietMillis = toQuietMil
         report(cause === undefined ? reason : `${reason}; the node's log has the cause`)
         if (reason !== previous?.reason || attempts % attemptsPerWarning === 0)
           yield* Effect.logWarning(
-            `${owner.nodeId} has no data, and creates no cluster, because ${reason}${cause === undefined ? "" : `: ${cause}`}`
+            `${owner.nodeId} has no data but is not creating a cluster, because ${reason}${cause === undefined ? "" : `: ${cause}`}`
           )
         previous = obstacle
         const { maxMillis, minMillis, timesDuration } = pause

@@ -238,7 +238,8 @@ export const make = (options: Options) => {
         !ClusterIdentity.hasJoined({ ...identity, cluster })
       ) {
         const guarded = guard(
-          (reason) => void (creationObstacle = `it has no data, and creates no cluster, because ${reason}`)
+          (reason) =>
+            void (creationObstacle = `it has no data but is not creating a cluster, because ${reason}`)
         )
         yield* Effect.raceFirst(guarded, metCluster.await)
         guard = undefined
