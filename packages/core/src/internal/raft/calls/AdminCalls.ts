@@ -1,8 +1,7 @@
 /**
- * The calls of an operator: membership changes and leadership transfers.
+ * Operator calls: membership changes and leadership transfers.
  *
- * They go through the mailbox to the rules, like clients' requests, and end with the result of the rules or with the
- * request timeout.
+ * Like client requests, they go through the mailbox to the rules. They complete with the rules' result, or fail after the request timeout.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -40,12 +39,12 @@ export type AdminCalls = ReturnType<typeof make>
 
 export const make = (options: Options) => {
   const { endpoint, reachability } = options
-  /** By the index and term at which they are in this leader's log. */
+  /** Pending changes, each with its index and term in this leader's log. */
   const changes = new PendingRequests<EntryId, Membership, MembershipRejected | OutcomeUnknown>(options)
-  /** By their target and the term in which they began. */
+  /** Pending transfers, each with its target and the term in which it began. */
   const transfers = new PendingRequests<TransferBegun, NodeId, TransferFailed>(options)
 
-  /** Changes the membership if this node is the leader. Ends when the change is committed. */
+  /** Changes the membership if this node is the leader. Completes when the change is committed. */
   const changeMembership = (change: MembershipChange): Effect.Effect<Membership, ChangeFailure> =>
     Effect.suspend(() => {
       const address = "address" in change ? change.address : undefined
@@ -58,7 +57,7 @@ export const make = (options: Options) => {
       )
     })
 
-  /** Transfers leadership to `to`, or to the best successor. Ends when this node knows the next leader. */
+  /** Transfers leadership to `to`, or to the best successor. Completes when this node knows the next leader. */
   const transferLeadership = (to: NodeId | null): Effect.Effect<NodeId, TransferFailed | Refusal> =>
     transfers.run(
       (requestId) => ({ _tag: "TransferRequested", requestId, to }),
@@ -71,13 +70,13 @@ export const make = (options: Options) => {
     changes.endWhere((position) => position && Effect.fail(new OutcomeUnknown({ ...position, detail })))
   }
 
-  /** Why a transfer to `to` that has begun can no longer succeed, if that is known. */
+  /** Why an ongoing transfer to `to` can no longer succeed, if that is known. */
   const findObstacle = (to: NodeId, wasConnected: boolean): string | undefined => {
     if (wasConnected && !reachability.isConnected(to)) return `the connection to ${to} was lost`
     return reachability.hasQuorum() ? undefined : "this node is not connected to a majority of the voters"
   }
 
-  /** Ends the transfers that began in an earlier term than the current leader's, and those that cannot succeed. */
+  /** Settles the transfers that began in an earlier term than the current leader's, and those that cannot succeed. */
   const settleTransfers = (state: NodeState): void => {
     if (transfers.isEmpty) return
     const leader = leaderOf(state)
@@ -140,13 +139,13 @@ export const make = (options: Options) => {
     transferLeadership,
     /** A membership change is in this leader's log, and other nodes may get it. Call it before the log is written. */
     onAppended: ({ index, requestId, term }: MembershipAppended) => changes.begin(requestId, { index, term }),
-    /** Call it after every turn: ends the calls that are complete. */
+    /** Call this after every turn. Answers the calls that are complete. */
     onTurn: (before: NodeState, after: NodeState, actions: ReadonlyArray<Action>) => {
       for (const action of actions) answer(action, after)
       if (before.role._tag === "Leader" && after.role._tag !== "Leader") failBegunChanges()
       settleTransfers(after)
     },
-    /** The node stops. */
+    /** Called when the node stops. */
     failAll: (reason: Stop) => {
       failBegunChanges()
       changes.endWhere(() => Effect.fail(reason))
@@ -157,7 +156,7 @@ export const make = (options: Options) => {
   }
 }
 
-/** The end of a transfer that was not refused, so the leader may have changed or may still change. */
+/** The error for a transfer that failed without being refused, so the leader may have changed or may still change. */
 const unfinished = (to: NodeId | null, detail: string) => new TransferFailed({ to, detail, hasBegun: true })
 
 const rejected = (
@@ -188,7 +187,7 @@ interface TransferBegun {
   readonly wasConnected: boolean
 }
 
-/** A call that waits for the outcome of a request. `begun` is known when the request is in effect. */
+/** A call that is waiting for the outcome of a request. `begun` is set once the request is under way. */
 interface PendingRequest<Begun, A, E> {
   readonly outcome: Deferred.Deferred<A, E | Refusal>
   begun: Begun | undefined
@@ -229,7 +228,7 @@ class PendingRequests<Begun, A, E> {
     })
   }
 
-  /** The request is in effect. */
+  /** Records that the request is under way. */
   begin(requestId: number, begun: Begun): void {
     const pending = this.byId.get(requestId)
     if (pending !== undefined) pending.begun = begun
@@ -241,7 +240,7 @@ class PendingRequests<Begun, A, E> {
     if (pending !== undefined) Deferred.doneUnsafe(pending.outcome, outcome)
   }
 
-  /** Ends the requests for which `outcomeOf` returns an outcome. */
+  /** Completes the requests for which `outcomeOf` returns an outcome. */
   endWhere(outcomeOf: (begun: Begun | undefined) => Effect.Effect<A, E | Refusal> | undefined): void {
     for (const [requestId, { begun }] of Array.from(this.byId)) {
       const outcome = outcomeOf(begun)

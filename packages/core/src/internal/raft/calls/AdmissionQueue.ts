@@ -1,15 +1,9 @@
 /**
- * The queue in which calls wait for a resource that is busy. A call that waits here has had no effect, so it can be dropped
- * when its caller leaves, and refused with certainty.
+ * A queue of calls that are waiting for a busy resource. A waiting call has had no effect yet, so it can safely be refused, or dropped when its caller leaves.
  *
- * Calls are served in the order of their arrival, however long the queue is, as long as their callers wait for the answers.
- * When more calls arrive than can be served, that order is the worst: the wait grows until it is as long as the callers'
- * timeout, and then each call starts just before its caller gives up. So each caller who gives up near the front passes a few
- * turns to the newest calls, which can still be answered in time. This is known as adaptive LIFO.
+ * While callers wait for their answers, calls are served in FIFO order, however long the queue is. But when calls arrive faster than they can be served, FIFO is the worst order: the wait grows until it reaches the callers' timeout, and then each call starts just before its caller gives up. So whenever a caller near the front gives up, the next few turns go to the newest calls, which can still be answered in time. This is known as adaptive LIFO.
  *
- * The queue cannot know who is patient, so the calls that are passed over stay. One that has outlasted the others twice over makes
- * their losses stop counting, and so gets its turn. Only in a *flood*, when thousands wait and hundreds give up, are new calls refused
- * at once, because keeping them until their callers leave would cost more than serving the others.
+ * The queue does not know the callers' deadlines, so calls that are passed over stay queued. Once such a call has waited twice as long as the callers who give up, they no longer trigger LIFO, and the call gets its turn. New calls are refused immediately only in a *flood*, when thousands are waiting and hundreds give up. Holding them until their callers leave would then cost more than serving the others.
  */
 
 /**
@@ -27,16 +21,16 @@ export interface Place<A> {
   newer: Place<A> | undefined
 }
 
-/** A caller who leaves sooner than this says nothing about the queue. */
+/** A caller who leaves sooner than this is not a sign of overload. */
 const minTimeoutMillis = 100
 
-/** With this many turns for each lost call, at most a fifth of the turns go to callers who are about to leave. */
+/** With this many LIFO turns per abandoned call, at most a fifth of the turns go to callers who are about to leave. */
 const turnsPerLoss = 4
 
-/** It is a flood when so many turns are saved up. Then only half as many new calls may wait. */
+/** A flood starts when this many LIFO turns have accumulated. During a flood, only half as many new calls may wait. */
 const floodTurns = 512
 
-/** A flood ends when all callers have left, or this long after the last refusal. Its own refusals can't keep it going for longer than the second time. */
+/** A flood ends when all callers have left, or `floodQuietMillis` after the last refusal. Refusals extend it by at most `maxFloodMillis`, or it could sustain itself forever. */
 const [floodQuietMillis, maxFloodMillis] = [1000, 10_000]
 
 /**
@@ -53,16 +47,16 @@ export class AdmissionQueue<A> {
   oldest: Place<A> | undefined
   private newest: Place<A> | undefined
   private turnsOfNewest = 0
-  /** `newCalls` are the waiting calls that have arrived during the flood. */
+  /** `newCalls` counts the waiting calls that arrived during the flood. */
   private readonly flood = { untilMillis: Number.NEGATIVE_INFINITY, latestMillis: 0, newCalls: 0 }
   private readonly onDropped: ((waitedMillis: number, call: A) => void) | undefined
 
-  /** `onDropped` is for the operator: it hears of each waiting call whose caller has left because the queue was too long. */
+  /** `onDropped` is for monitoring: it is called for each waiting call whose caller gave up because the queue was too long. */
   constructor(onDropped?: (waitedMillis: number, call: A) => void) {
     this.onDropped = onDropped
   }
 
-  /** Whether a new call should be refused, because there is a flood, and enough recent calls wait for the next turns. */
+  /** Whether to refuse a new call: there is a flood, and enough recent calls are already waiting to fill the next turns. */
   refusesNew(nowMillis: number): boolean {
     const { flood } = this
     if (nowMillis >= flood.untilMillis || flood.newCalls < floodTurns / 2) return false
@@ -80,7 +74,7 @@ export class AdmissionQueue<A> {
     return place
   }
 
-  /** Removes the call that is next, in order to start it. */
+  /** Removes the next call, so that the owner can start it. */
   take(): Place<A> | undefined {
     const place = this.turnsOfNewest > 0 ? this.newest : this.oldest
     if (this.turnsOfNewest > 0) {
@@ -91,7 +85,7 @@ export class AdmissionQueue<A> {
     return place
   }
 
-  /** Removes a call without a conclusion about its caller's timeout. Returns `false` if it does not wait any more. */
+  /** Removes a call without counting it as a timeout. Returns `false` if it was no longer waiting. */
   remove(place: Place<A>): boolean {
     const { isWaiting, newer, older } = place
     if (!isWaiting) return false
@@ -107,7 +101,7 @@ export class AdmissionQueue<A> {
     return true
   }
 
-  /** The caller has given up, while its call waited or after it was taken. Returns `true` if it waited, and is now removed. */
+  /** Records that the caller gave up, before or after its call was taken. If the call was still waiting, removes it and returns `true`. */
   abandon(place: Place<A>, nowMillis: number): boolean {
     const waitedMillis = nowMillis - place.arrivedMillis
     const longestMillis = nowMillis - (this.oldest?.arrivedMillis ?? Number.NEGATIVE_INFINITY)
@@ -136,7 +130,7 @@ export class AdmissionQueue<A> {
     return expired
   }
 
-  /** So few turns are saved up that the order is back to normal soon after the last loss. */
+  /** LIFO turns are capped, so that the queue returns to FIFO soon after callers stop giving up. */
   private passTurns(losses: number): void {
     const maxTurns = Math.floor(this.size / turnsPerLoss)
     this.turnsOfNewest = Math.min(maxTurns, this.turnsOfNewest + losses * turnsPerLoss)

@@ -1,8 +1,7 @@
 /**
- * Runs a call at the leader: this node, another one, or none for a while.
+ * Runs a call on the leader, which may be this node or another one. If there is no leader, waits for one.
  *
- * A call that fails with `NotLeader` is retried at the current leader until the request timeout. Every other error ends
- * the call at once: after `OutcomeUnknown` a command could take effect twice, and after `Overloaded` a retry would add
+ * A call that fails with `NotLeader` is retried at the current leader until the request timeout. Any other error fails the call immediately: after `OutcomeUnknown` a command could take effect twice, and after `Overloaded` a retry would add
  * to the load.
  */
 import * as Deferred from "effect/Deferred"
@@ -16,7 +15,7 @@ import type { NodeId } from "../model/NodeId.ts"
 import type { AnnouncedStatus } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
 
-/** What these calls need to know about their node. `Failure` are the reasons of Raft and of its application. */
+/** What these calls need to know about their node. `Failure` covers both Raft's reasons and the application's. */
 export interface ObservedNode<Failure = Reason> {
   /** The state as of the last turn. */
   readonly state: () => NodeState.NodeState
@@ -25,15 +24,14 @@ export interface ObservedNode<Failure = Reason> {
   /** Why the node has stopped; `undefined` while it runs. */
   readonly stopped: () => Failure | undefined
   /**
-   * Completes at the next change of the status after this call, or at `dueMillis` of the monotonic clock. Call it in the
-   * same step that has looked at the state; otherwise a change in between is missed.
+   * Completes at the next status change, or at `dueMillis` on the monotonic clock. Call it in the same step that read the state, or a change in between will be missed.
    */
   readonly nextStatus: (dueMillis: number) => Effect.Effect<void>
 }
 
 /**
  * Implements `nextStatus`. Thousands of calls may wait for a leader, and a subscription for each would block the event
- * loop at the next change (0.4 s for 16,000). So they share one, and those with the same deadline share a timer.
+ * loop at the next change (0.4 s for 16,000). So they share one subscription, and calls with the same deadline share a timer.
  */
 export const makeStatusWatch = (
   status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>,
@@ -58,7 +56,7 @@ export const makeStatusWatch = (
       runFork(Effect.map(timer, () => wake([due, woken])))
       return Deferred.await(woken)
     },
-    // Also when the node stops, which interrupts the timers.
+    // Wake the callers when the node stops too, because stopping interrupts the timers.
     run: Effect.ensuring(
       Stream.runForEach(SubscriptionRef.changes(status), () => wakeAll),
       wakeAll
@@ -89,15 +87,14 @@ export const atLeader = <A, Failure>(
         : Effect.catchIf(attempt(leader, state.currentTerm), isNotLeader, () => tryLater(leader))
     })
 
-    /** The node `tried` does not lead: waits for another leader, or for a heartbeat interval. */
+    /** Called when `tried` turns out not to be the leader. Waits for a different leader, or for one heartbeat interval. */
     const tryLater = (tried: NodeId | null): Effect.Effect<A, Failure | NoLeader> => {
       const nowMillis = node.nowMillis()
       if (nowMillis >= deadlineMillis)
         return Effect.fail(new NoLeader({ waitedMillis: requestTimeoutMillis }))
       const leader = NodeState.leaderOf(node.state())
       if (node.stopped() !== undefined || (leader !== null && leader !== tried)) return tryNow
-      // A known leader refuses because it has stepped down or transfers its leadership, or it did not get the call
-      // because it is not connected or the queue to it is full. None of this lasts long.
+      // A known leader refuses a call if it has stepped down or is transferring leadership, and misses it if it is disconnected or its send queue is full. None of these lasts long.
       const retryMillis = leader === null ? deadlineMillis : nowMillis + heartbeatIntervalMillis
       return Effect.andThen(node.nextStatus(Math.min(deadlineMillis, retryMillis)), tryNow)
     }

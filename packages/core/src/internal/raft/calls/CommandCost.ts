@@ -1,9 +1,9 @@
-/** What the commands of one kind have recently cost this leader. That decides how many fit into its log, and whose turn it is. */
+/** The recent cost of one kind of command on this leader. It determines how many fit into the log, and which lane goes next. */
 
-/** The time to store and replicate a command is taken from its size, at this speed. */
+/** The assumed speed of storing and replicating a command, for estimating that time from its size. */
 const bytesPerMilli = 20_000
 
-/** A handler that seems to take longer has most likely met a pause of the process. */
+/** A handler that seems to take longer than this was most likely hit by a process pause. */
 const maxHandlerMillis = 500
 
 export class CommandCost {
@@ -11,7 +11,7 @@ export class CommandCost {
   readonly name: string
   /** The cluster or its leases depend on these commands, so they do not wait behind others (see `ProposalQueue`). */
   readonly hasOwnQueue: boolean
-  /** The time of a handler. Until one has run, it is taken to be slow. */
+  /** The handler's average running time. It is assumed to be slow until it has run once. */
   handlerMillis = 20
   private isMeasured = false
 
@@ -20,7 +20,7 @@ export class CommandCost {
     this.hasOwnQueue = hasOwnQueue
   }
 
-  /** The average follows quickly: one slow handler must close the log's window, and a pause of the process must soon be forgotten. */
+  /** The average adapts quickly: one slow handler must close the log's window, and a process pause must soon be forgotten. */
   onHandled(tookMillis: number): void {
     const millis = Math.min(tookMillis, maxHandlerMillis)
     this.handlerMillis = this.isMeasured ? (3 * this.handlerMillis + millis) / 4 : millis

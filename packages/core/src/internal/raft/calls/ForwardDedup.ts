@@ -1,31 +1,31 @@
 /**
- * Detects copies of forwarded commands, so that a message that arrives twice is accepted only once.
+ * Detects duplicates of forwarded commands, so that a message that arrives twice is accepted only once.
  *
  * Only the leader of the term in the message accepts a command. A node leads a term at most once, and never again
  * after a restart, so this state does not have to survive a restart. A refusal lets the sender retry elsewhere, so a
- * command may only be refused if it was certainly not accepted before. Otherwise there is no reply, and the sender's
- * call ends with `OutcomeUnknown`.
+ * command may be refused only if it has definitely never been accepted. Otherwise there is no reply, and the sender's
+ * call fails with `OutcomeUnknown`.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import type { Term } from "../model/Term.ts"
 
 export type Decision =
-  /** It is new, and this node may accept it. */
+  /** The command is new, and this node may accept it. */
   | "Accept"
-  /** It was certainly never accepted by this node. */
+  /** This node has definitely never accepted the command. */
   | "Refuse"
-  /** It is a copy, or it is too old to decide. */
+  /** The command is a duplicate, or too old to tell. */
   | "Ignore"
 
-/** Out-of-order ids that are remembered for each run of a sender and each term. Older ones count as copies. */
+/** How many out-of-order ids are remembered per term for each run of a sender. Older ids count as duplicates. */
 const windowSize = 100_000
 
-/** The number of a sender's runs whose ids are remembered. All ids of earlier runs count as copies. */
+/** The number of a sender's runs whose ids are remembered. All ids from earlier runs count as duplicates. */
 const maxRuns = 4
 
 /**
  * Each run of a node numbers its commands from a random start below 2^45. So two runs have the same `runOf` only once in
- * 8192 restarts. A run that passes a multiple of 2^32 counts as two.
+ * 8192 restarts. A run that crosses a multiple of 2^32 counts as two.
  */
 const runOf = (id: number): number => Math.floor(id / 2 ** 32)
 
@@ -34,7 +34,7 @@ const maxTerms = 4
 
 export class ForwardDedup {
   private readonly accepted = new Map<Term, Map<NodeId, AcceptedIds>>()
-  /** Nothing is known about this term and earlier ones: this node may have led them and accepted commands. */
+  /** Nothing is known about this term or earlier ones: this node may have led them and accepted commands. */
   private forgottenUpTo: Term
 
   /** `startTerm` is the term in which the process started. */
@@ -79,7 +79,7 @@ export class ForwardDedup {
   }
 }
 
-/** The accepted ids of a sender. The ids of its runs are far apart, in any order. */
+/** The ids accepted from one sender. Ids from different runs are far apart, and in no particular order. */
 class AcceptedIds {
   private readonly runs = new Map<number, IdsOfRun>()
 
@@ -101,7 +101,7 @@ class AcceptedIds {
 
 /** A set of ids that arrive roughly in order: a range, and the ids outside it. */
 class IdsOfRun {
-  /** The range; empty at first. It only grows, also over ids that are too old to decide, so no accepted id is forgotten. */
+  /** The range, initially empty. It only ever grows, absorbing ids that are too old to tell, so no accepted id is forgotten. */
   private first = 0
   private last = -1
   private readonly outOfOrder = new Set<number>()
@@ -117,14 +117,14 @@ class IdsOfRun {
     while (this.outOfOrder.delete(this.last + 1)) this.last += 1
   }
 
-  /** From now on all ids count as copies. */
+  /** From now on, all ids count as duplicates. */
   close(): void {
     this.first = 0
     this.last = Number.POSITIVE_INFINITY
     this.outOfOrder.clear()
   }
 
-  /** The range passes the gap that a lost message has left. Otherwise the set would stay full, and this would run for each id. */
+  /** Extends the range across the gap left by a lost message. Otherwise the set would stay full, and this would run for every id. */
   private forgetOldest(): void {
     const [oldest] = this.outOfOrder
     this.outOfOrder.delete(oldest!)

@@ -2,8 +2,8 @@
  * Forwards commands to the leader, and handles commands that other nodes have forwarded.
  *
  * This is not part of consensus: the leader treats a forwarded command like one of its own clients' commands. If no
- * reply arrives, the command may or may not have reached the leader, so the call ends with `OutcomeUnknown`. When a caller
- * gives up, the leader is told, so that it can drop a command that still waits in front of its log.
+ * reply arrives, the command may or may not have reached the leader, so the call fails with `OutcomeUnknown`. When a caller
+ * gives up, the leader is told, so that it can drop a command that is still waiting for admission.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -30,13 +30,13 @@ import type { Applied, ExplainWait, ForwardingNode, Proposal } from "./Proposals
 
 /** What an application needs to provide so that commands can be forwarded. */
 export interface ForwardingApplication {
-  /** On the leader: checks and proposes a command of `from`, and waits for its encoded reply. `caller` is the span of that call. */
+  /** On the leader: checks and proposes a command forwarded by `from`, and waits for its encoded reply. `caller` is the span of that call. */
   readonly propose: (
     proposal: Proposal,
     from: NodeId,
     caller: Tracer.AnySpan | undefined
   ) => Effect.Effect<Applied<Uint8Array>, Reason>
-  /** Only the application knows all reasons, its own and those of Raft, so it encodes them. Neither function throws. */
+  /** The application encodes reasons, because only it knows both its own and Raft's. Neither function throws. */
   readonly encodeReason: (reason: Reason) => string
   readonly decodeReason: (text: string) => Reason
 }
@@ -100,19 +100,18 @@ export const make = (options: {
   readonly explainWait: ExplainWait
 }) => {
   const waiting = new PendingCalls<ForwardedCommand>(options.firstRequestId)
-  /** At the leader: the commands of each peer that have had to wait for the log, with the functions that drop them. */
+  /** On the leader: each peer's commands that had to wait for admission, with the functions that drop them. */
   const queued = new Map<NodeId, Map<number, () => void>>()
   /**
-   * When the leader has last answered the oldest command, or said that it still waits. No timeout begins before that: a leader
-   * that is working off its queue is slow, not dead, and it refuses what waits for too long itself.
+   * When the leader last answered the oldest command, or reported that it is still queued. Timeouts start no earlier than this: a leader that is working through its queue is slow, not dead, and will itself refuse commands that wait too long.
    */
   let progressMillis = Number.NEGATIVE_INFINITY
   let reportedMillis = Number.NEGATIVE_INFINITY
   let hasStopped = false
 
   /**
-   * Forwards a command to the leader of `term`, and waits for the outcome or the timeout. It must already lead in `term`: a
-   * candidate would refuse the command, but could accept a copy of the message after it has won.
+   * Forwards a command to the leader of `term`, and waits for the outcome or the timeout. That node must already be the leader in `term`: a
+   * candidate would refuse the command, but could accept a duplicate of the message after winning.
    */
   const forward: ForwardingNode["forward"] = Effect.fnUntraced(function* (
     leader,
@@ -120,14 +119,14 @@ export const make = (options: {
     { kind, machine, payload }
   ) {
     const outcome = yield* Deferred.make<Applied<Uint8Array>, Reason>()
-    // The caller may have been preempted since it looked at the node. Nothing would end its call now.
+    // The node may have stopped since the caller last checked, and then nothing would ever complete this call.
     if (hasStopped) return yield* notAccepted
-    // Registered first, because with a transport in memory the reply may arrive before `send` returns.
+    // Registered first, because with an in-memory transport the reply may arrive before `send` returns.
     const requestId = waiting.add({ leader, sentMillis: options.nowMillis(), outcome })
     const message: ForwardProposal = { _tag: "ForwardProposal", term, requestId, kind, machine, payload }
     const traceParent = Spans.toTraceParent(Spans.current())
     const isSent = options.send(leader, traceParent === undefined ? message : { ...message, traceParent })
-    // A message that was dropped before it was sent certainly had no effect.
+    // A message that was dropped before it was sent definitely had no effect.
     return yield* Effect.ensuring(
       isSent ? Deferred.await(outcome) : Effect.fail(notAccepted),
       Effect.sync(() => {
@@ -174,8 +173,7 @@ export const make = (options: {
     const [currentTerm, isLeader] = [options.currentTerm(), options.isLeader()]
     const decision = options.dedup.check({ from, requestId, term, currentTerm, isLeader })
     if (decision === "Ignore") return
-    // A refused command must stay refused. The sender may have become a member when a copy of the message arrives, so
-    // the membership is checked after the command was recorded.
+    // A refused command must stay refused. The sender may have become a member by the time a duplicate arrives, so membership is checked after the command has been recorded.
     if (decision === "Refuse" || !options.isMember(from)) return resolve(failed(notAccepted))
     return options.runFork(
       Effect.match(
@@ -206,13 +204,13 @@ export const make = (options: {
 
   return {
     forward,
-    /** Ends the calls for commands that were sent at `sinceMillis` or earlier. */
+    /** Times out the commands that were sent at `sinceMillis` or earlier. */
     expire: (sinceMillis: number) => {
       // The ids are in the order in which the commands were sent.
       if (progressMillis <= sinceMillis)
         waiting.takeWhile(({ sentMillis }) => sentMillis <= sinceMillis).forEach(failOverdue)
     },
-    /** When the timeout of the oldest pending command has begun. */
+    /** When the oldest pending command's timeout started. */
     oldestMillis: () => {
       const oldest = waiting.oldest()
       return oldest && Math.max(oldest.sentMillis, progressMillis)
@@ -221,11 +219,11 @@ export const make = (options: {
       if (message._tag === "ForwardProposal") onRequest(from, message, application)
       else if (message._tag === "ForwardAbandoned") onAbandoned(from, message.requestId)
       else if (message._tag === "ForwardReply") onReply(from, message, application)
-      // The caller of the named command may have left meanwhile. If an older one is missing there, its message was lost.
+      // The reported command's caller may have left by now. If we are waiting for an older command, a message was lost.
       else if (waiting.oldest()?.leader === from && message.requestId <= waiting.oldestId)
         progressMillis = options.nowMillis()
     },
-    /** At the leader, after each turn: now and then tells the followers that their commands still wait, so that they keep waiting too. */
+    /** Runs on the leader after each turn. Periodically tells followers that their commands are still queued, so that they keep waiting. */
     reportQueued: (nowMillis: number) => {
       if (nowMillis - reportedMillis < options.timeoutMillis / 3) return
       reportedMillis = nowMillis
@@ -238,28 +236,28 @@ export const make = (options: {
     /** The connection to a peer broke: the outcome of all commands that were forwarded to it is unknown. */
     onPeerLost: (peer: NodeId) => {
       waiting.takeWhere(({ leader }) => leader === peer).forEach(failUnknown)
-      // The peer does the same, and so waits for none of its commands any more.
+      // The peer does the same, so it is no longer waiting for any of its commands.
       for (const requestId of Array.from(queued.get(peer)?.keys() ?? [])) onAbandoned(peer, requestId)
     },
     /** `next` has replaced a silent leader: the outcome of all commands that were forwarded to others is unknown. */
     onFailover: (next: NodeId) => waiting.takeWhere(({ leader }) => leader !== next).forEach(failUnknown),
-    /** The node stops: ends all calls, and forwards no more commands. */
+    /** Called when the node stops: fails all calls, and stops forwarding. */
     failAll: () => {
       hasStopped = true
       waiting.takeWhile(() => true).forEach(failUnknown)
     },
-    /** The number of commands that wait for a reply. */
+    /** The number of commands awaiting a reply. */
     size: () => waiting.size
   }
 }
 
-/** Without it, the sender would wait for a reply that is too large for the transport. */
+/** Sent in place of a reply that is too large for the transport, so that the sender is not left waiting. */
 const withoutReply = ({ index, reply, term }: Applied<Uint8Array>): OutcomeUnknown => {
   const detail = `the leader applied the command, but could not send its reply of ${reply.byteLength} bytes`
   return new OutcomeUnknown({ index, term, detail })
 }
 
-/** The command is certainly not in the log, so the sender can try again. */
+/** The command is definitely not in the log, so the sender can try again. */
 const notAccepted = new NotLeader({ leader: null })
 
 const noReply = (leader: NodeId) =>

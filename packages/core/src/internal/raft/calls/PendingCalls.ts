@@ -1,14 +1,11 @@
 /**
  * A map from consecutive ids to pending calls, which are removed roughly in order.
  *
- * A `Map` that lives long and changes its keys all the time allocates a new table regularly, and each old table
- * references the next one. As soon as one of them is in V8's old generation, all later ones, with everything in them,
- * stay until the next major collection: about 1 KB for each operation, as measured. This class uses an array instead. A
- * call that stays long keeps 8 bytes for each later call; calls end in bounded time.
+ * A long-lived `Map` whose keys keep changing regularly allocates a new table, and each old table references the next. Once one of them reaches V8's old generation, all later tables and their contents survive until the next major collection: we measured about 1 KB per operation. This class uses an array instead. A long-running call retains 8 bytes for each later call, but every call ends in bounded time.
  */
 import * as Effect from "effect/Effect"
 
-/** Free places at the front are removed when there are at least this many, and they are half of the array. */
+/** Free places at the front are removed when there are at least this many, and they make up half of the array. */
 const slackPlaces = 512
 
 export class PendingCalls<A> {
@@ -54,7 +51,7 @@ export class PendingCalls<A> {
   take(id: number): A | undefined {
     const place = id - this.first
     // A negative index would be a property lookup by name, which takes a microsecond. After a restart this happens for
-    // every entry that is applied before the first one for which a caller waits.
+    // every entry that is applied before the first one that a caller is waiting for.
     if (place < this.head) return undefined
     const item = this.places[place]
     if (item === undefined) return undefined
@@ -74,7 +71,7 @@ export class PendingCalls<A> {
     return this.count === 0 ? undefined : this.places[this.head]
   }
 
-  /** Removes items from the lowest id on, up to the first for which `predicate` is false. */
+  /** Removes items in order of id, stopping at the first for which `predicate` is false. */
   takeWhile(predicate: (item: A) => boolean): Array<A> {
     const taken: Array<A> = []
     for (let item = this.oldest(); item !== undefined && predicate(item); item = this.oldest()) {
@@ -114,22 +111,22 @@ export class PendingCalls<A> {
 export interface TimedCalls {
   /** When the oldest pending call began, on the monotonic clock in milliseconds; `undefined` if there is none. */
   readonly oldestMillis: () => number | undefined
-  /** Ends all calls that began at `sinceMillis` or earlier. */
+  /** Times out all calls that began at `sinceMillis` or earlier. */
   readonly expire: (sinceMillis: number) => void
 }
 
-/** A timer that fires this late has waited for the process, and so may have the answers in its sockets. */
+/** If a timer fires this late, the process was paused or busy, and unread answers may be waiting in its sockets. */
 const lateMillis = 20
 
-/** The time to read those answers, which takes several turns of the event loop. */
+/** The time allowed for reading those answers, which takes several turns of the event loop. */
 const readingMillis = 50
 
 /**
- * Ends pending calls after the request timeout. One timer serves all calls, because a timer for each would cost more
+ * Fails pending calls after the request timeout. One timer serves all calls, because a timer for each would cost more
  * than most calls: the fiber sleeps until the oldest call expires. If there is none, it sleeps for a whole timeout,
  * since a new call cannot expire earlier.
  *
- * After a pause of the process, no call ends before the answers that arrived meanwhile have been read.
+ * After a process pause, no call times out until the answers that arrived during the pause have been read.
  */
 export const runTimeouts = Effect.fnUntraced(function* (options: {
   readonly timeoutMillis: number

@@ -1,10 +1,7 @@
 /**
- * The commands that wait at a leader: for room in its log (see `node/LogAdmission`), or in a queue of the application.
- * They have had no effect, so a command whose caller has left is dropped, and one that has waited for too long is refused.
+ * The commands that are waiting on a leader, either for room in its log (see `node/LogAdmission`) or in one of the application's queues. They have had no effect yet, so a command is dropped if its caller leaves, and refused if it waits too long.
  *
- * Ordinary commands share one *lane*. Each kind of timer and of renewal has its own, because a rush must not cost the
- * leases of those who are already there. The lanes in which commands wait get equal shares of the leader's time
- * (fair queuing), so a lane that needs less than its share never grows, and none can starve another.
+ * Ordinary commands share one *lane*. Each kind of timer and renewal has its own, so that a load spike does not cost existing clients their leases. Non-empty lanes get equal shares of the leader's time (fair queuing), so a lane that needs less than its share never grows, and no lane can starve another.
  */
 import type { Reason } from "../errors/Reason.ts"
 import { NotLeader, Overloaded } from "../errors/Unavailable.ts"
@@ -21,19 +18,19 @@ export interface QueueingNode {
   readonly config: ResolvedConfig
   readonly nowMillis: () => number
   readonly countRefusals: CountRefusals
-  /** Fails proposals that are not in the log. With `cause`, the warning says why they have waited. */
+  /** Fails proposals that are not in the log. With `cause`, the warning says why they had to wait. */
   readonly refuse: (proposals: ReadonlyArray<PendingProposal>, reason: Reason, cause?: () => string) => void
-  /** Why the log does not advance, unless its entries are simply too many. */
+  /** Explains why the log is not advancing, if the cause is something other than too many entries. */
   readonly describeBlockedLog: () => string | undefined
 }
 
-/** A call waits for one request timeout in a queue that stands still, and for this many in one that moves. */
+/** A call waits for up to one request timeout if its queue is stalled, and for up to this many if it is moving. */
 export const maxWaitTimeouts = 4
 
-/** The answer for a remote caller that has given up. Nobody reads it, but the protocol has an answer for each request. */
+/** The answer for a remote caller that has given up. Nobody reads it, but the protocol requires an answer to every request. */
 export const callerGaveUp = new Overloaded({ bound: "callerTimeout", limit: 0 })
 
-/** An error costs more than the rest of a refusal, so all queues share this one in a flood (see `AdmissionQueue`). */
+/** Creating an error is the most expensive part of a refusal, so all queues share this one in a flood (see `AdmissionQueue`). */
 export const flooded = new Overloaded({ kind: "Flood", bound: "flood", limit: 0 })
 
 /** Why the rules refused proposals. */
@@ -51,7 +48,7 @@ export const toRefusal = (reason: ProposalRefusal, state: NodeState.NodeState): 
 interface Lane {
   readonly queue: AdmissionQueue<PendingProposal>
   bytes: number
-  /** The work that this lane was given. The lane with the least is next. */
+  /** The work that this lane has been granted so far. The lane with the least goes next. */
   workMillis: number
 }
 
@@ -60,7 +57,7 @@ export class ProposalQueue implements TimedCalls {
   size = 0
   private readonly node: QueueingNode
   private readonly lanes = new Map<CommandCost | undefined, Lane>()
-  /** When the latest command was taken, its kind, and the work of its lane until then. */
+  /** When the latest command was taken, its kind, and its lane's `workMillis` at that time. */
   private movedMillis = Number.NEGATIVE_INFINITY
   private lastCost: CommandCost | undefined
   private workMillis = 0
@@ -79,12 +76,12 @@ export class ProposalQueue implements TimedCalls {
       return new Overloaded({ bound: "maxQueuedRequests", limit: config.maxQueuedRequests })
     const arrivedMillis = nowMillis()
     if (lane.queue.refusesNew(arrivedMillis)) return flooded
-    // A lane does not save up the turns that it has not needed.
+    // An idle lane does not build up credit.
     lane.workMillis = Math.max(lane.workMillis, this.workMillis)
     const place = lane.queue.add(proposal, arrivedMillis)
     this.size += 1
     lane.bytes += proposal.payload.byteLength
-    // A call counts as lost only once, however often its client says so.
+    // A call counts as abandoned only once, however often its client says so.
     const abandon = () => {
       if (proposal.onAbandoned === undefined) return
       proposal.onAbandoned = undefined
@@ -95,7 +92,7 @@ export class ProposalQueue implements TimedCalls {
     return undefined
   }
 
-  /** Removes the command that is next. */
+  /** Removes the next command. */
   take(nowMillis: number): PendingProposal | undefined {
     let next: Lane | undefined
     for (const lane of this.lanes.values())

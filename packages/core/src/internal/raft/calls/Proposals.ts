@@ -19,10 +19,10 @@ import type { CommandCost } from "./CommandCost.ts"
 import { Durations } from "../trace/Durations.ts"
 import { PendingCalls, type TimedCalls } from "./PendingCalls.ts"
 
-/** A new entry, with what the node has learned when it checked the entry. */
+/** A new entry, together with what the node learned while checking it. */
 export interface CheckedEntry extends NewEntry {
   readonly decoded?: DecodedCommand | undefined
-  /** Shared by the commands of one kind. All entries without it share one. */
+  /** Shared by all commands of one kind. Entries that omit it share a default. */
   readonly cost?: CommandCost | undefined
   /**
    * For a caller in another process, who cannot interrupt a fiber here. Called if the entry has to wait, with a function to
@@ -31,9 +31,9 @@ export interface CheckedEntry extends NewEntry {
   readonly onWait?: ((abandon: () => void) => void) | undefined
 }
 
-/** A command as the application has decoded it, which saves the leader a second decoding. */
+/** The command as decoded by the application, so that the leader need not decode it twice. */
 export interface DecodedCommand {
-  /** `undefined` once it was used, or dropped to bound memory. */
+  /** `undefined` once it has been used, or dropped to bound memory. */
   command: unknown
 }
 
@@ -43,33 +43,32 @@ export interface Proposal extends CheckedEntry {
   readonly machine: MachineId
 }
 
-/** The result of a proposal. `reply` is what `Application.apply` has returned. Raft itself does not need to know its type. */
+/** The result of a proposal. `reply` is what `Application.apply` returned. Raft itself does not need to know its type. */
 export interface Applied<Reply = unknown> extends EntryId {
   readonly reply: Reply
 }
 
 export type Outcome<Reply = unknown, Failure = Reason> = Exit.Exit<Applied<Reply>, Failure>
 
-/** An entry that is proposed. Besides commands, the application may propose kinds of its own. */
+/** A proposed entry. Besides commands, the application may propose kinds of its own. */
 export interface PendingProposal extends CheckedEntry {
   readonly cost: CommandCost
-  /** What it was expected to cost when it was admitted to the log. */
+  /** Its estimated cost at the time it was admitted to the log. */
   workMillis: number
-  /** With "Appended", the call ends without a reply when the entry is in this leader's log. */
+  /** With "Appended", the call returns without a reply as soon as the entry is in this leader's log. */
   readonly until: "Appended" | "Applied"
-  /** It is also done when the caller does not wait any more. */
+  /** Also completed when the caller stops waiting. */
   readonly outcome: Deferred.Deferred<Applied, Reason>
   /** Known as soon as the entry is in this leader's log. */
   index: LogIndex.LogIndex | undefined
-  /** Set if it has had to wait. Tells its queue that the caller has given up. */
+  /** Set if the proposal had to wait. Tells its queue that the caller has given up. */
   onAbandoned?: (() => void) | undefined
 }
 
 /** A node that accepts proposals. */
 export interface ProposingNode<Reply = unknown, Failure = Reason> {
   /**
-   * Proposes an entry on this node and waits. Interruption drops an entry that still waits in front of the log; any other
-   * may still be applied. `caller` is the caller's span.
+   * Proposes an entry on this node and waits. Interruption drops an entry that is still waiting for admission; an admitted entry may still be applied. `caller` is the caller's span.
    */
   readonly propose: (entry: CheckedEntry, caller?: Tracer.AnySpan) => Effect.Effect<Applied<Reply>, Failure>
 }
@@ -99,7 +98,7 @@ export const propose = <Reply, Failure>(
       : node.forward(leader, term, proposal)
   )
 
-/** Adds to the failure of a write that has waited for too long what the application knows about the cause. */
+/** Adds what the application knows about the cause to the error of a write that waited too long. */
 export type ExplainWait = (reason: Reason) => Reason
 
 /** What the proposals of one turn have in common. One object for all of them saves memory. */
@@ -122,7 +121,7 @@ export class AppendedProposals implements TimedCalls {
 
   /** See `RaftMetrics.proposalSeconds`. */
   readonly durations = new Durations()
-  /** How long it will take to apply them, also those whose callers have left. */
+  /** The estimated time to apply the pending proposals, including those whose callers have left. */
   workMillis = 0
   private readonly explainWait: ExplainWait
 
@@ -146,7 +145,7 @@ export class AppendedProposals implements TimedCalls {
     })
   }
 
-  /** Answers those of the added proposals that wait only until they are in the log. They stay here, so that their outcomes are counted. */
+  /** Answers the proposals whose callers only wait for the append. The proposals stay here, so that their outcomes are counted. */
   answerSubmitted(proposals: ReadonlyArray<PendingProposal>, term: Term): void {
     for (const { index, outcome, until } of proposals) {
       if (until === "Appended" && index !== undefined)
@@ -160,8 +159,7 @@ export class AppendedProposals implements TimedCalls {
   }
 
   /**
-   * Waits for the proposals of one turn, and reports each outcome with the proposal's position in the array. An outcome waits
-   * for no other, because commands may pass each other in front of the log. Nothing else may await these proposals.
+   * Waits for the proposals of one turn, and reports each outcome with the proposal's position in the array. Outcomes are reported independently, because commands may overtake each other in the admission queue. Nothing else may await these proposals.
    */
   awaitEach(
     proposals: ReadonlyArray<PendingProposal>,
@@ -174,7 +172,7 @@ export class AppendedProposals implements TimedCalls {
         if (outcome.effect === undefined) return true
         // A proposal is always completed with an Exit.
         report(position, outcome.effect as Outcome)
-        // The proposal lives until the last of its turn has ended, and must not keep a large reply for that long.
+        // The proposal lives until all others from its turn have completed, and must not retain a large reply for that long.
         outcome.effect = Effect.interrupt
         return false
       })
@@ -195,7 +193,7 @@ export class AppendedProposals implements TimedCalls {
       return Effect.flatMap(pending.length > 1 ? Effect.andThen(next, Effect.yieldNow) : next, awaitNext)
     }
     return Effect.onInterrupt(awaitNext(), () => {
-      // A node that stops completes its proposals, and interrupts this fiber before it runs again.
+      // A stopping node completes its proposals, and interrupts this fiber before it runs again.
       reportDone()
       return Effect.forEach(pending, (position) => this.abandon(proposals[position]!), { discard: true })
     })
@@ -276,7 +274,7 @@ export class AppendedProposals implements TimedCalls {
       )
   }
 
-  /** The node stops. A caller of `start` still gets its position, because an error would say that its entry is not in the log. */
+  /** Called when the node stops. A caller of `start` still gets its position, because an error would imply that its entry is not in the log. */
   failAll(): void {
     for (const appended of this.byIndex.takeWhile(() => true)) {
       this.answerSubmitted([appended.proposal], appended.turn.term)

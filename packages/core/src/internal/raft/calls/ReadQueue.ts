@@ -1,6 +1,5 @@
 /**
- * The reads of callers that wait for a time slice, because other reads keep the node busy. They follow the same rule as
- * commands (see `AdmissionQueue`).
+ * Reads that are waiting for a time slice because other reads are keeping the node busy. They are queued in the same way as commands (see `AdmissionQueue`).
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -58,9 +57,9 @@ export const make = (
   })
 
   return {
-    /** Runs `work` in a time slice, unless it has to wait for too long. */
+    /** Runs `work` in a time slice, unless it has to wait too long. */
     run: <A>(work: () => A): Effect.Effect<A, Overloaded> => slices.run(work, wait),
-    /** Whether reads wait for so long that their callers may give up. */
+    /** Whether reads are waiting so long that their callers may give up. */
     isLong: () => queue.size > 0 && nowMillis() - queue.oldest!.arrivedMillis >= longWaitMillis
   }
 }

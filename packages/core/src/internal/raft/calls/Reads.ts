@@ -1,5 +1,5 @@
 /**
- * Reads of the state machine's state by callers on this node.
+ * Reads from the state machine by callers on this node.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -17,8 +17,7 @@ export interface Options {
 }
 
 /**
- * While the application postpones an entry: the highest read index at which the applied state may still answer the queries of a
- * machine. By default that is the machine of the entry, which also decides whether the node counts as lagging.
+ * While the application is postponing an entry, returns the highest read index for which the applied state can still answer a machine's queries. The default is the postponed entry's machine, which also determines whether the node counts as lagging.
  */
 export type ReadableIndex = (machine?: MachineId) => number
 
@@ -32,8 +31,7 @@ export interface ReadingNode<Failure = Reason> extends ObservedNode<Failure> {
   /** Waits until the applied state is recent enough for a linearizable read, and returns the read index. */
   readonly confirmRead: (options: Options) => Effect.Effect<LogIndex, Failure | NotLeader>
   /**
-   * Calls `f`, which reads the applied state: at once, or in a later time slice if other reads have used up this one. Fails if
-   * the node has stopped, or with what `check` returns just before.
+   * Calls `f`, which reads the applied state, either immediately or in a later time slice if other reads have used up this one. Fails if the node has stopped, or if `check`, which runs just before `f`, returns a failure.
    */
   readonly readApplied: <A>(f: () => A, check?: Check<Failure>) => Effect.Effect<A, Failure>
 }
@@ -57,7 +55,7 @@ export const read = <A, Failure extends Reason>(
     })
   })
 
-/** Retries a read until the request timeout of its first attempt. */
+/** Retries a read until the request timeout, measured from the first attempt. */
 export const confirmAtNextLeader = <Failure>(
   node: Omit<ReadingNode<Failure>, "readApplied">,
   options: Options,
@@ -79,7 +77,7 @@ interface PendingRead {
   readonly confirmed: Deferred.Deferred<LogIndex, ReadFailure | NotLeader>
 }
 
-/** Reads that a quorum has confirmed, and that wait until the entry at `readIndex` is applied. */
+/** Reads that a quorum has confirmed, waiting for the entry at `readIndex` to be applied. */
 interface ConfirmedReads {
   readonly readIndex: LogIndex
   readonly readIds: ReadonlyArray<number>

@@ -1,9 +1,7 @@
 /**
- * The snapshots of a node with an `OnDiskStateMachine`. Its own are *marks*: they have no bytes, and only say how far the engine has
- * flushed. So a compaction copies nothing.
+ * Snapshots for a node with an `OnDiskStateMachine`. The node's own snapshots are *marks*: they hold no data, and only record how far the engine has flushed. So compaction copies nothing.
  *
- * A follower that needs more gets an export. A transfer needs the size in advance and may go back to any offset, and a stream offers
- * neither. So both ends keep the export in their snapshot store for a while, as an ordinary snapshot, until a mark replaces it.
+ * A follower that needs compacted entries gets an export. A transfer must know the size in advance and be able to rewind to any offset, and a stream allows neither. So both ends keep the export in their snapshot store as an ordinary snapshot, until a mark replaces it.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -21,7 +19,7 @@ import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Engine } from "./Engine.ts"
 import { toIoFailed } from "./Position.ts"
 
-/** Writes a stream of any chunks, and commits. */
+/** Writes a stream of chunks of any size, then commits. */
 export const writeAll = <E, R>(writer: SnapshotWriter, bytes: Stream.Stream<Uint8Array, E, R>) =>
   Stream.runForEach(bytes, (chunk) =>
     chunk instanceof Uint8Array
@@ -36,7 +34,7 @@ export const writeAll = <E, R>(writer: SnapshotWriter, bytes: Stream.Stream<Uint
 const offsetsIn = (sizeBytes: number): ReadonlyArray<number> =>
   Array.from({ length: Math.ceil(sizeBytes / chunkBytes) }, (_, at) => at * chunkBytes)
 
-/** Copies, because the bytes of a store must not be modified. */
+/** Copies each chunk, because a store's bytes must not be modified. */
 const readAll = ({ read, sizeBytes }: SnapshotReader): Stream.Stream<Uint8Array, StorageError> =>
   Stream.mapEffect(Stream.fromIterable(offsetsIn(sizeBytes), { chunkSize: 1 }), (offset) =>
     Effect.map(read(offset, chunkBytes), (bytes) => new Uint8Array(bytes))
@@ -48,7 +46,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   /** The store has only one writer for a node's own snapshots. */
   const writing = Semaphore.makeUnsafe(1)
 
-  /** The size of the state is not known. This one keeps the largest window of the log for followers that are behind. */
+  /** The state's real size is unknown, so a mark claims the size that retains the most log for lagging followers. */
   const toMark = ({ isExport: _, ...meta }: SnapshotMeta): SnapshotMeta => ({
     ...meta,
     id: `${node.owner.nodeId}-${meta.lastIndex}-mark`,
@@ -59,7 +57,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   const writeMark = (meta: SnapshotMeta) =>
     Effect.scoped(Effect.flatMap(openMark(meta), ({ commit }) => commit))
 
-  /** A copy that stays only takes space, until the next mark replaces it. */
+  /** A leftover copy is harmless: it only takes up space until the next mark replaces it. */
   const removeCopy = (meta: SnapshotMeta) =>
     Effect.catch(writeMark(meta), ({ message }) =>
       Effect.logWarning(`A copy of the state stays in the directory until the next snapshot: ${message}`)
@@ -76,7 +74,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
     return { ...meta, isExport: true }
   }
 
-  /** No mark is written during an export, so the log grows. Beyond its bound, the peer would need the next copy anyway. */
+  /** No mark is written during an export, so the log grows. Once it exceeds its limit, the peer would need another copy anyway. */
   const overtaken = Effect.sleep(config.electionTimeoutMillis).pipe(
     Effect.repeat({ while: () => Compaction.mayHoldLog(node.state()) }),
     Effect.andThen(Effect.fail(toIoFailed("export", "more was written before its end than the log can keep")))
@@ -86,7 +84,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   const spool = Effect.gen(function* () {
     const exporting = yield* Scope.fork(yield* Effect.scope)
     const { bytes, description: meta } = yield* Scope.provide(engine.export(describeState), exporting)
-    // After a power failure, a node whose engine is behind the stored copy would install its own export.
+    // Without this flush, a power failure could leave the engine behind the stored copy, and the node would install its own export.
     yield* engine.flush
     return yield* Effect.flatMap(snapshots.writer({ meta, purpose: "Take" }), (writer) =>
       Effect.raceFirst(writeAll(writer, bytes), overtaken)
@@ -111,7 +109,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
       )
     }),
 
-    /** Gives the engine a stored copy, unless it has that state already, and removes the copy. */
+    /** Installs a stored copy, unless the engine already has that state, and then removes the copy. */
     install: Effect.fnUntraced(function* (reader: SnapshotReader) {
       const { meta } = reader
       if (meta.onDiskBytes !== undefined) return
@@ -119,7 +117,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
       yield* writing.withPermit(removeCopy(meta))
     }),
 
-    /** For `Application.copyForPeer`. It ends in the background, because the actor must not wait for an engine that hangs. */
+    /** For `Application.copyForPeer`. Cleanup runs in the background, because the actor must not wait for a hung engine. */
     copyForPeer: Effect.gen(function* () {
       yield* applier.appliedBeyond(node.state().snapshot!.lastIndex - 1)
       const scope = yield* Effect.acquireRelease(Scope.fork(supervisor.scope), (own) =>

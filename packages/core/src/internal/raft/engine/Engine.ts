@@ -1,6 +1,5 @@
 /**
- * Keeps the promises that the port `OnDiskStateMachine` makes to its implementer: one call at a time, and neither a read nor an export
- * while an install replaces the data. A call that fails stops the node, except for an export.
+ * Enforces the guarantees that the `OnDiskStateMachine` port gives its implementer: one call at a time, and no reads or exports while an install is replacing the data. Any failed call other than an export stops the node.
  */
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
@@ -29,7 +28,7 @@ export const make = Effect.fnUntraced(function* (
   machine: OnDiskStateMachine["Service"],
   startIndex: LogIndex.LogIndex | undefined
 ) {
-  /** The last entry that the state has. It may be one batch ahead of the applier. */
+  /** The index of the last entry applied to the engine. It may be one batch ahead of the applier. */
   let index = startIndex ?? LogIndex.zero
   const calling = Semaphore.makeUnsafe(1)
   let callBeganMillis: number | undefined
@@ -50,7 +49,7 @@ export const make = Effect.fnUntraced(function* (
       }).pipe(Effect.ensuring(Effect.sync(() => (callBeganMillis = undefined))))
     )
 
-  /** A call that has failed keeps its permit, so no other follows it. */
+  /** A failed call keeps its permit, so no other call can follow it. */
   const orStop = <A>(name: string, atIndex: LogIndex.LogIndex, call: () => Effect.Effect<A, unknown>) =>
     Effect.catchCause(Effect.suspend(call), (cause) => {
       const error = Cause.squash(cause)
@@ -64,7 +63,7 @@ export const make = Effect.fnUntraced(function* (
       return Effect.andThen(Deferred.fail(failed, reason), Effect.never)
     })
 
-  /** An interrupted call may leave a promise running, which the next call would overlap. So only the node's stop interrupts one. */
+  /** An interrupted call may leave a promise running, which the next call would overlap. So calls are interrupted only when the node stops. */
   const detached = <A, E>(call: Effect.Effect<A, E>) =>
     Effect.flatMap(Effect.forkIn(call, supervisor.scope), Fiber.join)
 
@@ -83,7 +82,7 @@ export const make = Effect.fnUntraced(function* (
     )
   const flushNow = Effect.suspend(() => orStop("flush", index, () => machine.flush))
 
-  /** Runs `read` unless the data is being replaced, and keeps an install waiting until it has ended. */
+  /** Runs `read` unless the data is being replaced, and blocks installs until the read has finished. */
   const reading = <A, E, R, E2>(read: Effect.Effect<A, E, R>, refuse: () => Effect.Effect<never, E2>) =>
     Effect.acquireUseRelease(
       Effect.sync(() => !isReplacing && ++readers > 0),
@@ -96,17 +95,17 @@ export const make = Effect.fnUntraced(function* (
 
   return {
     index: () => index,
-    /** For how long the current call has been running; 0 if there is none. */
+    /** How long the current call has been running; 0 if there is none. */
     callMillis: () => (callBeganMillis === undefined ? 0 : nowMillis() - callBeganMillis),
     reading,
 
-    /** Only the applier calls it. `commands` are those among the entries up to `lastIndex`. */
+    /** Called only by the applier. `commands` holds the commands among the entries up to `lastIndex`. */
     apply: (lastIndex: LogIndex.LogIndex, commands: ReadonlyArray<Uint8Array>) =>
       oneAtATime(() => applyUpTo(lastIndex, commands)),
 
     flush: detached(oneAtATime(() => flushNow)),
 
-    /** Only the applier calls it. The position is stored after a flush, so that it cannot reach the disk before the data. */
+    /** Called only by the applier. The position is stored after a flush, so that it cannot reach the disk before the data. */
     install: Effect.fnUntraced(function* (
       lastIndex: LogIndex.LogIndex,
       bytes: Stream.Stream<Uint8Array, StorageError>
@@ -125,7 +124,7 @@ export const make = Effect.fnUntraced(function* (
       isReplacing = false
     }),
 
-    /** Pins the state until the Scope closes. `describe` runs while no command is applied, so it sees the index of that state. */
+    /** Pins the state until the Scope closes. `describe` runs while no command is being applied, so it sees the index of that state. */
     export: Effect.fnUntraced(function* <A>(describe: () => A) {
       const scope = yield* Scope.fork(exports)
       const ofEngine = yield* forkGuarded(scope)
@@ -160,7 +159,7 @@ export const make = Effect.fnUntraced(function* (
 
 const isNoBytes = (value: unknown): boolean => !(value instanceof Uint8Array)
 
-/** A Scope for the engine's export, which closes with `parent`. A finalizer that fails must not stop one leader after another. */
+/** A Scope for the engine's export, which closes with `parent`. A failing finalizer is only logged, or it would take down one leader after another. */
 const forkGuarded = (parent: Scope.Scope) => {
   const scope = Scope.makeUnsafe()
   const close = (exit: Exit.Exit<unknown, unknown>) =>

@@ -1,9 +1,7 @@
 /**
  * The `Application` for an `OnDiskStateMachine`.
  *
- * Raft's applier is synchronous and the engine is not. So the engine runs one batch ahead: before each batch of the applier it gets the
- * next entries, and the applier then only hands out the results. No caller and no read is answered before the write. The engine never
- * passes this node's durable log, so one that is ahead of its log at a start has the wrong log.
+ * Raft's applier is synchronous and the engine is not, so the engine runs one batch ahead: it applies the next entries first, and the applier then only hands out the results. No command or read is answered before the engine's write. The engine never gets ahead of this node's durable log, so an engine that is ahead at startup has been paired with the wrong log.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -21,12 +19,11 @@ import type { Turn } from "../trace/RaftTrace.ts"
 import * as Copies from "./Copies.ts"
 import type { Engine } from "./Engine.ts"
 
-/** A lone command counts with at most this time, so that the log's window lets a batch of several form. */
+/** Caps the cost recorded for a single-command batch, so that the log's window stays wide enough for larger batches to form. */
 const loneCommandMillis = 20
 
 /**
- * What one more command costs the engine. The applier's own measurement would be that of a lookup. The fixed time of a call, such as an
- * fsync, does not count: it would close the log's window, although larger batches are the cure for it.
+ * The engine's marginal cost per command. The applier's own measurement would only time a lookup. A call's fixed overhead, such as an fsync, is excluded: it would close the log's window, when the remedy is larger batches.
  */
 export class EngineCost extends CommandCost {
   private fixedMillis = 0
@@ -45,7 +42,7 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
   const copies = Copies.make(raft, engine)
   const turned = Latch.makeUnsafe(false)
   const handOverIfStalled = makeHandover(raft, engine)
-  /** The results of the engine's last batch that the applier has not handed out yet, the next one last. */
+  /** The results of the engine's last batch that the applier has not handed out yet, in reverse order. */
   let results: Array<Uint8Array> = []
 
   const applyAhead = (message: ApplyMessage): Effect.Effect<void> => {
@@ -66,7 +63,7 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
       results = replies.toReversed()
     })
   }
-  /** The end of the engine's batch ends that of the applier, which then continues with the same message. */
+  /** Ends the applier's batch where the engine's batch ends. The applier then continues with the same message. */
   let notYet: NotYet | undefined
 
   return {
@@ -102,7 +99,7 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
   }
 }
 
-/** The commands among the entries after `index`. They are copied into one buffer, which is much cheaper than one for each. */
+/** The commands among the entries after `index`. They are copied into one buffer, which is much cheaper than a buffer per command. */
 const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: number) => {
   const end = LogIndex.LogIndex.make(Math.min(maxIndex, index + maxBatchEntries))
   const payloads: Array<Uint8Array> = []
@@ -124,7 +121,7 @@ const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: num
   return { commands, lastIndex }
 }
 
-/** A handover no longer counts for the backoff after this time. */
+/** The handover backoff is reset after this long without a handover. */
 const forgetMillis = 600_000
 
 /** Transfers the leadership when the engine hangs (see `Replay.successorOfStalled`). Call it after each turn of a leader. */

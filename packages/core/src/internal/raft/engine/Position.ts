@@ -1,8 +1,7 @@
 /**
  * The position that an `OnDiskStateMachine` stores with each write, and the check that a state and a log belong together.
  *
- * A position names the store as well as the index, or another node's database with a plausible index would be accepted. It does not
- * name the cluster, which a recovery changes.
+ * A position identifies the store as well as the index; otherwise another node's database with a plausible index would be accepted. It does not identify the cluster, because a recovery changes the cluster's id.
  */
 import * as Effect from "effect/Effect"
 import { InvalidOptions } from "../../../RaftConfig.ts"
@@ -21,7 +20,7 @@ const parse = (position: unknown) => {
   return index === undefined ? undefined : { storeId, index: LogIndex.LogIndex.make(Number(index)) }
 }
 
-/** The error for a call of the state machine whose failure does not stop the node. */
+/** The error for a failed state machine call that does not stop the node. */
 export const toIoFailed = (operation: string, cause: unknown): StorageError =>
   cause instanceof StorageError
     ? cause
@@ -36,8 +35,8 @@ const refuse = (cause: string, cure: string) =>
   new InvalidOptions({ option: "directory", detail: `${cause}; nothing was changed. ${cure}. ${rebuild}` })
 
 /**
- * The index up to which the state has the log of this store, or `undefined` if the stored snapshot must be installed first. Fails if
- * the two do not belong together.
+ * Returns the index up to which the state reflects this store's log, or `undefined` if the stored snapshot must be installed first. Fails if
+ * the state and the log do not belong together.
  */
 export const find = Effect.fnUntraced(function* (
   machine: OnDiskStateMachine["Service"],
@@ -50,7 +49,7 @@ export const find = Effect.fnUntraced(function* (
   const position = parse(stored)
   const index = position?.storeId === identity?.storeId ? position?.index : undefined
 
-  // An interrupted install may have left anything, so the database says nothing about whose it is.
+  // An interrupted install can leave the database in any state, so its contents do not tell us who owns it.
   if (snapshot?.["isExport"] === true) {
     if ((index ?? 0) < snapshot.lastIndex) return undefined
   } else if (snapshot !== undefined && snapshot.onDiskBytes === undefined)

@@ -1,10 +1,10 @@
-/** The reasons of a failed change of the members or of the leader. */
+/** The reasons why a membership change or a leadership transfer can fail. */
 import * as Schema from "effect/Schema"
 import { describe, MembershipRejection } from "../model/Membership.ts"
 import { NodeId } from "../model/NodeId.ts"
 import { type Outcome, Temporary } from "./Reason.ts"
 
-/** The tags of the rejections that soon end by themselves. */
+/** The tags of the rejections that soon clear up on their own. */
 export const temporaryRejections: ReadonlySet<string> = new Set<MembershipRejection["_tag"]>([
   "NothingCommittedYet",
   "ChangeInFlight",
@@ -40,7 +40,7 @@ export class TransferFailed extends Temporary<TransferFailed>()("TransferFailed"
   detail: Schema.String,
   /** The transfer was not refused, so the leader may have changed or may still change: `outcome` is "unknown". */
   hasBegun: Schema.optionalKey(Schema.Boolean),
-  /** It was refused because another transfer is in progress, or because no successor is in contact at the moment. */
+  /** The transfer was refused because another one is in progress, or because no successor is currently reachable. */
   isTemporary: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {

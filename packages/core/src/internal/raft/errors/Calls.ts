@@ -1,10 +1,10 @@
-/** The reasons that lie in a call itself: its input, or what the application has made of it. */
+/** Failures caused by the call itself: by its input, or by how the application handled it. */
 import * as Schema from "effect/Schema"
 import { LogIndex } from "../model/LogIndex.ts"
 import { Invalid, type Outcome, Permanent } from "./Reason.ts"
 
 /**
- * An argument of a method has the wrong type or an invalid value, such as a name that is not a node id.
+ * A method argument has the wrong type or an invalid value, such as a name that is not a node id.
  *
  * @category errors
  * @since 0.1.0
@@ -34,8 +34,7 @@ export class CommandTooLarge extends Invalid<CommandTooLarge>()("CommandTooLarge
 }
 
 /**
- * The command was committed, but its handler threw, exceeded a limit or returned no valid result, and the state is unchanged. With
- * `isApplied` the command took effect, but its reply is missing, does not match the schema, or was too large to be kept.
+ * The command was committed, but its handler threw, exceeded a limit or returned an invalid result, and the state is unchanged. If `isApplied` is true, the command took effect, but its reply is missing, does not match the schema, or was too large to be kept.
  *
  * @category errors
  * @since 0.1.0
@@ -44,7 +43,7 @@ export class CommandFailed extends Permanent<CommandFailed>()("CommandFailed", {
   index: LogIndex,
   isApplied: Schema.Boolean,
   detail: Schema.String,
-  /** Present if the command has exceeded a limit on its time, its rows or its bytes. */
+  /** Present if the command exceeded a time, row or byte limit. */
   isOverLimit: Schema.optionalKey(Schema.Boolean),
   /** Present if this is the retry of a command whose reply was too large to be kept. */
   isReplyDropped: Schema.optionalKey(Schema.Boolean)

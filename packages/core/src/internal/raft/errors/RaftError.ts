@@ -1,11 +1,10 @@
-/** The error of all calls, and the groups into which it sorts the specific reasons. */
+/** The error that all calls fail with, and the groups into which it sorts specific reasons. */
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import { isStop, type Outcome, type Reason, type Stop } from "./Reason.ts"
 
 /**
- * One reason that stands for several which a caller treats alike. `cause` is the specific one, and `message`, `outcome` and
- * `isRetryable` are those of the cause.
+ * A group of reasons that callers handle in the same way. `cause` is the specific reason, and supplies `message`, `outcome` and `isRetryable`.
  *
  * @category errors
  * @since 0.1.0
@@ -14,7 +13,7 @@ export class ReasonGroup<Cause extends Reason<string>> extends Data.Error<{
   readonly _tag: Cause["group"]
   readonly cause: Cause
 }> {
-  /** A group is in no further group. */
+  /** Groups are not nested. */
   declare readonly group: undefined
 
   override get name(): string {
@@ -41,14 +40,14 @@ export class ReasonGroup<Cause extends Reason<string>> extends Data.Error<{
  * @since 0.1.0
  */
 export class RaftError<R extends Reason> extends Data.TaggedError("RaftError")<{ readonly reason: R }> {
-  /** What has happened. Tell the reasons apart by `_tag`. */
+  /** What went wrong. Tell the reasons apart by `_tag`. */
   declare readonly reason: R
 
   override get message(): string {
     return this.reason.message
   }
 
-  /** What a handler has thrown, with its stack trace. Only in the process that has run it; it is never sent to another. */
+  /** The value that a handler threw, with its stack trace. Available only in the process that ran the handler; it is never sent to another. */
   override get cause(): unknown {
     return specificOf<Reason>(this.reason).cause
   }
@@ -59,7 +58,7 @@ export class RaftError<R extends Reason> extends Data.TaggedError("RaftError")<{
   }
 
   /**
-   * Whether the same call may succeed later or at another node. That does not make a retry safe: if `outcome` is "unknown",
+   * Whether the same call may succeed later or on another node. That does not make a retry safe: if `outcome` is "unknown",
    * retry a command only with the `idempotencyKey` of its first attempt, or it may be applied twice.
    */
   get isRetryable(): boolean {
@@ -85,8 +84,7 @@ export const toRaftError = <A, R extends Reason>(
 ): Effect.Effect<A, RaftError<R>> => Effect.mapErrorEager(call, fromReason<R>)
 
 /**
- * `toRaftError` for a proposal. The compiler cannot check its reasons, because proposals also carry those of the
- * application. A reason that is not listed becomes a defect, so the fuzzer and every test that meets it fail.
+ * `toRaftError` for a proposal. The compiler cannot check its reasons, because proposals also carry the application's reasons. An unlisted reason becomes a defect, which fails the fuzzer and any test that hits it.
  */
 export const assertReasons = <R extends Reason>(
   classes: ReadonlyArray<new (...args: never) => CauseOf<R>>
@@ -103,8 +101,7 @@ type CauseOf<R extends Reason> = NoInfer<Specific<R>> | Stop
 type Specific<R> = R extends ReasonGroup<infer Cause> ? Cause : R
 
 /**
- * The `cause` of a reason that is a group, and any other reason itself. Use it to tell all situations apart in one `switch`, or
- * to label a metric.
+ * Returns the `cause` if the reason is a group, and otherwise the reason itself. Use it to distinguish all cases in one `switch`, or to label a metric.
  *
  * @category functions
  * @since 0.1.0

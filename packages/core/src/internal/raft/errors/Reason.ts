@@ -1,8 +1,7 @@
 /**
  * What all reasons of a `RaftError` have in common, and their base classes.
  *
- * Inside a node and on the wire, a failure is one specific reason, such as `StorageFailure`. Raft defines only those that it
- * creates itself, and carries those of its application without looking at them. `RaftError.ts` sorts them into groups for a caller.
+ * Inside a node and on the wire, a failure is one specific reason, such as `StorageFailure`. Raft defines only the reasons that it creates itself, and passes the application's through without inspecting them. `RaftError.ts` sorts them into groups for a caller.
  */
 import type { YieldableError } from "effect/Cause"
 import * as Predicate from "effect/Predicate"
@@ -19,13 +18,13 @@ export type Outcome = "none" | "unknown"
 export interface Traits<Group> {
   /** Whether the command may have taken effect. */
   readonly outcome: Outcome
-  /** Whether the same call may succeed later or at another node. */
+  /** Whether the same call may succeed later or on another node. */
   readonly isRetryable: boolean
-  /** The tag of the reason whose `cause` this one is, if a caller treats it like several others. */
+  /** The tag of the group that wraps this reason as its `cause`, if it belongs to one. */
   readonly group: Group
 }
 
-/** Why a call has failed or a node has stopped: a reason of Raft's, or of its application's. */
+/** Why a call failed or a node stopped. Both Raft and its application define reasons. */
 export interface Reason<Group = string | undefined> extends Traits<Group> {
   readonly _tag: string
   readonly message: string
@@ -39,8 +38,7 @@ type Class<Self, Tag extends string, Fields extends Schema.Struct.Fields, Group>
 >
 
 /**
- * Creates a base class that is used like `Schema.TaggedError`. Its reasons say that the call had no effect, so one for which that
- * is not certain must override `outcome`.
+ * Creates a base class that is used like `Schema.TaggedError`. By default a reason claims that the call had no effect, so a subclass that cannot guarantee this must override `outcome`.
  */
 export const makeBase =
   <const Group extends string | undefined>(
@@ -61,7 +59,7 @@ export const makeBase =
     return Base
   }
 
-/** The same call may succeed later or at another node. */
+/** The same call may succeed later or on another node. */
 export const Temporary = makeBase(undefined, { isRetryable: true })
 
 /** The same call would fail again. */

@@ -1,4 +1,4 @@
-/** Why Raft stops a node. Its calls end with that reason. */
+/** The reasons why Raft stops a node. The node's calls fail with the same reason. */
 import * as Schema from "effect/Schema"
 import { hasSteps, replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
 import { LogIndex } from "../model/LogIndex.ts"
@@ -61,7 +61,7 @@ export class MachineFailure extends Stop<MachineFailure>()("MachineFailure", {
 }
 
 /**
- * The node stopped because another process runs with its id, for example on a copy of its directory.
+ * The node stopped because another process is running with its id, for example on a copy of its directory.
  *
  * @category errors
  * @since 0.1.0
@@ -102,7 +102,7 @@ export class InvariantBroken extends Stop<InvariantBroken>()("InvariantBroken", 
   }
 }
 
-/** All of them. An application may stop its node with a `Stop` of its own. */
+/** All of Raft's reasons for stopping. An application may also stop its node with a `Stop` of its own. */
 export const raftStops = [
   ShuttingDown,
   StorageFailure,

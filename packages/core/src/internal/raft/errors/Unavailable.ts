@@ -1,4 +1,4 @@
-/** The reasons of a call that the cluster could not serve at that moment. */
+/** The reasons why a cluster may be temporarily unable to serve a call. */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { LogIndex } from "../model/LogIndex.ts"
@@ -27,8 +27,7 @@ export class NotLeader extends Temporary<NotLeader>()("NotLeader", {
 }
 
 /**
- * No leader accepted the call within `waitedMillis`. It had no effect. A stream ends with it when its node has had no
- * contact with a leader for that time.
+ * No leader accepted the call within `waitedMillis`. The call had no effect. A stream fails with this reason when its node has had no contact with a leader for that long.
  *
  * @category errors
  * @since 0.1.0
@@ -44,17 +43,16 @@ export class NoLeader extends Temporary<NoLeader>()("NoLeader", {
 }
 
 /**
- * A stream has ended because its node has contact with a leader, but has not applied what was committed four election
- * timeouts ago. Continue at another node, or later. `ready` also fails with it while the node is being rebuilt.
+ * A stream ended because its node, although in contact with a leader, has not applied entries that were committed four election timeouts ago. Resume on another node, or later. `ready` also fails with this reason while the node is being rebuilt.
  *
  * @category errors
  * @since 0.1.0
  */
 export class Lagging extends Temporary<Lagging>()("Lagging", {
   appliedIndex: Schema.Natural,
-  /** The commit index of the leader. */
+  /** The leader's commit index. */
   commitIndex: Schema.Natural,
-  /** Why the node is not ready, if that is not its lag. */
+  /** Why the node is not ready, if the cause is something other than lag. */
   detail: Schema.optionalKey(Schema.String)
 }) {
   override get message() {
@@ -75,7 +73,7 @@ export class OutcomeUnknown extends Temporary<OutcomeUnknown>()("OutcomeUnknown"
   index: Schema.optionalKey(LogIndex),
   term: Schema.optionalKey(Term),
   detail: Schema.String,
-  /** The long work for which the command has waited. */
+  /** The long-running work that the command was waiting for. */
   maintenance: Schema.optionalKey(Maintenance)
 }) {
   override get message() {
@@ -90,7 +88,7 @@ export class OutcomeUnknown extends Temporary<OutcomeUnknown>()("OutcomeUnknown"
 }
 
 /**
- * The call has waited for too long behind others, or a limit was reached. It had no effect. Try again later.
+ * The call was queued for too long, or a limit was reached. The call had no effect. Try again later.
  *
  * @category errors
  * @since 0.1.0
@@ -98,12 +96,12 @@ export class OutcomeUnknown extends Temporary<OutcomeUnknown>()("OutcomeUnknown"
 export class Overloaded extends Temporary<Overloaded>()("Overloaded", {
   /**
    * - `QueueTimeout`: the call did not get its turn within `limit` milliseconds.
-   * - `Flood`: far more calls arrive than can be answered, so it was refused at once.
-   * - `Limit`: a limit that all callers share is reached. This is the default.
+   * - `Flood`: far more calls are arriving than can be answered, so this one was refused immediately.
+   * - `Limit`: a limit shared by all callers was reached. This is the default.
    * - `CallerQuota`: this caller has used up its own share, and others are served as usual.
    * - `Starved`: the host is so busy that a query got too little CPU time within `limit` milliseconds.
-   * - `DiskFull`: only the `limit` bytes that are reserved for the log are free on this node.
-   * - `Maintenance`: the cause is not the load. All writes wait for `maintenance`.
+   * - `DiskFull`: this node's only free space is the `limit` bytes reserved for the log.
+   * - `Maintenance`: load is not the cause. All writes are waiting for `maintenance` to finish.
    */
   kind: Schema.Literals([
     "QueueTimeout",
@@ -114,7 +112,7 @@ export class Overloaded extends Temporary<Overloaded>()("Overloaded", {
     "DiskFull",
     "Maintenance"
   ]).pipe(Schema.withConstructorDefault(Effect.succeed("Limit" as const))),
-  /** The name of the limit, for people and as the label of a metric. Decide by `kind`. */
+  /** The name of the limit, for messages and metric labels. In code, branch on `kind` instead. */
   bound: Schema.String,
   limit: Schema.Finite,
   maintenance: Schema.optionalKey(Maintenance)

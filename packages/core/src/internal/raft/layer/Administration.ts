@@ -26,7 +26,7 @@ import { validate } from "./Arguments.ts"
 type Refusal = ReasonGroup<InvalidArgument> | NotLeader | Overloaded
 
 /**
- * The status of a node, and what operators do with it. For code that takes either kind of node, use `RaftNode.Administration`.
+ * A node's status and administrative operations. For code that takes either kind of node, use `RaftNode.Administration`.
  *
  * @category models
  * @since 0.1.0
@@ -34,7 +34,7 @@ type Refusal = ReasonGroup<InvalidArgument> | NotLeader | Overloaded
 export interface Administration<Status = NodeStatus, Stopped extends Reason = NodeStopped> {
   readonly nodeId: string
   readonly groupId: string
-  /** The settings that code around a node must respect, with their defaults. */
+  /** The settings that code using the node must respect, with defaults filled in. */
   readonly config: {
     readonly electionTimeout: Duration.Duration
     readonly requestTimeout: Duration.Duration
@@ -44,16 +44,14 @@ export interface Administration<Status = NodeStatus, Stopped extends Reason = No
   /** The `attributes` that a peer sent when it connected, or this node's own. Empty if they are not known. */
   readonly attributesOf: (nodeId: string) => Readonly<Record<string, string>>
 
-  /** About how many bytes of the snapshot and the log a peer still lacks. Only the leader knows it. */
+  /** Roughly how many bytes of snapshot and log a peer is still missing. Only the leader knows this. */
   readonly missingBytesOf: (nodeId: string) => number | undefined
 
   /** The current status. */
   readonly status: Effect.Effect<Status>
 
   /**
-   * The status now, after every change of role, term, leader or membership, when a leadership transfer begins or
-   * ends, and on the leader when one of its `peers` becomes reachable or unreachable, or has a different store. A slow reader misses changes, but never the latest. The last status has the role `Shutdown`; then the stream
-   * ends, or fails like `failure`.
+   * Emits the current status, and then a new one whenever the role, term, leader or membership changes, or a leadership transfer begins or ends. A leader also emits one when any of its `peers` becomes reachable or unreachable, or reports a different store. A slow reader may miss changes, but never the latest. The last status has the role `Shutdown`; then the stream ends, or fails like `failure`.
    */
   readonly statusChanges: Stream.Stream<Status, RaftError<Stopped>>
 
@@ -61,11 +59,10 @@ export interface Administration<Status = NodeStatus, Stopped extends Reason = No
   readonly log: Effect.Effect<LogSummary.LogSummary>
 
   /**
-   * Changes the membership, through a joint configuration if one is needed (paper, section 6), and returns the new one
-   * when it is committed. Fails with `NotLeader` on other nodes, with `MembershipRejected` if nothing was changed, and with
-   * `OutcomeUnknown` if the leader steps down or the request times out first; then `status` shows the membership.
+   * Changes the membership, through a joint configuration if one is needed (paper, section 6), and returns the new membership once it is committed. Fails with `NotLeader` if this node is not the leader, with `MembershipRejected` if nothing was changed, and with
+   * `OutcomeUnknown` if the leader steps down or the request times out first; in that case, check the membership in `status`.
    *
-   * Interruption ends only the wait: the change may still complete.
+   * Interrupting the call only stops the wait: the change may still complete.
    */
   readonly changeMembership: (
     change: MembershipChange
@@ -73,15 +70,13 @@ export interface Administration<Status = NodeStatus, Stopped extends Reason = No
 
   /**
    * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader (thesis, section
-   * 3.10). Meanwhile the methods of state machines wait, and `start` fails with `NotLeader`. After an election timeout the call fails with
-   * `TransferFailed`.
-   * Succeeds at once if `to` is this leader. Fails with `NotLeader` on other nodes.
+   * 3.10). During the transfer, state machine calls wait, and `start` fails with `NotLeader`. Succeeds immediately if `to` is this leader. Fails with `TransferFailed` after an election timeout, and with `NotLeader` if this node is not the leader.
    */
   readonly transferLeadership: (options?: {
     readonly to?: string
   }) => Effect.Effect<string, RaftError<TransferFailed | Refusal | Stopped>>
 
-  /** Never succeeds. Fails when the node has stopped because of a failure, for example of its disk. */
+  /** Never succeeds. Fails when the node has stopped because of a failure, such as a disk error. */
   readonly failure: Effect.Effect<never, RaftError<Stopped>>
 
   /** @internal For `NodeRaft.launch`: the loggers and log settings that the node's layer was provided with. */
@@ -144,7 +139,7 @@ export const make = <Stopped extends Reason = NodeStopped>(
     status: Effect.sync(() => toStatus(Node.statusOf(state(), stopped() !== undefined))),
     statusChanges: SubscriptionRef.changes(node.status).pipe(
       Stream.takeUntil(({ role }) => role === "Shutdown"),
-      // A reader that is slow misses changes, but never the latest one.
+      // A slow reader may miss changes, but never the latest one.
       Stream.buffer({ capacity: 1, strategy: "sliding" }),
       Stream.onEnd(Effect.suspend(() => (stopped()?._tag === "ShuttingDown" ? Effect.void : failure))),
       Stream.map(toStatus)

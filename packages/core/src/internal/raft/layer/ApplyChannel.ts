@@ -3,7 +3,7 @@
  * restored snapshot to the user's service.
  *
  * The queue has no buffer, and the applier waits until each message is taken. So for the rest of the node, an entry is applied when
- * the service has read it, and a service that does not read meets the same limits as a slow state machine.
+ * the service has read it, and a service that stops reading hits the same limits as a slow state machine.
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -19,11 +19,10 @@ import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
 /**
  * What `applyCh` delivers. The bytes are your own copy.
  *
- * - `Command`: what some node has passed to `start`.
- * - `Internal`: an entry of Raft's own, which is the first entry of a new leader or a change of the members. It changes no state,
+ * - `Command`: the bytes that some node passed to `start`.
+ * - `Internal`: one of Raft's own entries, either a new leader's first entry or a membership change. It changes no state,
  *   but it counts as applied: `readIndex` may return its index, and it may have replaced your command.
- * - `Snapshot`: what some node has passed to `snapshot`. Replace your whole state with it. It stands for all indexes up to
- *   `index`, which are not delivered. `term` is that of the entry at `index`.
+ * - `Snapshot`: the bytes that some node passed to `snapshot`. Replace your whole state with them. The snapshot covers all entries up to `index`, so those are not delivered. `term` is the term of the entry at `index`.
  *
  * @category models
  * @since 0.1.0
@@ -41,7 +40,7 @@ export const make = Effect.gen(function* () {
 
   const deliver = (message: ApplyMsg): Effect.Effect<void> => {
     offeredIndex = message.index
-    // The offer fails when the node stops, which is about to interrupt the applier.
+    // The offer fails only if the node is stopping, in which case the applier is about to be interrupted.
     return Effect.flatMap(Queue.offer(queue, message), (isTaken) => (isTaken ? Effect.void : Effect.never))
   }
   const deliverBatch = () =>
@@ -50,7 +49,7 @@ export const make = Effect.gen(function* () {
   const application: Application = {
     apply: (entry) => void batch.push(entry),
     withBatch: (applyBatch) => Effect.flatMap(applyBatch, deliverBatch),
-    // The service gets a snapshot in one piece, so nothing is kept of one that still arrives.
+    // The service gets a snapshot in one piece, so chunks are not kept as they arrive.
     restore: ({ lastIndex: index, lastTerm: term }) => ({
       neededBytes: () => 0,
       add: constVoid,
@@ -68,15 +67,14 @@ export const make = Effect.gen(function* () {
     queue,
     application,
     /**
-     * The highest index that the service may have applied. It is computed from the messages that still wait, because a reader can
-     * go on before the applier learns that its message was taken.
+     * The highest index that the service may have applied. It is computed from the messages that are still waiting, because a reader can continue before the applier learns that its message was taken.
      */
     deliveredIndex: (): number =>
       offeredIndex - Queue.sizeUnsafe(queue) - (queue.state._tag === "Done" ? 0 : queue.state.offers.size)
   }
 })
 
-/** The payload is a view of the log, which the service must neither change nor keep in memory. */
+/** Copies the payload, because it is a view into the log, which the service must neither modify nor retain. */
 const toMessage = ({ index, kind, payload, term }: LogEntry): ApplyMsg =>
   kind === "Command"
     ? { _tag: "Command", index, term, command: new Uint8Array(payload) }

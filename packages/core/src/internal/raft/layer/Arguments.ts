@@ -1,7 +1,5 @@
 /**
- * Validates the arguments of public methods. Types do not protect a node from JavaScript, from a cast, or from a gateway that
- * passes on what it has received, and a turn of the actor trusts the values in its mailbox. So each method has a Schema for its
- * parameters, in their order. The fuzzer derives its calls from these Schemas.
+ * Validates the arguments of public methods. Types do not protect a node from plain JavaScript, a cast, or a gateway that passes on whatever it receives, and the actor trusts the values in its mailbox. So each method has a Schema that lists its parameters in order. The fuzzer derives its calls from these Schemas.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -19,7 +17,7 @@ export const administration = {
   })
 }
 
-/** The function returns a copy of the arguments, so that the caller cannot change them after the check. `method` is for the message. */
+/** The validator returns a copy of the arguments, so that the caller cannot change them after the check. `method` appears in the error message. */
 export const makeValidate =
   <Methods extends Record<string, Schema.ConstraintDecoder<object>>, E>(
     methods: Methods,

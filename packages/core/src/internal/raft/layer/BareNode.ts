@@ -1,4 +1,4 @@
-/** What `Raft` and `OnDiskRaft` share: a node of this floor alone, without state machines. They differ in their `Application`. */
+/** What `Raft` and `OnDiskRaft` share: a bare Raft node, without state machines. They differ in their `Application`. */
 import * as Effect from "effect/Effect"
 import * as Scope from "effect/Scope"
 import * as SubscriptionRef from "effect/SubscriptionRef"
@@ -18,7 +18,7 @@ import * as TransferOnShutdown from "./TransferOnShutdown.ts"
 
 export interface Kind<Found extends number | undefined, Reply, Methods> {
   readonly readsWaitUntil: Reads.ReadsWait
-  /** Refuses a store that does not fit the application. Returns an index that the application has applied, if it knows one. */
+  /** Refuses a store that does not match the application. Returns an index that the application has applied, if it knows one. */
   readonly checkStore: (recovered: RecoveredState) => Effect.Effect<Found, InvalidOptions | StorageError>
   readonly make: (
     raft: Raft.Raft,
@@ -48,7 +48,7 @@ export const start = Effect.fnUntraced(function* <Found extends number | undefin
     const raft = yield* Raft.make({ ...options, store, prepared, machines: [], readsWaitUntil }, supervisor)
     const { application, methods } = yield* Scope.provide(make(raft, found), supervisor.scope)
     yield* Raft.start(raft, application)
-    // The applier's own index includes the messages of its batch that a service has not taken yet.
+    // The applier's own index would include messages in the current batch that the service has not taken yet.
     const appliedIndex = () => SubscriptionRef.getUnsafe(raft.node.applied)
     const queued = () => raft.calls.admission.queue.size
     const metrics = { appliedIndex, snapshotBytes: raft.snapshotter.sizeBytes, queued }
@@ -61,7 +61,7 @@ export const start = Effect.fnUntraced(function* <Found extends number | undefin
 
 export const refuseDirectory = (detail: string) => new InvalidOptions({ option: "directory", detail })
 
-/** Whether `OnDiskRaft.seed` has begun to write the store, and not ended. */
+/** Whether `OnDiskRaft.seed` started writing the store but did not finish. */
 export const isSeeding = ({ identity }: RecoveredState): boolean => identity?.isSeeding === true
 
 const openStore = Effect.fnUntraced(function* ({ clusterName, groupId, nodeId }: StoreOwner) {
@@ -88,7 +88,7 @@ export const checkSize = (
   return bytes > maxBytes ? new CommandTooLarge({ bytes, maxBytes }) : undefined
 }
 
-/** The node as the calls see it that wait for a leader. */
+/** The view of a node that calls need in order to wait for a leader. */
 export const observe = ({ calls, node, statusWatch }: Raft.Raft) => ({
   state: node.state,
   nowMillis: node.nowMillis,

@@ -18,8 +18,7 @@ import type { Durations } from "../trace/Durations.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 
 /**
- * Adds the attributes of a node to all metrics that `start` and its fibers record. When the node that it has started is closed, they
- * are removed, because a process may open and close groups for as long as it runs.
+ * Adds a node's attributes to all metrics that `start` and its fibers record. The metrics are removed when the node closes, because a process may keep opening and closing groups for as long as it runs.
  */
 export const withAttributes = Effect.fnUntraced(function* <A, E, R>(
   { groupId: group, nodeId: node }: { readonly groupId: GroupId; readonly nodeId: NodeId },
@@ -43,7 +42,7 @@ export const withAttributes = Effect.fnUntraced(function* <A, E, R>(
   return started
 })
 
-/** Counts elections and changes of the leader until the Scope closes. */
+/** Counts elections and leader changes until the Scope closes. */
 const countElections = Effect.fnUntraced(function* (node: Node) {
   const counts = { started: 0, leaderChanges: 0 }
   let lastTerm = node.recovered.term
@@ -80,9 +79,9 @@ export const makeRegistry = Effect.gen(function* () {
   }
 })
 
-/** The number of calls that wait. */
+/** Counts the waiting calls. */
 export const countWaiting = ({ calls, node }: Raft, queued: number) => ({
-  /** Commands that wait in front of this leader's log. */
+  /** Commands waiting for admission to this leader's log. */
   queued,
   /** Proposals in this leader's log that are not applied yet. */
   proposals: node.proposals.size,
@@ -100,11 +99,11 @@ export interface Sources {
   readonly snapshotBytes: () => number
   /** The number of commands that wait in front of the log. */
   readonly queued: () => number
-  /** Default: whether Raft finds the node healthy. */
+  /** Default: whether Raft considers the node healthy. */
   readonly isServing?: () => boolean
 }
 
-/** Registers the metrics of Raft. Run it in a Scope that outlives the node, so that they also show a node that has failed. */
+/** Registers Raft's metrics. Run it in a Scope that outlives the node, so that they also show a node that has failed. */
 export const register = Effect.fnUntraced(function* (raft: Raft, sources: Sources) {
   const { node, peers } = raft
   const { health, nowMillis, proposals, state, supervisor } = node

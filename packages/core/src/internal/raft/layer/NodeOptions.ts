@@ -12,23 +12,23 @@ import { ClusterName, GroupId, NodeId } from "../model/NodeId.ts"
 import { raftSettings, type ResolvedConfig } from "../model/ResolvedConfig.ts"
 
 /**
- * The place of a node in its cluster.
+ * A node's identity and place in its cluster.
  *
  * @category options
  * @since 0.1.0
  */
 export interface Options {
-  /** 1 to 64 letters, digits, dots, dashes or underscores. One of `members`, unless the node joins a cluster. */
+  /** 1 to 64 letters, digits, dots, dashes or underscores. Must be one of `members`, unless the node is joining a cluster. */
   readonly nodeId: string
   /**
-   * The first voters of a new cluster, with the addresses at which their peers reach them. Must be the same on every
-   * node. Once the cluster exists, its log determines the members, and this option only their current addresses.
+   * The initial voters of a new cluster, with the addresses at which their peers reach them. Must be the same on every
+   * node. Once the cluster exists, its log determines the members, and this option only supplies their current addresses.
    */
   readonly members?: Readonly<Record<string, string>> | undefined
-  /** The current address of this node for its peers. Default: from `members`, or else from the log. */
+  /** The address at which peers can currently reach this node. Default: from `members`, or else from the log. */
   readonly address?: string | undefined
   /**
-   * Instead of `members`: the node waits until the leader of a cluster to which it was added sends it the log. Until
+   * Set this instead of `members` to join an existing cluster. The node waits until it has been added and the leader sends it the log. Until
    * then it serves no requests and starts no elections.
    */
   readonly join?: boolean | undefined
@@ -37,13 +37,11 @@ export interface Options {
   /** The name of the Raft group, if a process runs several. Must be the same on every node. Default: "default". */
   readonly groupId?: string | undefined
   /**
-   * The id of the voter that should lead this group. Give every member the same value. Another leader transfers its
-   * leadership to it (thesis, section 3.10) when it has kept up with the log for five election timeouts; repeated
-   * attempts wait longer. After an explicit transfer the new leader stays, until the preferred one has been disconnected
+   * The id of the voter that should lead this group. Give every member the same value. Once that voter has kept up with the log for five election timeouts, any other leader transfers leadership to it (thesis, section 3.10); repeated attempts back off. After an explicit transfer, the new leader stays until the preferred one has been disconnected
    * or has fallen behind. Default: none, and a leader stays until it fails.
    */
   readonly preferredLeader?: string | undefined
-  /** Information for the peers of this node, such as the URL of its HTTP API. They read it with `attributesOf`. */
+  /** Information for this node's peers, such as the URL of its HTTP API. They read it with `attributesOf`. */
   readonly attributes?: Readonly<Record<string, string>> | undefined
   /** Timeouts and limits. The other settings of `RaftConfig` concern state machines. */
   readonly config?: Config | undefined
@@ -67,7 +65,7 @@ export type Config = Pick<
 
 export type NumericConfig = (typeof ResolvedConfig)["~type.make.in"]
 
-/** The options of a node, after the durations and sizes in its `config` were converted to numbers. */
+/** A node's options, with the durations and sizes in `config` converted to numbers. */
 export interface NumericOptions extends Omit<Options, "config"> {
   readonly config?: NumericConfig
 }
@@ -86,7 +84,7 @@ export const schema = OptionSchema.struct<Options>()({
   config: Schema.optional(config)
 })
 
-/** Checks that decoded options fit together, and fills in the defaults. */
+/** Checks that decoded options are consistent, and fills in the defaults. */
 export const check = Effect.fnUntraced(function* <Resolved>(
   options: NumericOptions,
   resolve: (config: NumericConfig) => Effect.Effect<Resolved, SchemaIssue.Issue>

@@ -1,4 +1,4 @@
-/** The public `OnDiskRaft` service: a node of this floor alone, whose application is a storage engine of the user's (see `engine`). */
+/** The public `OnDiskRaft` service: a bare Raft node whose application is the user's storage engine (see `engine`). */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Random from "effect/Random"
@@ -38,7 +38,7 @@ import * as BareNode from "./BareNode.ts"
 import * as NodeOptions from "./NodeOptions.ts"
 
 /**
- * Why `propose` has no result. `error.outcome` says whether the command may have been applied.
+ * Why `propose` failed. `error.outcome` says whether the command may have been applied.
  *
  * @category errors
  * @since 0.1.0
@@ -51,7 +51,7 @@ export type ProposeReason =
   | NodeStopped
 
 /**
- * Why `read` has not run its effect.
+ * Why `read` did not run its effect.
  *
  * @category errors
  * @since 0.1.0
@@ -59,13 +59,13 @@ export type ProposeReason =
 export type ReadReason = NoLeader | Lagging | Overloaded | ReasonGroup<InvalidArgument> | NodeStopped
 
 /**
- * The place of a node in its cluster, as for `Raft.layer`.
+ * A node's identity and place in its cluster, as for `Raft.layer`.
  *
  * @category options
  * @since 0.1.0
  */
 export interface Options extends Omit<NodeOptions.Options, "config"> {
-  /** Timeouts and limits. A snapshot of this node is only a `flush`, after which the log is compacted. */
+  /** Timeouts and limits. On this kind of node, a snapshot is just a `flush`, after which the log is compacted. */
   readonly config?:
     | (NodeOptions.Config & Pick<RaftConfig, "snapshotEveryBytes" | "snapshotEveryEntries">)
     | undefined
@@ -120,7 +120,7 @@ const makePropose = (raft: Raft, cost: EngineApplication.EngineCost) => {
   const proposeHere = calls.propose as Proposals.ProposingNode<Uint8Array>["propose"]
   const node = { ...BareNode.observe(raft), propose: proposeHere, forward: calls.forwarder.forward }
 
-  /** The command is not copied. The log makes the copy that counts, so a caller who changes it too early garbles only that command. */
+  /** The command is not copied here. The log makes the authoritative copy, so a caller who modifies the buffer too early corrupts only that command. */
   const submit = (payload: Uint8Array): Effect.Effect<Uint8Array, Reason> => {
     const tooLarge = BareNode.checkSize(raft, payload)
     return tooLarge === undefined
@@ -193,8 +193,8 @@ const makeRead = (raft: Raft, engine: Engine.Engine) => {
 }
 
 /**
- * Stores a copy as the first snapshot of a cluster whose only voter is this node, which installs it when it starts. The other members
- * are learners, so they join on empty directories.
+ * Stores a copy as the first snapshot of a cluster whose only voter is this node. The node installs it at startup. The other members
+ * are learners, so they join with empty directories.
  */
 export const seed = Effect.fnUntraced(function* <E, R>(
   given: NodeOptions.NumericOptions,
@@ -214,7 +214,7 @@ export const seed = Effect.fnUntraced(function* <E, R>(
       "it has the data of a node; nothing was changed. Seed an empty or a new directory"
     )
 
-  // Until the copy is complete, a node would take the directory for an empty one, and begin an empty cluster.
+  // Without this flag, a node would mistake a partly seeded directory for an empty one, and start an empty cluster.
   const identity = { ...(yield* newStore), machines: [] }
   yield* store.saveIdentity({ ...identity, isSeeding: true })
   const base = { index: LogIndex.LogIndex.make(1), term: Term.next(Term.zero) }

@@ -1,5 +1,5 @@
 /**
- * The public `Raft` service: a node of this floor alone, whose application is a queue that the user reads (see ApplyChannel).
+ * The public `Raft` service: a bare Raft node whose application is a queue that the user reads (see ApplyChannel).
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -19,7 +19,7 @@ import * as BareNode from "./BareNode.ts"
 import type * as NodeOptions from "./NodeOptions.ts"
 
 /**
- * Why the method `start` has not appended a command.
+ * Why `start` did not append a command.
  *
  * @category errors
  * @since 0.1.0
@@ -31,7 +31,7 @@ export type StartReason =
   | NodeStopped
 
 /**
- * Why `snapshot` has not taken a snapshot.
+ * Why `snapshot` did not take a snapshot.
  *
  * @category errors
  * @since 0.1.0
@@ -39,7 +39,7 @@ export type StartReason =
 export type SnapshotReason = ReasonGroup<InvalidArgument> | NodeStopped
 
 /**
- * Why `readIndex` has no index.
+ * Why `readIndex` failed.
  *
  * @category errors
  * @since 0.1.0
@@ -88,7 +88,7 @@ const makeStart = (raft: Raft.Raft) => (given: Uint8Array) =>
   })
 
 const makeSnapshot = ({ node, snapshotter }: Raft.Raft, deliveredIndex: () => number) => {
-  /** The index of the last snapshot that was handed in, which may not be durable yet. */
+  /** The index of the last snapshot that the service supplied, which may not be durable yet. */
   let savedIndex = LogIndex.zero
 
   const save = (index: LogIndex.LogIndex, chunks: ReadonlyArray<Uint8Array>): InvalidArgument | undefined => {

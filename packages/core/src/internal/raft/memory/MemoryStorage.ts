@@ -1,5 +1,5 @@
 /**
- * A `RaftStorage` in memory, for applications that may lose their data: demos, caches, tests.
+ * An in-memory `RaftStorage`, for applications that can afford to lose their data: demos, caches, tests.
  *
  * The data exists as long as the layer, so a node that is closed and opened again finds its log. It is lost when the
  * process exits. Operations never fail. `testing/disk/MemoryDisk` simulates crashes and failures.
@@ -101,7 +101,7 @@ const locationOf = ({ clusterName, groupId, nodeId }: StoreOwner): string =>
   `memory:${clusterName}/${groupId}/${nodeId}`
 
 /**
- * A new storage each time the layer is built.
+ * Creates new, empty storage each time the layer is built.
  *
  * @category layers
  * @since 0.1.0
@@ -129,8 +129,7 @@ export interface StoredBytes {
 export const emptyStore = (): StoredBytes => ({ newest: undefined, parts: new Map() })
 
 /**
- * Decides when changes become durable: immediately for `MemoryStorage`, later or never for the simulated disk of
- * tests.
+ * Decides when changes become durable: immediately for `MemoryStorage`, later or never for the simulated disk in tests.
  */
 export interface Disk {
   /** Fails if the store must not be used any more. */

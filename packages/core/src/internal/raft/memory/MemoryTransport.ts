@@ -1,11 +1,11 @@
 /**
- * A transport within one process.
+ * An in-process transport.
  *
  * Nodes of the same cluster and group that use the same transport can reach each other. A {@link Delivery} determines
  * what happens to a message: the default one delivers it immediately; the one for tests
  * (`testing/network/MemoryNetwork`) delays, loses, duplicates and reorders messages.
  *
- * With immediate delivery, the receiver's handler runs within `send`, and a reply that it sends at once arrives before
+ * With immediate delivery, the receiver's handler runs within `send`, and a reply that it sends synchronously arrives before
  * `send` returns.
  */
 import type * as Context from "effect/Context"
@@ -42,24 +42,24 @@ export interface MemoryPeer {
   isOpen: boolean
   /** The nodes to which it is connected. */
   readonly connected: Set<MemoryPeer>
-  /** Logs why this node refuses a peer, unless it has last refused that peer for the same reason. */
+  /** Logs why this node refuses a peer, unless its previous refusal of that peer had the same reason. */
   readonly logRefusal: (peer: NodeId, detail: string) => void
 }
 
 /** Delivers messages between nodes. */
 export interface Delivery {
-  /** Delivers a message later or now; `false` if it will certainly not arrive. */
+  /** Delivers a message, now or later. Returns `false` if it will definitely not arrive. */
   readonly carry: (from: MemoryPeer, to: NodeId, message: RaftMessage) => boolean
   /** A node was opened. It is already in its group. */
   readonly opened: (peer: MemoryPeer) => void
-  /** A node has a different set of peers. */
+  /** A node's set of peers has changed. */
   readonly peersChanged?: (peer: MemoryPeer) => void
   /** A node was closed. It is no longer in its group. */
   readonly closed: (peer: MemoryPeer) => void
 }
 
 /**
- * Whether one of two nodes has the other as a peer. As with sockets, one side connects and both can send, so a node can
+ * Whether either of two nodes has the other as a peer. As with sockets, one side connects and both can send, so a node can
  * answer a leader that it does not know yet.
  */
 export const linked = (from: MemoryPeer, to: MemoryPeer): boolean =>
@@ -68,7 +68,7 @@ export const linked = (from: MemoryPeer, to: MemoryPeer): boolean =>
 /** Connects two nodes if they are not connected yet. Returns whether they are connected afterwards. */
 export const connect = (one: MemoryPeer, other: MemoryPeer): boolean => {
   if (one.connected.has(other)) return true
-  // Before the introductions, because a node may send a new introduction immediately.
+  // Connect before the introductions, because a node may send a new introduction immediately.
   one.connected.add(other)
   other.connected.add(one)
   const refusals = [introduce(one, other), introduce(other, one)]

@@ -48,6 +48,6 @@ export const run = Effect.fnUntraced(function* (
   }
 }, Effect.scoped)
 
-/** The last index of a leader's snapshot that the turn has installed. */
+/** The last index of the leader's snapshot, if the turn installed one. */
 const installedIndex = (actions: ReadonlyArray<Action>): LogIndex | undefined =>
   actions.findLast((action) => action._tag === "RestoreMachine")?.snapshot.lastIndex

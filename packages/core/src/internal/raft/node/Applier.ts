@@ -1,9 +1,9 @@
 /**
  * The applier: the fiber that takes committed entries from `applyCh`, applies them to the state machine in order, and
- * completes the Deferreds of their callers (paper, section 5.3: "when the entry has been safely replicated, the leader
+ * completes their callers' Deferreds (paper, section 5.3: "when the entry has been safely replicated, the leader
  * applies the entry").
  *
- * When the node starts, and after a leader's snapshot was installed, the state machine is restored from the newest
+ * When the node starts, and after a leader's snapshot is installed, the state machine is restored from the newest
  * snapshot on disk. Entries are applied in batches, and other fibers run in between.
  */
 import * as Deferred from "effect/Deferred"
@@ -25,7 +25,7 @@ import type { RaftTracer } from "../trace/RaftTrace.ts"
 /** A batch ends after this many entries, or when its time slice is over. */
 export const maxBatchEntries = 512
 
-/** What the applier needs of its node. */
+/** What the applier needs from its node. */
 export interface ApplyingNode {
   readonly stateRef: { readonly current: { readonly commitIndex: LogIndex.LogIndex } }
   readonly applyCh: Queue.Dequeue<ApplyMessage>
@@ -39,7 +39,7 @@ export interface ApplyingNode {
 
 type Applying<Reply> = Pick<Application<Reply>, "apply" | "onApplied" | "recover" | "withBatch">
 
-/** What the applier needs of the node's snapshots. */
+/** What the applier needs from the node's snapshots. */
 export interface AppliedSnapshots {
   readonly restorer: SnapshotRestorer.SnapshotRestorer
   /** Takes a snapshot of the applied state if one is due. */
@@ -48,10 +48,10 @@ export interface AppliedSnapshots {
   readonly onRestored: (sizeBytes: number) => void
 }
 
-/** A broken invariant (State Machine Safety). It is a defect, and no failure of the state machine. */
+/** A broken invariant (State Machine Safety). This is a defect, not a failure of the state machine. */
 class OutOfOrder extends Error {}
 
-/** How far the state machine is (`lastApplied` in the paper). Only the fiber of {@link run} changes it. */
+/** The state machine's progress (`lastApplied` in the paper). Only the {@link run} fiber changes it. */
 export class Applier {
   private readonly node: ApplyingNode
   private applied = LogIndex.zero
@@ -61,7 +61,7 @@ export class Applier {
     this.node = node
   }
 
-  /** The index of the last applied entry, also in the middle of a batch. */
+  /** The index of the last applied entry, accurate even in the middle of a batch. */
   readonly appliedIndex = (): LogIndex.LogIndex => this.applied
 
   /** Waits until an entry after `index` is applied. */
@@ -80,7 +80,7 @@ export class Applier {
     node.proposals.failUpTo(index)
   }
 
-  /** Applies the next entries, up to one that the application postpones. Throws if the state machine is broken. */
+  /** Applies the next entries, stopping at the first that the application postpones. Throws if the state machine is broken. */
   applyBatch<Reply>({ commitIndex, log }: ApplyMessage, application: Applying<Reply>): NotYet | undefined {
     const { nowMillis, proposals, stateRef, tracer } = this.node
     const first = LogIndex.plus(this.appliedIndex(), 1)
@@ -102,7 +102,7 @@ export class Applier {
           const reply = application.apply(entry, proposals.takeDecoded(entry))
           if (reply instanceof NotYet) return reply
           this.applied = index
-          // Even a no-op is looked up: another leader's entry may have replaced that of a proposal.
+          // Even a no-op is looked up: another leader's entry may have replaced a proposed one.
           const proposal = proposals.take(entry, beganMillis)
           if (proposal !== undefined) answers.push([proposal, { index, term: entry.term, reply }])
           tracer.onApplied?.(entry, reply)
@@ -172,7 +172,7 @@ export const run = Effect.fnUntraced(function* <Reply>(
       if (applier.appliedIndex() >= message.commitIndex) break
       // The runtime yields after a number of steps, however long they take.
       yield* Effect.yieldNow
-      // A newer message may name a snapshot, which saves a slow follower the rest of these entries and their memory.
+      // A newer message may point to a snapshot, which lets a slow follower skip the remaining entries and free their memory.
       if (postponed === undefined && Queue.sizeUnsafe(node.applyCh) > 0) break
     }
   }

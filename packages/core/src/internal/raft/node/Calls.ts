@@ -1,6 +1,5 @@
 /**
- * The path of a call through a node. A caller offers its request to the mailbox and waits for a Deferred. The actor
- * completes it if the rules refuse the request, the applier when the entry is applied, and a timer after the timeout.
+ * The path of a call through a node. A caller offers its request to the mailbox and waits for a Deferred. The Deferred is completed by the actor if the rules refuse the request, by the applier when the entry is applied, or by a timer when the call times out.
  * While the leader's log is full, commands first wait in front of the mailbox (see LogAdmission).
  */
 import * as Deferred from "effect/Deferred"
@@ -58,7 +57,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
   const defaultCost = new CommandCost("an entry of Raft", false)
   let isStopping = false
 
-  /** Begins a proposal without waiting for it. If the node takes proposals, it goes to `offer`. */
+  /** Starts a proposal without waiting for its outcome. If the node is accepting proposals, passes it to `offer`. */
   const submit = (entry: CheckedEntry, offer: Offer, until: PendingProposal["until"] = "Applied") => {
     const { cost, decoded, kind, machine = 0, onWait, payload } = entry
     const proposal: PendingProposal = {
@@ -132,11 +131,11 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       else if (action._tag === "ReadsRefused")
         reads.fail(action.readIds, new NotLeader({ leader: NodeState.leaderOf(after) }))
     }
-    // A follower can learn a read's index before the entries up to it, and an applier that waits does not look at those.
+    // A follower can learn a read index before it has the entries up to it, and a waiting applier does not see new entries.
     if (reads.readableIndex !== undefined && after.commitIndex > before.commitIndex) reads.onApplied(applied)
     admin.onTurn(before, after, actions)
     if (before.role._tag === "Leader" && after.role._tag !== "Leader") proposals.failAfter(after.commitIndex)
-    // After a transfer the previous leader's replies still arrive. Waiting for a silent one would only delay the retry.
+    // After a transfer the previous leader's replies still arrive. Waiting for a silent leader would only delay the retry.
     const leader = NodeState.leaderOf(after)
     const wasSilent = turn.nowMillis - before.lastLeaderContactMillis >= after.config.electionTimeoutMillis
     if (leader !== null && leader !== NodeState.leaderOf(before) && wasSilent) forwarder.onFailover(leader)
@@ -144,7 +143,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
 
   let handedOverTerm: number | undefined
   return {
-    /** Whether this node's leadership in that term has ended with a transfer. */
+    /** Whether this node's leadership in `term` ended with a transfer. */
     hasHandedOver: (term: number) => term === handedOverTerm,
     submit,
     admission,
@@ -154,7 +153,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       Effect.suspend(() =>
         proposals.await(submit(entry, entry.kind === "Command" ? admission.offer : admission.offerAtOnce))
       ),
-    /** Appends an entry without a wait in front of the log, and ends as soon as it has its position (`Start` in the labs). */
+    /** Appends an entry, bypassing the admission queue, and returns as soon as it has a position (`Start` in the labs). */
     start: (entry: CheckedEntry): Effect.Effect<EntryId, Reason> =>
       Effect.suspend(() => proposals.await(submit(entry, admission.offerAtOnce, "Appended"))),
     confirmRead: ({ machine, mayUseLease }: Reads.Options) =>
@@ -163,7 +162,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       ),
     admin,
     forwarder,
-    /** Records where the entries of a turn's calls are in the log, and answers the calls that the turn has ended. */
+    /** Records the log positions of a turn's proposals, and answers the calls that the turn completed. */
     settle: (turn: Turn) => {
       admission.onTaken()
       settle(turn, applier.appliedIndex())
@@ -176,7 +175,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     refuseProposals: () => {
       isStopping = true
     },
-    /** The node stops: closes the mailbox and answers every proposal. */
+    /** Called when the node stops: closes the mailbox and answers every proposal. */
     failProposals: (reason: Stop) => {
       const unhandled = mailbox.close()
       admission.queue.refuseAll(reason)
@@ -185,7 +184,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
         if (mail._tag === "Propose" && mail.proposal.index === undefined)
           Deferred.doneUnsafe(mail.proposal.outcome, Effect.fail(reason))
     },
-    /** The node stops: answers all other calls. */
+    /** Called when the node stops: answers all other calls. */
     failOthers: (reason: Stop) => {
       reads.failAll(reason)
       admin.failAll(reason)
@@ -195,8 +194,7 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
 })
 
 /**
- * Refuses proposals while a leader's state machine is slower than the group commits. The entries that wait for it are in
- * memory, so they have the same limit and the same error as uncommitted ones.
+ * Refuses proposals while a leader's state machine cannot keep up with commits. Unapplied entries are held in memory, so they get the same limit and the same error as uncommitted ones.
  */
 const checkBackpressure = (state: NodeState.NodeState, applied: LogIndex.LogIndex) => {
   const { commitIndex, config, log, role } = state

@@ -1,24 +1,22 @@
 /**
- * Lets a member catch up during a rush. Every node runs the same handlers, so a member that is behind can't gain on a leader
- * whose handlers run all the time. Then the leader rests for half of the time. It does so only for a member that applies about
- * as fast as the leader: a faster one catches up anyway, and resting for a slower one, or for one that is down, would never end.
+ * Lets a member catch up during a load spike. Every node runs the same handlers, so a lagging member can't gain on a leader whose handlers run nonstop. The leader therefore rests half of the time, but only for a member that applies entries about as fast as it does. A faster member catches up anyway, and for one that is slower or down, the leader would have to rest forever.
  */
 import type { Leader } from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
 
-/** The members' progress is compared over this time. One is behind if it lacks more than a quarter of that. */
+/** The period over which progress is compared. A member is behind if it lags by more than a quarter of a period's entries. */
 const periodMillis = 2000
 
 /** Speeds that differ by less than this factor count as equal. */
 const tolerance = 1.2
 
 export class CatchUpRoom {
-  /** Only while this holds do `onAdmitted` and `isResting` matter. */
+  /** `onAdmitted` and `isResting` matter only while this is true. */
   isNeeded = false
   private readonly nowMillis: () => number
   private readonly heartbeatMillis: number
   private readonly onBegin: (id: NodeId) => void
-  /** The entries that the leader has applied in each millisecond, when it last did not rest. */
+  /** The leader's speed in entries applied per millisecond, measured in the last period without rests. */
   private fullSpeed = 0
   private restUntilMillis = Number.NEGATIVE_INFINITY
   private earlier = { atMillis: Number.NEGATIVE_INFINITY, applied: 0, ofPeers: new Map<NodeId, number>() }
@@ -29,7 +27,7 @@ export class CatchUpRoom {
     this.heartbeatMillis = heartbeatMillis
   }
 
-  /** Call it often while commands wait. `applied` is the leader's applied index. */
+  /** Call this regularly while commands are waiting. `applied` is the leader's applied index. */
   observe({ progress }: Leader, applied: number, atMillis: number): void {
     const { earlier } = this
     const millis = atMillis - earlier.atMillis
@@ -38,7 +36,7 @@ export class CatchUpRoom {
     const ofPeers = new Map(progress.peers.map((id) => [id, progress.get(id)!.appliedIndex]))
     const isCatchingUp = ([id, index]: readonly [NodeId, number]): boolean => {
       const speed = (index - (earlier.ofPeers.get(id) ?? index)) / millis / this.fullSpeed
-      // Only entries that it has stored count, because a rest does not help a slow disk. An acknowledgement is always a little late.
+      // Only entries that the member has stored count, because resting does not help a slow disk. Acknowledgements always lag a little.
       const isBehind =
         Math.min(applied, progress.get(id)!.matchIndex) - index > (this.fullSpeed * periodMillis) / 4 + 2
       return isBehind && speed > 1 / tolerance && speed < tolerance
@@ -49,7 +47,7 @@ export class CatchUpRoom {
     this.earlier = { atMillis, applied, ofPeers }
   }
 
-  /** Nothing but the next heartbeat may end a rest, so the leader can make up for that much time. */
+  /** A resting leader might not wake up until the next heartbeat, so it may make up for that much lost time. */
   onAdmitted(handlerMillis: number): void {
     const fromMillis = Math.max(this.restUntilMillis, this.nowMillis() - this.heartbeatMillis)
     this.restUntilMillis = fromMillis + 2 * handlerMillis

@@ -1,9 +1,7 @@
 /**
- * Keeps only a short time of work in a leader's log.
+ * Keeps the backlog of work in a leader's log short.
  *
- * Every node must apply an entry of the log, whether or not anyone still wants it. If a leader appended all that arrives, a
- * rush would leave it with minutes of work for callers that have left. So the log has a *window*: the work that is not
- * applied yet, estimated from what each kind of command has recently cost. Further commands wait in a `ProposalQueue`.
+ * Every node must apply every log entry, whether or not anyone still wants the result. If a leader appended everything that arrived, a load spike would leave it with minutes of work for callers that have given up. So the log has a *window*: a limit on unapplied work, which is estimated from the recent cost of each kind of command. Commands that don't fit wait in a `ProposalQueue`.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -17,16 +15,16 @@ import { CatchUpRoom } from "./CatchUpRoom.ts"
 import type { Node } from "./Node.ts"
 import type { Turn } from "./Turn.ts"
 
-/** Takes a proposal on its way to the log, or returns why it is refused. */
+/** Sends a proposal on its way to the log, or returns why it is refused. */
 export type Offer = (proposal: PendingProposal) => Reason | undefined
 
-/** How much work the log may hold: enough for a round trip between regions, and little compared with a caller's timeout. */
+/** How much work the log may hold: enough for a round trip between regions, but little compared with a caller's timeout. */
 const targetMillis = 150
 
 /** One entry can be replicated while another is applied. */
 const minEntries = 2
 
-/** The number of entries is limited too, for when the disks or the followers are the bottleneck. So many always fit. */
+/** The number of entries is limited too, for when the disks or the followers are the bottleneck. The limit never drops below this. */
 const initialEntries = 128
 
 export const make = Effect.fnUntraced(function* (
@@ -43,11 +41,11 @@ export const make = Effect.fnUntraced(function* (
     )
   )
   const hasWaiting = yield* Latch.make()
-  /** The proposals that were admitted, and that the actor has not appended yet. */
+  /** Proposals that have been admitted, but not yet appended by the actor. */
   const inMailbox = { entries: 0, workMillis: 0 }
   let countedIndex = applier.appliedIndex()
 
-  /** Why the log does not advance, unless its entries are simply too many. */
+  /** Explains why the log is not advancing, if the cause is something other than too many entries. */
   const describeBlockedLog = (): string | undefined => {
     const { commitIndex, recentWrites } = node.state()
     const writeMillis = Math.round(Math.min(recentWrites.lastMillis, recentWrites.previousMillis))
@@ -62,7 +60,7 @@ export const make = Effect.fnUntraced(function* (
   const hasRoom = ({ log, recentWrites }: NodeState): boolean => {
     const applied = applier.appliedIndex()
     const entries = log.lastIndex - applied + inMailbox.entries
-    // A commit waits for the write in progress, and for its own. The applier should have work meanwhile.
+    // A commit waits for two writes: the one in progress and its own. The applier should have work in the meantime.
     const windowMillis = Math.min(targetMillis + 2 * recentWrites.lastMillis, config.requestTimeoutMillis / 3)
     if (entries >= minEntries && proposals.workMillis + inMailbox.workMillis >= windowMillis) return false
     if (applied > countedIndex) limit.onAnswered(applied - countedIndex)
@@ -70,7 +68,7 @@ export const make = Effect.fnUntraced(function* (
     return limit.allows(entries) && !(catchUp.isNeeded && catchUp.isResting())
   }
 
-  /** Appends a proposal without a wait. */
+  /** Appends a proposal without waiting for room. */
   const offerAtOnce: Offer = (proposal) => {
     if (catchUp.isNeeded) catchUp.onAdmitted(proposal.cost.handlerMillis)
     inMailbox.entries += 1
@@ -105,7 +103,7 @@ export const make = Effect.fnUntraced(function* (
     onTaken: (): void => {
       inMailbox.entries = inMailbox.workMillis = 0
     },
-    /** Call it after a turn while commands wait. Refused proposals make room, although nothing is applied. */
+    /** Call this after each turn while commands are waiting. Refused proposals free up room even though nothing is applied. */
     onTurn: ({ after, nowMillis: atMillis }: Turn): void => {
       if (after.role._tag !== "Leader") return queue.refuseAll(toRefusal("NotLeader", after))
       catchUp.observe(after.role, applier.appliedIndex(), atMillis)

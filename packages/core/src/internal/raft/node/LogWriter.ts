@@ -24,7 +24,7 @@ interface Writer extends Pick<Node, "nowMillis" | "pauses" | "writes"> {
 /**
  * Runs until the storage fails.
  *
- * `writes` needs no capacity. It is bounded on a follower by the leader's limits for entries in flight. A leader whose
+ * `writes` needs no capacity limit. On a follower it is bounded by the leader's limits on in-flight entries. A leader whose
  * disk has stalled steps down if another voter stores its entries (see StepDown). Otherwise it commits nothing, and
  * `maxUncommittedBytes` is the bound.
  */

@@ -1,9 +1,7 @@
 /**
- * The actor's mailbox: one Queue for events (messages of peers, timers, completed writes) and callers' requests.
+ * The actor's mailbox: one Queue for events (messages from peers, timers, completed writes) and callers' requests.
  *
- * Admission is limited in front of the Queue. A message beyond its limit is dropped, as a network might do, and a request
- * beyond its limit is refused. The node's own events are never dropped: only a few arise between two turns. A turn takes
- * everything, so however many requests wait, a heartbeat is handled in the next turn.
+ * Limits are enforced before mail enters the Queue. Excess messages are dropped, as a network might drop them, and excess requests are refused. The node's own events are never dropped, since only a few occur between two turns. A turn drains the Queue, so a heartbeat is handled in the next turn no matter how many requests are waiting.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -12,7 +10,7 @@ import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { PendingProposal } from "../calls/Proposals.ts"
 import type { Event, MembershipRequested, TransferRequested } from "../consensus/Event.ts"
 
-/** A call of a client, of an operator, or of the application. */
+/** A call from a client, an operator or the application. */
 export type Request =
   | { readonly _tag: "Propose"; readonly proposal: PendingProposal }
   | { readonly _tag: "Read"; readonly readId: number; readonly mayUseLease: boolean }
@@ -27,21 +25,21 @@ export const make = Effect.fnUntraced(function* (config: ResolvedConfig) {
   let requests = 0
   let lastBatch: ReadonlyArray<Mail> = []
   return {
-    /** Adds an event of the node itself. */
+    /** Adds one of the node's own events. */
     post: (event: Event) => void Queue.offerUnsafe(queue, event),
-    /** Adds a message from a peer. Returns `false` if too many wait, and the message is dropped. */
+    /** Adds a message from a peer. If too many are queued, drops it and returns `false`. */
     offerMessage: (event: Event) => ++messages <= config.maxQueuedMessages && Queue.offerUnsafe(queue, event),
-    /** Adds a request. Returns `false` if too many wait. */
+    /** Adds a request. Returns `false` if too many are queued. */
     offerRequest: (request: Request) =>
       ++requests <= config.maxQueuedRequests && Queue.offerUnsafe(queue, request),
-    /** Only the actor takes from this queue: all mail at once, which it then reports to `onTaken`. */
+    /** Only the actor reads this queue. It takes all mail in one batch, and reports the batch to `onTaken`. */
     queue: Queue.asDequeue(queue),
     onTaken: (batch: ReadonlyArray<Mail>) => {
       lastBatch = batch
       messages = 0
       requests = 0
     },
-    /** Ends the actor. Returns the mail that it has not taken, and its last batch, which a defect may have cut short. */
+    /** Stops the actor. Returns the mail that it has not taken, and its last batch, which a defect may have cut short. */
     close: (): ReadonlyArray<Mail> => {
       const left = [...lastBatch]
       for (let next = Queue.takeUnsafe(queue); next && Exit.isSuccess(next); next = Queue.takeUnsafe(queue))

@@ -1,5 +1,5 @@
 /**
- * What the fibers of a node share (the `Raft` struct of the labs): its state, and the queues and refs between them.
+ * Everything that a node's fibers share (the `Raft` struct of the labs): its state, and the queues and refs between them.
  *
  *     callers, peers, timers ─ mailbox ─▶ actor ─ writes ──▶ log writer ─ Persisted ─▶ mailbox
  *                                           └─── applyCh ─▶ applier ──── a Deferred for each caller
@@ -101,11 +101,11 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     /** The wall clock, in milliseconds since the epoch. */
     wallMillis,
     takeReadings,
-    /** The time in which this process did not run. No timeout that blames a peer or the disk counts it. */
+    /** Measures how long this process was paused. Timeouts that blame a peer or the disk exclude that time. */
     pauses,
-    /** The sum of the pauses that the rules have been told. Only a turn assigns it. */
+    /** The total pause time reported to the rules so far. Only a turn assigns it. */
     reportedPauseMillis: MutableRef.make(0),
-    /** A random number, so that no earlier run of the node has used it. */
+    /** Returns a random number, for ids that must differ from those of the node's earlier runs. */
     randomNumber,
     /** Identifies this run of the node to its peers. */
     runId: randomNumber(),
@@ -122,7 +122,7 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     status: yield* SubscriptionRef.make(statusOf(state, false)),
     /** The index of the last applied entry. The applier sets it after each batch. */
     applied,
-    /** Opens when the application has checked its state, if it does that. Until then the node saves no state. */
+    /** Opens once the application has checked its state, if it needs to. Until then the node takes no snapshots. */
     checked,
     /** Set when the node is about to stop; see `StepContext`. */
     isStopping: MutableRef.make(false),
@@ -144,7 +144,7 @@ export const statusOf = (state: NodeState.NodeState, isStopped: boolean): Announ
   transferTo: isStopped ? null : (NodeState.transferTo(state) ?? null)
 })
 
-/** Sets the status. It is computed under the lock of the ref, so "Shutdown" stays the last one. */
+/** Publishes the status. It is computed under the ref's lock, so no other status can follow "Shutdown". */
 export const announce = ({ state, status, supervisor }: Node): Effect.Effect<void> =>
   SubscriptionRef.update(status, () => statusOf(state(), supervisor.stopped() !== undefined))
 

@@ -3,7 +3,7 @@ import type { NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
 
 /**
- * Sends the messages of the rules. Those that depend on a write wait here until it is durable (paper, figure 2: "updated
+ * Sends the messages that the rules emit. A message that depends on a write waits here until that write is durable (paper, figure 2: "updated
  * on stable storage before responding").
  */
 export class Outbox {
@@ -14,7 +14,7 @@ export class Outbox {
     this.send = send
   }
 
-  /** Sends the messages of a turn, and those that waited for writes up to `durableTicket`. */
+  /** Sends a turn's messages, and any that were waiting for writes up to `durableTicket`. */
   release(actions: ReadonlyArray<Action>, durableTicket: number): void {
     for (const action of actions) {
       if (action._tag === "SendNow") this.send(action.to, action.message)

@@ -1,5 +1,5 @@
 /**
- * Connects a node to its peers. What arrives for the rules goes into the mailbox, and all other messages into `inbox`.
+ * Connects a node to its peers. Messages for the rules go into the mailbox, and all others into `inbox`.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -28,7 +28,7 @@ export interface Options extends Pick<Handshakes.Options, "address" | "machines"
   readonly addresses?: ReadonlyMap<string, PeerAddress>
   /** What the node tells its peers when they connect. Raft does not read it. */
   readonly attributes?: Readonly<Record<string, string>>
-  /** Where this process is reached, for messages. Default: its address. */
+  /** Where this process can be reached, for error messages. Default: its address. */
   readonly location?: string
   /** Validates the application's fields in the metadata of a leader's snapshot. If they are invalid, the chunk is dropped. */
   readonly isPossibleSnapshot?: (chunk: InstallSnapshot) => boolean
@@ -36,12 +36,12 @@ export interface Options extends Pick<Handshakes.Options, "address" | "machines"
 
 export type Peers = Effect.Success<ReturnType<typeof open>>
 
-/** Connects until the Scope closes. */
+/** Keeps the node connected until the Scope closes. */
 export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
   const { address, addresses = new Map(), attributes = {}, machines } = options
   const { nodeId } = node.owner
   const { mailbox, supervisor, tracer } = node
-  /** Forwarded commands, their replies and the application's messages, in order with the losses of connections. */
+  /** Forwarded commands, their replies, application messages and connection losses, in order of arrival. */
   const inbox = yield* Queue.dropping<Received | PeerLost>(node.config.maxQueuedMessages)
   const actionLog = yield* ActionLog.make(node.nowMillis)
   const directory = PeerDirectory.make(node.state, addresses)
@@ -49,8 +49,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
 
   const isRestored = (applied: number) => applied >= node.recovered.snapshotIndex
   /**
-   * The first election begins with `PeersFound`. A node that still reads its snapshot leaves the lead to others, which can
-   * answer clients sooner, unless there is no leader until its election timeout.
+   * `PeersFound` triggers the first election. A node that is still loading its snapshot holds back, because other nodes can serve clients sooner. It campaigns only if there is still no leader after its election timeout.
    */
   const reportPeers = (): void => {
     if (isRestored(SubscriptionRef.getUnsafe(node.applied)))
@@ -86,7 +85,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     onIntroduced: (peer, introduction, isAlsoConnected) => {
       const hadCluster = handshakes.hasCluster(peer)
       const refusal = handshakes.onIntroduced(peer, introduction, isAlsoConnected)
-      // The peer takes messages from now on, so a vote request or an append need not wait for its retry.
+      // The peer accepts messages from now on, so a vote request or an append need not wait for its retry.
       if (!hadCluster && handshakes.hasCluster(peer) && connected.has(peer)) reportPeers()
       return refusal
     },
@@ -158,8 +157,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
       return endpoint.send(to, message)
     },
     /**
-     * Follows changes of the membership, announces that a leader reaches different peers, and logs what the rules have found wrong
-     * with a peer or with this log.
+     * Tracks membership changes, publishes the status when a leader's reachable peers change, and logs any problem that the rules found with a peer or with this node's log.
      */
     onTurn: (turn: Turn): Effect.Effect<void> => {
       const { after, before } = turn

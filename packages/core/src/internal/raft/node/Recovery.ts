@@ -24,13 +24,13 @@ import {
   RaftStorage
 } from "../ports/RaftStorage.ts"
 
-/** What an application has found and done in the store before its node starts. */
+/** The result of the application's work on the store before the node starts. */
 export interface Prepared {
   /** The newest snapshot, which the application may have just written. */
   readonly snapshot: SnapshotMeta | undefined
   /** An index that the application knows to be committed, which the log may not have recorded yet. */
   readonly committed: number
-  /** What the application stores beside the node's ids. */
+  /** What the application stores alongside the node's ids. */
   readonly identity: Partial<ClusterIdentity.StoredIdentity>
   /** The application will call `RaftHandle.markChecked` when it has checked its state. */
   readonly needsCheck: boolean
@@ -50,8 +50,7 @@ export interface Options extends StoreOwner {
 const isSameIdentity = Schema.toEquivalence(Schema.UndefinedOr(ClusterIdentity.StoredIdentity))
 
 /**
- * The log determines the members of a cluster. Warns if the node's list was edited in the hope of changing them. The list
- * with which the cluster was created is no mistake, however the members have changed since.
+ * Warns if someone edited the node's member list in the hope of changing the cluster's members, which only the log determines. The list that the cluster was created with never causes a warning, even if the members have changed since.
  */
 const warnIfMembersDiffer = (
   configured: Membership,
@@ -85,7 +84,7 @@ export const openStore = Effect.fnUntraced(function* (owner: StoreOwner) {
   return store
 })
 
-/** `actions` contains the writes that are still due, which make the log consistent with the snapshot. */
+/** `actions` contains the writes that are still needed to make the log consistent with the snapshot. */
 export const recover = Effect.fnUntraced(function* (
   { clusterName, config, groupId, membership, nodeId, preferredLeader, prepared, store }: Options,
   firstRequestId: number,
@@ -110,10 +109,10 @@ export const recover = Effect.fnUntraced(function* (
     hasCluster: false
   })
   const bootstrapMembers = initial.membership
-  // Whoever has restored a store has decided that it begins a cluster.
+  // A restored store needs no guard: the operator who restored it intends to start a cluster from it.
   const creationGuard = initial.snapshot === undefined ? yield* CreationGuard : undefined
   const guard = creationGuard && ((report: (reason: string) => void) => creationGuard(owner, report))
-  // A sole member creates its cluster here, unless it has a guard. All others do that later, with their peers.
+  // A sole member creates its cluster here, unless it has a guard. Other nodes do so later, together with their peers.
   const alone = { self: nodeId, identity: stored, introductions: new Map(), hasMetCluster: false }
   const created = guard ? undefined : ClusterCreation.next({ ...alone, membership: bootstrapMembers })
   const identity: ClusterIdentity.StoredIdentity = {
@@ -122,7 +121,7 @@ export const recover = Effect.fnUntraced(function* (
     cluster: stored.cluster ?? created ?? null,
     ...(contradiction && { contradiction })
   }
-  // It is durable before the node sends any message.
+  // The identity must be durable before the node sends any message.
   if (!isSameIdentity(store.recovered.identity, identity)) yield* store.saveIdentity(identity)
   const actions: Array<Action> = []
   const emit = (action: Action) => void actions.push(action)

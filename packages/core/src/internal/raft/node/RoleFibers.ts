@@ -61,7 +61,7 @@ export const make = Effect.fnUntraced(function* (
 
   return {
     /**
-     * Call it after every turn. Replaces the Scope if `state` has another role or term, starts or stops a leader's snapshot
+     * Call this after every turn. Replaces the Scope if `state` has a different role or term, starts or stops a leader's snapshot
      * senders when its peers change, and wakes the fibers that have work.
      */
     reconcile: (state: NodeState): Effect.Effect<void> => {
@@ -92,8 +92,8 @@ const requestVotes = (node: RoleContext): Effect.Effect<void> =>
   })
 
 /**
- * The time before the first retry, as a part of the heartbeat interval. A request is retried because it may have been
- * lost, or ignored by a peer that protects a leader. A pre-vote is also retried after a refusal, and sooner, because the
+ * The delay before the first retry, as a fraction of the heartbeat interval. A request is retried because it may have been
+ * lost, or ignored by a peer that still believes in its leader. A pre-vote is also retried after a refusal, and sooner, because the
  * peer may notice the loss of the leader a moment later.
  */
 const firstRetryParts = { PreCandidate: 1 / 20, Candidate: 1 / 5 }
@@ -118,7 +118,7 @@ const requestVote = (node: RoleContext, voter: NodeId): Effect.Effect<void> =>
   })
 
 /**
- * Posts `ElectionDue` at the election deadline (paper, section 5.2). A message of the leader moves the deadline but not
+ * Posts `ElectionDue` at the election deadline (paper, section 5.2). A message from the leader moves the deadline but not
  * the timer, which checks the deadline again when it wakes up. Candidates use it to start the next attempt.
  */
 const electionTimer = (node: RoleContext): Effect.Effect<void> => {
@@ -137,7 +137,7 @@ const electionTimer = (node: RoleContext): Effect.Effect<void> => {
   }).pipe(Effect.forever)
 }
 
-/** Whether reads on this follower wait for a read index from the leader. */
+/** Whether reads on this follower are waiting for a read index from the leader. */
 const hasReads = ({ role }: NodeState): boolean => role._tag === "Follower" && role.reads.length > 0
 
 /**
@@ -162,7 +162,7 @@ const heartbeat = (node: RoleContext): Effect.Effect<never> =>
     Effect.forever
   )
 
-/** What the role fibers can access of their node. */
+/** The parts of a node that its role fibers can access. */
 interface RoleContext extends Pick<SnapshotSender.SendingNode, "nowMillis" | "send" | "state"> {
   readonly post: (event: Event) => void
 }

@@ -1,5 +1,5 @@
 /**
- * Starts the fibers that take and receive a node's snapshots. Those that send them belong to the leader's role.
+ * Starts the fibers that take and receive a node's snapshots. The fibers that send snapshots belong to the leader role.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -92,7 +92,7 @@ const takeWhenDue = Effect.fnUntraced(function* (
   }
   const onApplied = offerState(snapshotter.consider)
   const runIdle = Snapshotter.runIdle({ applier, snapshotter, onIdle: offerState(snapshotter.considerIdle) })
-  // A snapshot may have become due while the state was not checked yet.
+  // A snapshot may have become due before the state was checked.
   yield* node.supervisor.fork(
     "idleSnapshots",
     node.checked.whenOpen(Effect.andThen(Effect.sync(onApplied), runIdle))

@@ -1,5 +1,5 @@
 /**
- * Runs the fibers of a node, and stops the node: when its Scope closes (`Kill()` in the labs), or when any of its fibers
+ * Runs a node's fibers, and stops the node when its Scope closes (`Kill()` in the labs), or when any of its fibers
  * fails. In both cases every caller is answered first; then the fibers are interrupted and the resources released.
  */
 import * as Cause from "effect/Cause"
@@ -19,7 +19,7 @@ import { StorageError } from "../ports/RaftStorage.ts"
 
 type Failure = Stop | StorageError
 
-/** `Stopped` are the reasons for which Raft and its application stop a node. */
+/** `Stopped` is the union of the reasons for which Raft or its application can stop a node. */
 export interface Supervisor<Stopped = Stop> {
   /** The Scope of the node's resources and fibers. */
   readonly scope: Scope.Scope
@@ -36,7 +36,7 @@ export interface Supervisor<Stopped = Stop> {
   readonly failure: Effect.Effect<never, Stopped>
   /** Fails when the node has stopped for any reason. */
   readonly ended: Effect.Effect<never, Stopped>
-  /** Call it when all fibers are forked. `answerAll` runs once, when the node stops. */
+  /** Call this once all fibers are forked. `answerAll` runs once, when the node stops. */
   readonly watch: (answerAll: (reason: Stop) => Effect.Effect<void>) => Effect.Effect<void>
 }
 
@@ -95,7 +95,7 @@ export const make = Effect.fnUntraced(function* (
   }
 })
 
-/** A typed failure is its own reason. A defect means that an invariant of this library does not hold. */
+/** A typed failure becomes the reason for the stop. A defect means that an invariant of this library does not hold. */
 const reasonOf = (cause: Cause.Cause<Failure>): Stop =>
   Option.match(Cause.findErrorOption(cause), {
     onNone: () => new InvariantBroken({ detail: messageOf(Cause.squash(cause)) }),

@@ -54,7 +54,7 @@ export const run = (node: Node, batch: ReadonlyArray<Mail>): Turn => {
   return turn
 }
 
-/** The most bytes of proposals in one `Proposed` event, and so in one block of the log, except for a single larger one. */
+/** The maximum size of the proposals in one `Proposed` event, and so in one log block. A single proposal may exceed it. */
 const maxBlockBytes = 8 * 1024 * 1024
 
 /** Converts a batch to events. Proposals and reads are combined, and come last. Interrupted calls are left out. */

@@ -1,6 +1,5 @@
 /**
- * What operators are told about the actions of the rules: the messages that were dropped, how this follower catches up, why
- * this leader has stepped down, and what is wrong with a peer.
+ * Reports the rules' actions to operators: which messages were dropped, how this follower is catching up, why this leader stepped down, and what is wrong with a peer.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -20,10 +19,10 @@ import type { AppendEntriesRejected } from "../model/RaftMessage.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { Step } from "../trace/RaftTrace.ts"
 
-/** At most one dropped message per reason is logged in this time, because a sender may repeat its messages. */
+/** At most one dropped message per reason is logged in this interval, because a sender may repeat its messages. */
 const dropIntervalMillis = 60_000
 
-/** Rejected appends, installed snapshots and a full follower are each logged at most once in this time. */
+/** Rejected appends, installed snapshots and a full follower are each logged at most once in this interval. */
 const catchUpIntervalMillis = 10_000
 
 export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
@@ -53,7 +52,7 @@ export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
   const onRejected = makeReporter("rejected", RaftMetrics.appendsRejected)
   const onInstalled = makeReporter("installed", RaftMetrics.snapshotsInstalled)
 
-  /** Returns the report of an action, if it needs one. The state is that after the action's turn. */
+  /** Returns the effect that reports an action, if one is needed. Takes the state as of the end of the action's turn. */
   const report = (action: Action, { config, currentTerm }: NodeState): Effect.Effect<void> | undefined => {
     switch (action._tag) {
       case "SendNow":
@@ -150,7 +149,7 @@ const describeCandidateClock = ({ aheadMillis, candidate, granted }: CandidateCl
     ? "This node votes for it anyway, because no other leader was elected. If that clock is wrong, timers fire early"
     : "This node refuses to vote for it. Check both clocks")
 
-/** Logs why a leader has stepped down: as a warning if it has noticed a fault. */
+/** Logs why a leader stepped down, as a warning if the cause was a fault. */
 const logStepDown = ({ reason, term }: SteppedDown): Effect.Effect<void> => {
   const because = `This node steps down as the leader of term ${term}, because`
   switch (reason._tag) {

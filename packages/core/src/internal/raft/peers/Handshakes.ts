@@ -27,13 +27,13 @@ import type { Endpoint, HandshakeRefusal } from "../ports/RaftTransport.ts"
 export interface Options {
   readonly self: NodeId
   readonly identity: StoredIdentity
-  /** A random number, so that no earlier run of the node has used it. */
+  /** A random number that distinguishes this run of the node from earlier ones. */
   readonly runId: number
-  /** Where this process is reached, for messages. */
+  /** Where this process can be reached, for error messages. */
   readonly location: string
   /** What the node replicates. It refuses a peer that replicates something else. */
   readonly machines: Introduction["machines"]
-  /** What else restored nodes must have in common to create a cluster, besides the backup and its index. It follows those in messages. */
+  /** Anything besides the backup and its index that restored nodes must agree on to create a cluster. Messages show it after those two. */
   readonly restoreNote?: string | undefined
   /** The initial membership of a new cluster. */
   readonly membership: Membership.Membership
@@ -45,7 +45,7 @@ export interface Options {
   readonly peerAddress: (peer: NodeId) => PeerAddress | undefined
   /** A peer has introduced itself with this address. */
   readonly onAddress: (peer: NodeId, address: PeerAddress) => void
-  /** A peer has introduced itself with a different store than before, or for the first time. */
+  /** A peer has introduced itself for the first time, or with a different store than before. */
   readonly onStore: (peer: NodeId, storeId: StoreId) => void
   /** See `CreationGuard`. */
   readonly guard: ((report: (reason: string) => void) => Effect.Effect<void>) | undefined
@@ -59,7 +59,7 @@ interface Refused {
   readonly wasMember: boolean
 }
 
-/** How many refused peers are remembered. Any process can connect, each time with another id. */
+/** How many refused peers are remembered. Any process can connect, each time with a different id. */
 const maxRefused = 100
 
 /** How often a node logs which bootstrap members are missing. */
@@ -97,15 +97,15 @@ export const make = (options: Options) => {
   const introductions = new Map<NodeId, Introduction>()
   /** Peers that have disconnected. */
   const disconnected = new Set<NodeId>()
-  /** Opened when a peer has introduced itself or reconnected, so that creating the cluster is tried again. */
+  /** Opened when a peer has introduced itself or reconnected, to retry creating the cluster. */
   const changed = Latch.makeUnsafe(true)
   const refusals = makeRefusals(options.state)
-  /** Opens when the node meets a created cluster that it may join, or that expects it. */
+  /** Opens when the node finds an existing cluster that it may join, or that expects it. */
   const metCluster = Latch.makeUnsafe(false)
   let creationObstacle: string | null = null
   const duplicate = Deferred.makeUnsafe<never, DuplicateNode>()
 
-  /** The creation, the application and a contradiction each change their own fields, so they must not overwrite each other's. */
+  /** Serializes updates. Cluster creation, the application and contradictions each change different fields, and must not overwrite one another. */
   const saving = Semaphore.makeUnsafe(1)
   const updateIdentity = (change: (current: StoredIdentity) => StoredIdentity) =>
     saving.withPermit(
@@ -117,7 +117,7 @@ export const make = (options: Options) => {
 
   const isCreated = () => identity.cluster?.isCreated === true
 
-  /** Whether a peer has introduced itself, and its connection was not reported as lost since. */
+  /** Whether a peer has introduced itself, and its connection has not been reported lost since. */
   const isConnected = (peer: NodeId): boolean => introductions.has(peer) && !disconnected.has(peer)
 
   const introductionTo = (peer: NodeId): Introduction => {
@@ -155,7 +155,7 @@ export const make = (options: Options) => {
       { nodeId: peer, introduction }
     )
     const connected = isAlsoConnected ? introductions.get(peer) : undefined
-    // The connected process stays a peer, whatever another one with its id introduces itself as.
+    // The connected process remains the peer, no matter what a second process with the same id claims.
     if (connected !== undefined && connected.runId !== introduction.runId)
       return (
         refusal ??
@@ -187,8 +187,7 @@ export const make = (options: Options) => {
   }
 
   /**
-   * Whether messages of a peer are accepted: both nodes must belong to the same created cluster. A dropped message can
-   * show that the cluster was created; this node then stores that.
+   * Whether to accept messages from a peer: both nodes must belong to the same, fully created cluster. Even a dropped message can prove that the cluster has been created, which this node then persists.
    */
   const acceptsMessagesFrom = (peer: NodeId): boolean => {
     const { cluster } = identity
@@ -196,7 +195,7 @@ export const make = (options: Options) => {
     if (cluster === null || introduction?.cluster?.id !== cluster.id) return false
     if (cluster.isCreated) return true
     // A peer sends messages only after its cluster was created, so this message proves that it was. This node must first
-    // store that, so it drops the message, and the peer repeats it.
+    // persist that fact, so it drops the message, and the peer resends it.
     if (!introduction.cluster.isCreated) {
       introductions.set(peer, { ...introduction, cluster: { ...introduction.cluster, isCreated: true } })
       changed.openUnsafe()
@@ -219,7 +218,7 @@ export const make = (options: Options) => {
         : introductions
   })
 
-  /** The bootstrap members without which the cluster cannot be created; empty when it is created. */
+  /** The bootstrap members that are still needed to create the cluster; empty once it exists. */
   const missingBootstrapMembers = (): ReadonlyArray<NodeId> =>
     isCreated() || metCluster.isOpen() ? [] : ClusterCreation.missingBootstrapMembers(creation())
 
@@ -283,22 +282,22 @@ export const make = (options: Options) => {
     },
     onRefused: (peer: NodeId, detail: string, isSecondProcess = false) => {
       refusals.add(peer, detail)
-      // A node that joins knows no members yet.
+      // A joining node does not know any members yet.
       const isJoining = options.state().membership.voters.length === 0
       if (isSecondProcess && (isJoining || mayBeMember(options.state(), peer)))
         Deferred.doneUnsafe(duplicate, Exit.fail(new DuplicateNode({ detail })))
     },
-    /** Whether a peer has said that its cluster is created. Before that, it drops all messages. */
+    /** Whether a peer has reported that its cluster is created. Until then, the peer drops all messages. */
     hasCluster: (peer: NodeId) => introductions.get(peer)?.cluster?.isCreated === true,
     /** Peers that are not connected because one of the two nodes refuses the other. */
     refusals: refusals.all,
     identity: (): StoredIdentity => identity,
     updateIdentity,
     clusterId: () => identity.cluster?.id ?? null,
-    /** Why a node without a cluster creates none: what the guard has last reported, or that it has met one. */
+    /** Why a node without a cluster is not creating one: the guard's latest report, or that the node has found an existing cluster. */
     creationObstacle: () => (isCreated() ? null : creationObstacle),
     /**
-     * Stores the cluster's identity when it is known, and sends it to the peers. Fails if a peer is connected with another
+     * Stores the cluster's identity when it is known, and sends it to the peers. Fails if a peer is connected to another
      * process that has this node's id.
      */
     run: (endpoint: Endpoint): Effect.Effect<never, StorageError | DuplicateNode> =>
@@ -311,8 +310,7 @@ export const make = (options: Options) => {
 }
 
 /**
- * Of two introductions by one run of a peer, the one that is further in the creation of its cluster was sent later. They can arrive in the other order if both
- * nodes dialled at the same time, because a hello may be under way while the cluster is created over the other connection.
+ * Of two introductions from the same run of a peer, the one further along in cluster creation was sent later. They can arrive out of order if both nodes dialled at the same time, because a hello may be in flight while the cluster is created over the other connection.
  */
 const newerOf = (known: Introduction | undefined, received: Introduction): Introduction =>
   known?.runId === received.runId && creationStepOf(known) > creationStepOf(received) ? known : received

@@ -1,8 +1,7 @@
 /**
  * Updates the transport's peers when the membership or an address changes.
  *
- * The peers are the members of the latest configuration (paper, section 6), those of the last committed one, which
- * takes effect again if the latest is truncated, and removed members to which a leader still replicates. The actor
+ * The peers are the members of the latest configuration (paper, section 6), the members of the last committed configuration (which takes effect again if the latest is truncated), and removed members to which a leader still replicates. The actor
  * does not wait while the transport opens and closes connections.
  */
 import * as Effect from "effect/Effect"
@@ -15,7 +14,7 @@ import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 
 /**
- * A peer is dialled at the address that this node has learned last: from its options (`configured`) at the start, from the
+ * A peer is dialled at the most recently learned address, whether it came from this node's options (`configured`) at startup, from the
  * peer's introduction, or from a change in the log.
  */
 export const make = (state: () => NodeState, configured: ReadonlyMap<string, PeerAddress>) => {
@@ -77,7 +76,7 @@ export const peers = (state: NodeState): ReadonlyMap<NodeId, PeerAddress> => {
   for (const { membership } of Configurations.lastCommittedAndLater(configurations, commitIndex))
     for (const { id } of Membership.allMembers(membership)) wanted.add(id)
   wanted.delete(self)
-  // A removed member has its address in an earlier configuration.
+  // A removed member's address is found in an earlier configuration.
   const members = [configurations.first, ...configurations.later].flatMap(({ membership }) =>
     Membership.allMembers(membership)
   )

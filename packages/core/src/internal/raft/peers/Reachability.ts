@@ -1,8 +1,7 @@
 /**
  * Which peers a node can reach.
  *
- * A closed connection is known at once, so calls that must not wait in vain ask whether a quorum is still *connected*. A silent peer
- * is known only after an election timeout, and only to the leader, whose status says which peers are *reachable*.
+ * A closed connection is noticed immediately, so calls that need to fail fast ask whether a quorum is still *connected*. A silent peer is noticed only after an election timeout, and only by the leader, whose status says which peers are *reachable*.
  *
  * The rules of Raft use neither: a connection may be back a moment later.
  */
@@ -22,7 +21,7 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
   /** The last term in which the connection to the leader broke. */
   let lostLeaderTerm = Number.NEGATIVE_INFINITY
 
-  /** Whether this node and the peers to which it is connected are a quorum. */
+  /** Whether this node and its connected peers form a quorum. */
   const hasQuorum = (): boolean =>
     Quorum.isQuorum(state(), (voter) => voter === state().self || isConnected(voter))
 
@@ -34,12 +33,11 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
   }
 
   /**
-   * Whether a finalizer should wait for the cluster. A failover may need a timer, so with storage in memory it does not wait for one:
-   * a test whose assertion fails closes its nodes with a defect, which stops them like a crash, and nobody advances its `TestClock`.
+   * Whether a finalizer should wait for the cluster. With in-memory storage it does not wait for a failover, which may need a timer. When an assertion fails, a test closes its nodes with a defect, which stops them like a crash, and nobody advances its `TestClock`.
    */
   const isWorthWaiting = (): boolean => hasQuorum() && !(isVolatile && isFailingOver())
 
-  /** Completes when waiting for the cluster is in vain. */
+  /** Completes when there is no point in waiting for the cluster. */
   const unavailable: Effect.Effect<void> = Effect.suspend(() => {
     if (!isWorthWaiting()) return Effect.void
     peerLost.closeUnsafe()
@@ -50,7 +48,7 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
   const describePeers = (): PeerStatuses => {
     const { config, role, stores } = state()
     if (role._tag !== "Leader") return []
-    // As of the last heartbeat, because a pause of this process leaves the contact times only in the next turn.
+    // Measured from the last heartbeat, because contact times are not corrected for a process pause until the next turn.
     const sinceMillis = role.heartbeatMillis - config.electionTimeoutMillis
     return peersOf(state()).map((nodeId) => {
       const { appliedIndex, contactMillis, matchIndex } = role.progress.get(nodeId)!
@@ -68,7 +66,7 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
       if (leaderOf(state()) === peer) lostLeaderTerm = state().currentTerm
       peerLost.openUnsafe()
     },
-    /** Whether other peers or stores are reachable than at the last call of this function. */
+    /** Whether the reachable peers or their stores have changed since the previous call. */
     havePeersChanged: (): boolean => {
       const previous = announced
       announced = describePeers()
@@ -76,7 +74,7 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
         .join()
       return announced !== previous
     },
-    /** Ends a proposal as soon as the cluster is `unavailable`, instead of waiting until the request timeout. */
+    /** Fails a proposal as soon as the cluster is `unavailable`, instead of waiting until the request timeout. */
     failFast: <A, E>(proposal: Effect.Effect<A, E>): Effect.Effect<A, E | NoLeader | OutcomeUnknown> =>
       Effect.suspend((): Effect.Effect<A, E | NoLeader | OutcomeUnknown> => {
         if (!isWorthWaiting()) return Effect.fail(new NoLeader({ waitedMillis: 0 }))

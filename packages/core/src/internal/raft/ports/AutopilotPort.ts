@@ -5,7 +5,7 @@ import type { NotLeader, OutcomeUnknown, Overloaded } from "../errors/Unavailabl
 import type { Membership, MembershipChange } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 
-/** What the autopilot of `@effect-raft/node` needs of a node, besides its status. */
+/** What the autopilot of `@effect-raft/node` needs from a node, besides its status. */
 export interface AutopilotPort {
   /** Set while an autopilot runs. */
   hooks: AutopilotHooks | undefined
@@ -13,11 +13,11 @@ export interface AutopilotPort {
   readonly changeMembership: (
     change: MembershipChange
   ) => Effect.Effect<Membership, MembershipRejected | NotLeader | OutcomeUnknown | Overloaded | Stop>
-  /** The members to which the node has a connection now. */
+  /** The members that the node is currently connected to. */
   readonly connected: () => ReadonlyArray<NodeId>
-  /** Whether the node is no member, or is being removed. It is then not ready. */
+  /** Whether the node is not a member, or is being removed. In either case it is not ready. */
   readonly isLeaving: () => boolean
-  /** Sends a note to the autopilot of a peer. It may be lost. */
+  /** Sends a note to a peer's autopilot. The note may be lost. */
   readonly send: (to: NodeId, text: string) => void
 }
 

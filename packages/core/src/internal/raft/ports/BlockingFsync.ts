@@ -2,7 +2,7 @@ import * as Context from "effect/Context"
 import { constVoid } from "effect/Function"
 
 /**
- * A storage calls this right after an fsync that has blocked the event loop for long, with its duration in milliseconds.
+ * A storage adapter calls this right after an fsync that blocked the event loop for a long time, passing the duration in milliseconds.
  * The node then reports a slow disk. Otherwise it would only see that its process has paused.
  *
  * @category references

@@ -1,6 +1,5 @@
 /**
- * The free space that only the log and the state may take. A failed write of the log stops the node, so whatever a node can do
- * without, such as a query's sort, a copy or an archive, fails before it fills the disk even for a moment.
+ * Free space reserved for the log and the state. A failed log write stops the node, so anything nonessential, such as a query's sort, a copy or an archive, fails before it can fill the disk even briefly.
  */
 export const diskReserveBytes = 64 * 1024 * 1024
 

@@ -1,4 +1,4 @@
-/** The port to a storage engine of the user's own, such as LevelDB. The model is `IOnDiskStateMachine` of dragonboat. */
+/** The port for the user's own storage engine, such as LevelDB. Modelled on dragonboat's `IOnDiskStateMachine`. */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
@@ -6,17 +6,16 @@ import type * as Stream from "effect/Stream"
 import type { StorageError } from "./RaftStorage.ts"
 
 /**
- * A state machine that keeps its state on disk by itself. You implement it for your storage engine, and `OnDiskRaft.layer` calls it.
- * `OnDiskStateMachineContract` of `@effect-raft/testing` checks an implementation.
+ * A state machine that manages its own state on disk. You implement it for your storage engine, and `OnDiskRaft.layer` calls it.
+ * `OnDiskStateMachineContract` from `@effect-raft/testing` checks an implementation.
  *
- * Raft makes one call at a time. Only your own reads and the streams of `export` run beside them. If `apply`, `flush` or `install`
+ * Raft makes one call at a time. Only your own reads and `export` streams run concurrently with those calls. If `apply`, `flush` or `install`
  * fails, the node stops with `MachineFailure`.
  *
- * A node that stops interrupts the call that is running, but a promise keeps running. If your engine stays open for a later node, make its
- * writes `Effect.uninterruptible`. Otherwise that node may read the position before the last write has ended, and apply a command twice.
+ * A stopping node interrupts the current call, but that does not cancel a promise. If your engine stays open for a later node, make its
+ * writes `Effect.uninterruptible`. Otherwise that node may read the position before the last write has finished, and apply a command twice.
  *
- * After a crash or a power failure, the engine must have the result of some whole number of calls, and at least of all those before
- * the last `flush`. An `install` is the only call that may be left half done.
+ * After a crash or a power failure, the engine must reflect all calls up to some point, including at least those before the last `flush`. `install` is the only call that may be left half done.
  *
  * @category services
  * @since 0.1.0
@@ -24,42 +23,39 @@ import type { StorageError } from "./RaftStorage.ts"
 export class OnDiskStateMachine extends Context.Service<
   OnDiskStateMachine,
   {
-    /** The position that the last `apply` has stored, or `undefined` if there is none. The node reads it once, when it starts. */
+    /** The position stored by the last `apply`, or `undefined` if there is none. The node reads it once, when it starts. */
     readonly position: Effect.Effect<string | undefined, unknown>
 
-    /** Whether the engine has no data. The node asks only if there is no position, and refuses to start on data that it has not written. */
+    /** Whether the engine has no data. The node asks only if there is no position, and refuses to start on data that it did not write. */
     readonly isEmpty: Effect.Effect<boolean, unknown>
 
     /**
-     * Applies committed commands in their order, and returns one result for each. It must store their effects and `position` in **one
+     * Applies committed commands in order, and returns one result for each. It must store their effects and `position` in **one
      * atomic write**, which need not be durable. `position` is an ASCII string of at most 64 characters, which tells Raft after a restart whose
-     * state this is and where to continue. The list may be empty; store the position then too.
+     * state this is and where to continue. The list may be empty; store the position even then.
      *
-     * The effects and results must be the same on every node, however the commands are divided into calls. So each command must see
-     * the effects of those before it in the list. Answer a command that is invalid with a result: a failure would stop every node.
+     * The effects and results must be the same on every node, however the commands are batched into calls. So each command must see
+     * the effects of those before it in the list. Return a result even for an invalid command, because a failure would stop every node.
      *
-     * A call has at most 512 commands, and ends with the one that exceeds 512 KiB. They are copies that share one buffer, so copy a part that you
-     * keep in memory. Don't change a result after you have returned it.
+     * A call receives at most 512 commands, and the list ends early once their total size reaches 512 KiB. The commands share one buffer, so copy any part that you keep in memory. Don't modify a result after you have returned it.
      */
     readonly apply: (
       commands: ReadonlyArray<Uint8Array>,
       position: string
     ) => Effect.Effect<ReadonlyArray<Uint8Array>, unknown>
 
-    /** Makes all writes so far durable. Raft then drops the log that led to them. No command is applied meanwhile. */
+    /** Makes all writes so far durable. Raft then drops the log entries that produced them. No command is applied during the flush. */
     readonly flush: Effect.Effect<void, unknown>
 
     /**
      * Pins the current state until the Scope closes, and returns it as a stream of bytes, in a format of your choice. The pin must be
-     * taken before this effect ends: commands are applied while the stream is read, and must not show in it. Several exports may be open
+     * taken before this effect completes: commands continue to be applied while the stream is read, and must not appear in it. Several exports may be open
      * at once. If one fails, only that copy fails. It doesn't matter whether the bytes include the position.
      */
     readonly export: Effect.Effect<Stream.Stream<Uint8Array, unknown>, unknown, Scope.Scope>
 
     /**
-     * Replaces all data with the bytes of an export, which arrive in chunks of a different size. It needs to be neither atomic nor durable:
-     * after a crash Raft repeats it, and when it has ended, Raft flushes and stores a position. No export is open meanwhile, and no
-     * `OnDiskRaft.read` runs.
+     * Replaces all data with the bytes of an export, which may be chunked differently than when they were exported. The install need not be atomic or durable: Raft repeats it after a crash, and flushes and stores a position once it has finished. No export is open and no `OnDiskRaft.read` runs during an install.
      */
     readonly install: (bytes: Stream.Stream<Uint8Array, StorageError>) => Effect.Effect<void, unknown>
   }

@@ -2,8 +2,7 @@
  * The interface to the disk.
  *
  * A node writes one batch at a time, and relies on a batch only after `write` has succeeded. Term, vote, truncations
- * and entries form one ordered history. After a crash, the store contains a prefix of the batches, each completely or
- * not at all, with at least all successful writes. After a failed write the store must not be used
+ * and entries form one ordered history. After a crash, the store contains a prefix of the batches that includes every successful write, and no partial batch. After a failed write the store must not be used
  * again.
  *
  * Snapshots are stored beside the log. A new snapshot replaces the previous one atomically when it is complete and
@@ -86,7 +85,7 @@ export interface RecoveredState {
   /** The newest complete snapshot. It covers at least the entries up to `base`. */
   readonly snapshot: SnapshotMeta | undefined
   /**
-   * The random ids of the store and its cluster, and the cluster's first members: the value of the last
+   * The random ids of the store and its cluster, and the cluster's initial members, as last passed to
    * {@link LogStore.saveIdentity}. `undefined` if the store is new.
    */
   readonly identity: StoredIdentity | undefined
@@ -102,11 +101,11 @@ export interface RecoveredState {
  */
 export interface LogStore {
   readonly recovered: RecoveredState
-  /** Where the application may keep files of its own, such as a state on disk. Without it, such a state is kept in memory. */
+  /** Where the application may keep its own files, such as on-disk state. Without a directory, that state is kept in memory. */
   readonly directory?: string | undefined
   /**
-   * Whether the store ends with its process, as in tests. Its node then avoids two waits that would never end under `TestClock`: a sole
-   * member leads at once, and running jobs get no grace period when their layer closes. Default: false.
+   * Whether the store is lost when its process exits, as in tests. Its node then avoids two waits that would never end under `TestClock`: a sole
+   * member becomes leader immediately, and running jobs get no grace period when their layer closes. Default: false.
    */
   readonly isVolatile?: boolean | undefined
   /**
@@ -139,9 +138,7 @@ export type SnapshotPurpose = "Take" | "Receive"
  */
 export interface SnapshotStore {
   /**
-   * Begins to write a snapshot. With `resume`, it continues an unfinished snapshot with the same `purpose` and
-   * `meta`, as far as that is intact. If the Scope closes before `commit`, the part remains for a later `resume`. A
-   * part of another snapshot is removed. Dies if a writer for the same `purpose` is already open.
+   * Starts writing a snapshot. With `resume`, it continues from the intact part of an unfinished snapshot with the same `purpose` and `meta`. If the Scope closes before `commit`, the partial snapshot is kept for a later `resume`. A partial snapshot with different `meta` is removed. Dies if a writer for the same `purpose` is already open.
    */
   readonly writer: (options: {
     readonly meta: SnapshotMeta
@@ -154,20 +151,20 @@ export interface SnapshotStore {
 }
 
 /**
- * Only one fiber may use it at a time. If an operation fails or is interrupted, only the writer becomes unusable: the
- * previous snapshot remains the newest one, and the log can be written. After a failure, the store may remove the
+ * Writes one snapshot. Only one fiber may use it at a time. If an operation fails or is interrupted, only the writer becomes unusable: the
+ * previous snapshot remains the newest one, and the log can still be written. After a failure, the store may remove the
  * unfinished snapshot, so that a full disk has space for the log.
  *
  * @category models
  * @since 0.1.0
  */
 export interface SnapshotWriter {
-  /** The number of bytes that are already written; 0 unless an unfinished snapshot is continued. */
+  /** The number of bytes written so far. Starts at 0 unless an unfinished snapshot is resumed. */
   readonly offset: () => number
-  /** Appends a chunk of any size, which may be reused after this has succeeded. Not durable yet. */
+  /** Appends a chunk of any size, without making it durable. The caller may reuse the buffer once this has succeeded. */
   readonly write: (chunk: Uint8Array) => Effect.Effect<void, StorageError>
   /**
-   * Makes the snapshot durable and the newest one, and removes older ones. A snapshot that ends before the newest one
+   * Durably stores the snapshot as the newest one, and removes older ones. A snapshot that ends before the newest one
    * is dropped instead. The writer must not be used afterwards.
    */
   readonly commit: Effect.Effect<void, StorageError>
@@ -256,7 +253,7 @@ export class DamagedStore extends Schema.TaggedError<DamagedStore>()("DamagedSto
 }
 
 /**
- * The directory is not empty, and its contents are not those of a store. Nothing was changed.
+ * The directory is not empty, but does not contain a store. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -271,7 +268,7 @@ export class NotAStore extends Schema.TaggedError<NotAStore>()("NotAStore", {
 }
 
 /**
- * This binary does not support the format version of the store. Nothing was changed.
+ * This binary does not support the store's format version. Nothing was changed.
  *
  * @category errors
  * @since 0.1.0
@@ -287,8 +284,7 @@ export class UnsupportedFormat extends Schema.TaggedError<UnsupportedFormat>()("
 }
 
 /**
- * An operation of the file system failed. After a failed write of the log, do not use the store again. After a failed
- * write of a snapshot, do not use its writer again. Acknowledged data is safe.
+ * A file system operation failed. After a failed log write, do not use the store again. After a failed snapshot write, do not use that writer again. Acknowledged data is safe.
  *
  * @category errors
  * @since 0.1.0
@@ -304,7 +300,7 @@ export class IoFailed extends Schema.TaggedError<IoFailed>()("IoFailed", {
 }
 
 /**
- * An operation of a store failed; `reason` says why.
+ * A store operation failed; `reason` says why.
  *
  * @category errors
  * @since 0.1.0
@@ -328,7 +324,7 @@ export class RaftStorage extends Context.Service<
   {
     /**
      * Opens the store of `owner`, or creates it, and reads its contents. When this succeeds, everything in `recovered`
-     * is durable, also a batch whose `write` had not succeeded. The store is locked until the Scope closes.
+     * is durable, even a batch whose `write` never succeeded. The store is locked until the Scope closes.
      */
     readonly open: (owner: StoreOwner) => Effect.Effect<LogStore, StorageError, Scope.Scope>
   }
@@ -374,7 +370,7 @@ export const isUsed = ({
 }: Pick<RecoveredState, "base" | "blocks" | "hardState">): boolean =>
   hardState.currentTerm > 0 || base.index > 0 || blocks.length > 0
 
-/** What has written the data of a store: a node with state machines, or one of the `Raft` service. `undefined` without data. */
+/** Which kind of node wrote a store's data: one with state machines, or the `Raft` service. `undefined` if there is no data. */
 export const findWriter = (
   recovered: Omit<RecoveredState, "notes">
 ): "Machines" | "RaftService" | undefined => {
@@ -392,7 +388,7 @@ export const lastIndexOf = (state: StoredState): LogIndex.LogIndex =>
   state.blocks.length === 0 ? state.base.index : LogEntry.lastIndex(state.blocks[state.blocks.length - 1]!)
 
 /**
- * Where a log begins and ends, and what of it is committed: sufficient to check the next batch.
+ * Where a log begins and ends, and how much of it is committed: enough to validate the next batch.
  *
  * @category models
  * @since 0.1.0
@@ -478,7 +474,7 @@ export const validateBatch = (log: LogExtent, batch: WriteBatch): string | undef
 const isCovered = (log: LogExtent, batch: WriteBatch): boolean => baseAfter(log, batch).index >= log.committed
 
 /**
- * Why the log cannot be compacted to the base of `batch`, if `snapshot` is the newest one.
+ * Why the log cannot be compacted to the base of `batch`, given that `snapshot` is the newest one.
  *
  * @category functions
  * @since 0.1.0

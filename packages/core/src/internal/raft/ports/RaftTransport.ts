@@ -65,18 +65,17 @@ export class TransportError extends Schema.TaggedError<TransportError>()("Transp
 }
 
 /**
- * The functions of a node that its transport calls. All are synchronous and fast, and never throw.
+ * The callbacks that a transport invokes on its node. All are synchronous and fast, and never throw.
  *
  * @category models
  * @since 0.1.0
  */
 export interface TransportHandler {
   /**
-   * A message arrived. The blocks in it may be views of a buffer, which is never modified afterwards. A transport in
-   * memory may call this within `send`, also for the reply to the message that is being sent.
+   * A message arrived. The blocks in it may be views of a buffer, which is never modified afterwards. An in-memory transport may call this from within `send`, even for the reply to the message that is being sent.
    */
   readonly onMessage: (from: NodeId, message: RaftMessage) => void
-  /** The connection to this peer broke: it may be down. May be called several times, or never. */
+  /** The connection to this peer broke, so the peer may be down. May be called several times, or never. */
   readonly onPeerLost: (peer: NodeId) => void
   /** A connection to this peer was established. May be called several times, or never. */
   readonly onPeerFound?: (peer: NodeId) => void
@@ -84,20 +83,19 @@ export interface TransportHandler {
   readonly introduce?: (peer: NodeId) => string
   /**
    * A peer has sent its introduction, at the beginning of a connection or later. If this returns a refusal, the
-   * connection is closed, and both nodes may log the reason. `isAlsoConnected`: another connection with a node of this
-   * id is open. Before the transport refuses the new one, it checks that the other end of that connection still answers.
+   * connection is closed, and both nodes may log the reason. `isAlsoConnected` means that a connection to a node with this id is already open. Before refusing the new connection, the transport checks that the existing one still responds.
    */
   readonly onIntroduced?: (
     peer: NodeId,
     introduction: string,
     isAlsoConnected?: boolean
   ) => HandshakeRefusal | undefined
-  /** A peer, or this node after the peer's answer, has refused the connection for this reason. `isSecondProcess` is that of the peer's refusal. */
+  /** The connection was refused for this reason, either by the peer or by this node after the peer's answer. `isSecondProcess` comes from the peer's refusal. */
   readonly onRefused?: (peer: NodeId, detail: string, isSecondProcess?: boolean) => void
 }
 
 /**
- * Why two nodes do not connect.
+ * Why a connection between two nodes was refused.
  *
  * @category models
  * @since 0.1.0
@@ -106,7 +104,7 @@ export interface HandshakeRefusal {
   readonly detail: string
   /** Not an error: a later attempt may succeed. */
   readonly isTemporary: boolean
-  /** Another process with the id of the refused node is connected. If the transport tells that node, it stops. */
+  /** Another process with the refused node's id is already connected. The refused node stops if the transport tells it so. */
   readonly isSecondProcess?: boolean
 }
 
@@ -136,7 +134,7 @@ export interface EndpointOptions {
 export interface Endpoint {
   /**
    * Queues a message and returns immediately; `false` if the message was dropped, because the peer is unknown or the
-   * queue is full. A connected node that is not in `peers` but has this node as a peer can also be answered.
+   * queue is full. It can also reply to a connected node that is not in `peers` but has this node as a peer.
    */
   readonly send: (to: NodeId, message: RaftMessage) => boolean
   /** Replaces the set of peers: connects to new ones, and disconnects from removed ones. */
@@ -160,7 +158,7 @@ export class RaftTransport extends Context.Service<
   {
     /**
      * Connects a node to the network until the Scope closes. After that `send` drops all messages, and the handler is
-     * not called any more.
+     * no longer called.
      */
     readonly open: (options: EndpointOptions) => Effect.Effect<Endpoint, TransportError, Scope.Scope>
   }

@@ -1,4 +1,4 @@
-/** The fsync of a directory, for all packages that write files. The core imports nothing of Node, so they pass it in. */
+/** Directory fsync, for all packages that write files. The core imports nothing from Node, so they pass in the file system module. */
 
 /** The part of `node:fs/promises` that is needed. */
 interface Files {
@@ -6,9 +6,9 @@ interface Files {
 }
 
 /**
- * Makes the names in a directory durable, after a file was created, renamed or removed. `platform` is `process.platform`.
+ * Makes a directory's entries durable after a file has been created, renamed or removed. `platform` is `process.platform`.
  *
- * On Windows this fsync fails with EPERM, so the names are left to the journal of NTFS, as PostgreSQL does.
+ * On Windows this fsync fails with EPERM, so we rely on the NTFS journal, as PostgreSQL does.
  * Elsewhere every error is reported.
  */
 export const syncDirectory = async (files: Files, platform: string, path: string): Promise<void> => {

@@ -1,26 +1,25 @@
 /**
  * What a node does when it cannot write a snapshot, for example because the disk is full: it logs and counts the
- * failure, and continues. The log still has all entries that the snapshot covers. Only a failure of the log stops a
- * node, because all nodes have about the same data, and would all stop at the same snapshot.
+ * failure, and continues. The log still has all entries that the snapshot covers. Only a log failure stops a node: all nodes have about the same data, so they would otherwise all stop at the same snapshot.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { SnapshotPurpose } from "../ports/RaftStorage.ts"
 
-/** The pause after the first failure. Each further one doubles it. */
+/** The backoff after the first failure. It doubles with each further failure. */
 const initialBackoffMillis = 10_000
 
 const maxBackoffMillis = 300_000
 
-/** "Send" is the copy of a state on disk for a peer. */
+/** "Send" means copying on-disk state for a peer. */
 type Purpose = SnapshotPurpose | "Send"
 
 export const make = (purpose: Purpose) => {
   const failed = Metric.withAttributes(RaftMetrics.snapshotsFailed, { purpose })
   let backoffMillis = initialBackoffMillis
   return {
-    /** Counts and logs a failure. Ends when the next attempt may begin. */
+    /** Counts and logs a failure. Completes when the next attempt may begin. */
     onFailure: Effect.fnUntraced(function* (error: Error) {
       const thisMillis = backoffMillis
       backoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
@@ -30,7 +29,7 @@ export const make = (purpose: Purpose) => {
       )
       yield* Effect.sleep(thisMillis)
     }),
-    /** A snapshot was written, so that the next pause is short again. */
+    /** A snapshot was written, so the backoff is reset. */
     onSuccess: () => {
       backoffMillis = initialBackoffMillis
     }

@@ -1,10 +1,10 @@
 /**
  * Receives a leader's snapshot and writes it to disk.
  *
- * Chunks may arrive out of order, twice, or not at all. The next one is written immediately, a few later ones are kept
+ * Chunks may arrive out of order, twice, or not at all. The expected chunk is written immediately, a few later ones are kept
  * in memory, and the leader is told the next offset after each. If a transfer is interrupted, it continues from what is
  * on disk when the same snapshot is sent again. When the whole snapshot is durable, the actor is notified. Nothing
- * depends on a snapshot before that, so the node continues if it cannot be written (see FailedSnapshots).
+ * depends on a snapshot before that, so the node keeps running if the write fails (see FailedSnapshots).
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -17,14 +17,14 @@ import type { NodeId } from "../model/NodeId.ts"
 import * as FailedSnapshots from "./FailedSnapshots.ts"
 import type { ReceivedChunk } from "./SnapshotRestorer.ts"
 
-/** Chunks that wait to be written. Further ones are dropped, and the leader sends them again. */
+/** How many chunks may wait to be written. Any more are dropped, and the leader resends them. */
 const maxWaitingChunks = 32
 
-/** Chunks that are kept until the ones before them arrive. A leader has at most this many in flight. */
+/** How many chunks are kept until the ones before them arrive. A leader has at most this many in flight. */
 const maxHeldChunks = 16
 
 interface Transfer {
-  /** As in the first chunk, and so on disk. A later chunk with the same id cannot change it. */
+  /** The metadata from the first chunk, which is what is on disk. A later chunk with the same id cannot change it. */
   readonly snapshot: Chunk["snapshot"]
   readonly sizeBytes: number
   readonly writer: SnapshotWriter
@@ -80,7 +80,7 @@ export const make = (options: {
 
     const keep = Effect.fnUntraced(function* ({ from, chunk }: KeepSnapshotChunk) {
       const transfer = yield* open(chunk)
-      // A chunk with another total size is invalid, and must not complete the snapshot too early.
+      // A chunk with a different total size is invalid, and must not complete the snapshot too early.
       if (chunk.sizeBytes !== transfer.sizeBytes) return
       const { writer } = transfer
       const chunks = [...transfer.held, chunk].sort((one, other) => one.offset - other.offset)

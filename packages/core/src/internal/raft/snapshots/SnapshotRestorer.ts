@@ -1,10 +1,9 @@
 /**
  * Restores the state machine from a snapshot, chunk by chunk, so that a large snapshot neither blocks the event loop
- * nor is in memory twice.
+ * nor sits in memory twice.
  *
- * The chunks of a leader's snapshot are decoded while they arrive. The result replaces the state only when the
- * snapshot is complete, durable and installed. Otherwise the newest snapshot is read from disk: when the node starts,
- * or when the transfer continued an earlier one, because then the first chunks were not decoded.
+ * The chunks of a leader's snapshot are decoded as they arrive. The result replaces the state only when the
+ * snapshot is complete, durable and installed. The newest snapshot is read from disk instead at startup, and after a resumed transfer, whose first chunks were not decoded.
  */
 import * as Effect from "effect/Effect"
 import { isStop, type Stop } from "../errors/Reason.ts"
@@ -82,7 +81,7 @@ export const make = (
   })
 
   /**
-   * Replaces the state with the newest snapshot on disk, which must reach at least to `index`. `onReplaced` is called in
+   * Replaces the state with the newest snapshot on disk, which must cover `index`. `onReplaced` is called in
    * the same step, so no other fiber sees the new state with the previous index.
    */
   const restore = Effect.fnUntraced(function* (
@@ -113,7 +112,7 @@ export const make = (
     }
   }
 
-  /** Decodes what `addChunk` has only queued, and lets other fibers run in between. */
+  /** Decodes the data that `addChunk` queued, letting other fibers run in between. */
   const decodeAdded: Effect.Effect<void> = Effect.suspend(() =>
     orForget(() => arriving && step(arriving)) === true
       ? Effect.andThen(Effect.yieldNow, decodeAdded)
@@ -141,7 +140,7 @@ const add = (prepared: Prepared, chunk: Uint8Array): void => {
 
 const step = ({ restoration }: Prepared): boolean => restoration.step?.() ?? false
 
-/** Runs a step of the restoration of that snapshot. */
+/** Runs one step of restoring the given snapshot. */
 export const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
   Effect.try({ try: use, catch: (cause) => failure(lastIndex, cause) })
 

@@ -1,10 +1,9 @@
 /**
  * Sends snapshots to one peer, when the peer needs entries that are no longer in the log.
  *
- * The fiber runs beside heartbeats and appends. While the peer acknowledges chunks, up to {@link windowChunks} are in
- * flight. A peer that does not respond gets one chunk at a time, which is repeated when the peer responds again: chunks
- * for an unreachable peer would only queue up and delay other messages. The transfer then continues after what the peer
- * has, or starts over with a newer snapshot if the log no longer contains the entries after this one.
+ * The fiber runs alongside heartbeats and appends. While the peer acknowledges chunks, up to {@link windowChunks} are in
+ * flight. A peer that does not respond gets one chunk at a time, which is resent when the peer responds again: chunks
+ * for an unreachable peer would only queue up and delay other messages. The transfer then resumes from the peer's offset, or starts over with a newer snapshot if the log no longer contains the entries after this one.
  */
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
@@ -21,16 +20,16 @@ import type { NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
 import * as FailedSnapshots from "./FailedSnapshots.ts"
 
-/** What a sender can access of its node. */
+/** The parts of a node that a sender can access. */
 export interface SendingNode {
   /** The state as of the last turn. */
   readonly state: () => NodeState
   /** The monotonic clock, in milliseconds. */
   readonly nowMillis: () => number
   readonly send: (to: NodeId, message: RaftMessage) => void
-  /** The newest snapshot on disk, to send it to a peer. */
+  /** Opens the newest snapshot on disk, for sending to a peer. */
   readonly openSnapshot: Effect.Effect<SnapshotReader | undefined, StorageError, Scope.Scope>
-  /** Instead of that, for a state on disk. A copy is costly, so it exists only while its peer responds. */
+  /** Replaces `openSnapshot` for on-disk state. A copy is expensive, so it is kept only while the peer is responding. */
   readonly makeCopy?: Effect.Effect<SnapshotReader, StorageError, Scope.Scope> | undefined
   /** Starts a fiber in the current Scope, and stops the node if the fiber fails. */
   readonly fork: (
@@ -39,7 +38,7 @@ export interface SendingNode {
   ) => Effect.Effect<Fiber.Fiber<unknown, unknown>, never, Scope.Scope>
 }
 
-/** A copy is given up when its peer has not responded for this many election timeouts. */
+/** A copy is discarded when its peer has not responded for this many election timeouts. */
 const copyTimeoutFactor = 60
 
 /** The number of chunks that are read from the disk at once. */
@@ -96,8 +95,7 @@ interface Latches {
 
 /**
  * Sends a snapshot whenever the peer needs one. After a transfer it checks again, because the peer may already need the
- * next snapshot. If nothing was sent, it waits for the next turn. A snapshot that cannot be read stops the node,
- * but not a copy that fails: the state itself is intact, and the next leader's disk may be as full.
+ * next snapshot. If nothing was sent, it waits for the next turn. A snapshot that cannot be read stops the node. A failed copy does not: the state itself is intact, and the next leader's disk may be just as full.
  */
 const sendWhenNeeded = (
   node: SendingNode,
@@ -139,7 +137,7 @@ const transfer = (node: SendingNode, peer: NodeId, moved: Latch.Latch, reader: S
     while (true) {
       const progress = Snapshotting.transferProgressOf(node.state(), peer, meta)
       if (progress === undefined) return hasSent
-      // A peer that has the whole snapshot reports that it is installed. A higher offset without that is invalid.
+      // A peer that has the whole snapshot reports that it is installed. An offset at or past the end is otherwise invalid.
       const offset = progress.offset < sizeBytes ? progress.offset : 0
       window = onPeerProgress(window, { ...progress, offset }, node.nowMillis(), options)
       if (!window.isResponding && Snapshotting.isOutdated(node.state(), meta)) return hasSent
@@ -194,7 +192,7 @@ export interface SnapshotWindow {
   readonly sentBytes: number
   /** The offset up to which the peer has the snapshot. */
   readonly ackedBytes: number
-  /** Whether the peer acknowledges chunks. */
+  /** Whether the peer is acknowledging chunks. */
   readonly isResponding: boolean
   /** When the last chunk was sent; `-Infinity` if there is none, or if it counts as lost. */
   readonly sentMillis: number
@@ -202,7 +200,7 @@ export interface SnapshotWindow {
   readonly progressMillis: number
 }
 
-/** Chunks in flight: enough for the time in which a follower receives, writes and acknowledges a chunk. */
+/** The maximum number of chunks in flight: enough to cover the time a follower takes to receive, write and acknowledge one. */
 const windowChunks = 16
 
 /** Before the first chunk. */

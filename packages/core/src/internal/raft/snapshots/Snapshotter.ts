@@ -3,7 +3,7 @@
  *
  * The applier requests a snapshot after a batch of entries. The state machine returns a cheap view that later
  * commands do not change, so writing it does not block anything. Only one snapshot is written at a time. If that
- * fails, a later state is written after a pause (see FailedSnapshots).
+ * fails, a later state is written after a backoff (see FailedSnapshots).
  */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -24,10 +24,7 @@ import * as FailedSnapshots from "./FailedSnapshots.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 
 /**
- * The size of the log at which a snapshot is due. Frequent snapshots write more to the disk; a long log takes more
- * memory, and more time when the node starts. Up to eight times `snapshotAtLeastBytes` the log may become six times
- * as large as the snapshot, so that snapshots add a sixth to the written bytes. Beyond that it may be twice as large,
- * which adds half.
+ * The log size at which a snapshot is due. Frequent snapshots mean more disk writes; a long log means more memory and a slower startup. While the log is below eight times `snapshotAtLeastBytes`, it may grow to six times the snapshot's size, so snapshots add a sixth to the bytes written. Beyond that it may grow to twice the snapshot's size, which adds half.
  */
 const bytesUntilDue = (config: ResolvedConfig, snapshotBytes: number): number => {
   const { snapshotAtLeastBytes: least, snapshotEveryBytes: most } = config
@@ -35,20 +32,19 @@ const bytesUntilDue = (config: ResolvedConfig, snapshotBytes: number): number =>
 }
 
 /**
- * The bytes of log after which a snapshot is due while there are no writes: half the size of the snapshot. So an idle
- * node writes at most twice as many bytes as clients had written.
+ * The log size at which a snapshot is due on an idle node: half the snapshot's size. So an idle node writes at most twice as many bytes as its clients wrote.
  */
 const bytesUntilDueWhenIdle = (config: ResolvedConfig, snapshotBytes: number): number =>
   Math.min(bytesUntilDue(config, snapshotBytes), Math.max(config.snapshotAtLeastBytes, snapshotBytes / 2))
 
 export interface CapturedSnapshot extends MachineSnapshot {
-  /** Replaces the writer of the store, for a state machine that must make its own files durable first. */
+  /** Replaces the store's writer, for a state machine that must make its own files durable first. */
   readonly writer?: ReturnType<SnapshotStore["writer"]> | undefined
 }
 
 /** What only the state machine knows about the right moment for a snapshot. */
 export interface SnapshotHints {
-  /** A snapshot is due at once unless one covers this index. */
+  /** A snapshot is due immediately unless one already covers this index. */
   readonly dueIndex?: number
   /** The size of the state machine's own files, which its snapshots omit. */
   readonly onDiskBytes?: number | undefined
@@ -142,13 +138,12 @@ export const make = (options: {
       considerIdle: (state: SnapshotSource) =>
         consider(state, bytesUntilDueWhenIdle(config, stateBytes(state))),
       /**
-       * Writes a snapshot that the application has handed in, and repeats that until it succeeds, because Raft cannot ask for another. It
-       * replaces one that still waits.
+       * Writes a snapshot that the application supplied, and retries until it succeeds, because Raft cannot ask for another. Replaces any snapshot that is still waiting.
        */
       save: (snapshot: MachineSnapshot) => void Queue.offerUnsafe(inbox, { ...snapshot, isHandedIn: true }),
-      /** Whether a snapshot is being written, or the pause after a failed one has not ended. */
+      /** Whether a snapshot is being written, or the backoff after a failed one has not ended. */
       isBusy: () => isBusy,
-      /** A leader's snapshot was installed, so the next own snapshot is counted from its end. */
+      /** A leader's snapshot was installed, so the threshold for this node's next snapshot is measured from its last index. */
       startAfter: (index: LogIndex.LogIndex) => {
         lastIndex = LogIndex.max(lastIndex, index)
       },
@@ -162,7 +157,7 @@ export const make = (options: {
     }
   })
 
-/** The state machine threw while it encoded its state. Every node has the same problem. */
+/** The state machine threw while encoding its state. Every node has the same problem. */
 class UnencodableState extends Error {
   override get message() {
     return (
@@ -180,7 +175,7 @@ function* encoded(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   }
 }
 
-/** How long no entry must have been applied before an idle snapshot. */
+/** How long the applier must be idle before an idle snapshot is taken. */
 const idleMillis = 1000
 
 export interface Options {
@@ -195,8 +190,8 @@ export interface Options {
 }
 
 /**
- * Takes a snapshot when the node becomes idle. With many writes, snapshots are rare, because each one writes the
- * whole state. When writes have stopped, the disk is free, and a snapshot instead of a long log saves memory and
+ * Takes a snapshot when the node becomes idle. Under heavy write load, snapshots are rare, because each one writes the
+ * whole state. When writes have stopped, the disk is free, and replacing a long log with a snapshot saves memory and
  * makes the next start three times as fast.
  */
 export const runIdle = ({ applier, onIdle, snapshotter }: Options): Effect.Effect<never> =>
@@ -236,7 +231,7 @@ export interface SnapshotStream {
   readonly chunks: Stream.Stream<Uint8Array, StorageError>
 }
 
-/** One chunk at a time, because all of them together are as large as the state, and take long to encode. */
+/** Emits one chunk at a time, because together they are as large as the state, and slow to encode. */
 export const toStream = ({ chunks, meta }: MachineSnapshot): SnapshotStream => ({
   meta,
   chunks: Stream.transformPull(Stream.fromIterable(chunks, { chunkSize: 1 }), (pull) =>
