@@ -42,7 +42,7 @@ it.effect("a remote watch continues at another node, and a local one fails", () 
     yield* fallBehind
     yield* drive(writer.put("config", new Uint8Array(1)))
     assert.lengthOf(yield* drive(Fiber.join(remote)), 1)
-    assert.match((yield* drive(Fiber.join(local))).message, /This node lags behind/)
+    assert.match((yield* drive(Fiber.join(local))).message, /This node is lagging/)
   })
 )
 

@@ -331,7 +331,7 @@ it.effect(
       yield* nodes.until("all have begun", () => begun === maxForks)
       const { reason } = yield* nodes.drive(Effect.flip(Stream.runCount(all)))
       assert.propertyVal(reason, "_tag", "Overloaded")
-      assert.match(reason.message, /\(64\) is reached; try again later$/)
+      assert.match(reason.message, /\(64\) has been reached; try again later$/)
       yield* Fiber.interrupt(listing[0]!)
       assert.strictEqual(yield* nodes.drive(Stream.runCount(all)), 10)
     })

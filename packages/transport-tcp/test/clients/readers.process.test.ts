@@ -169,7 +169,7 @@ describe("a client that does not read", () => {
       assert(typeof room === "object")
       assert.strictEqual(
         room.message,
-        `Overloaded: maxTotalUnsentBytes (${4 * answerBytes}) is reached; try again later`
+        `Overloaded: maxTotalUnsentBytes (${4 * answerBytes}) has been reached; try again later`
       )
     })
   )

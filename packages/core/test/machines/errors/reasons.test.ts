@@ -46,7 +46,7 @@ it.effect("catchReason catches a group, whose cause has the details", () =>
     )
     assert.strictEqual(caught.cause, tooLarge)
     assert.strictEqual(Errors.specificOf(caught), tooLarge)
-    assert.include(Cause.pretty(Cause.fail(caught)), "InvalidInput: The command takes 4 bytes")
+    assert.include(Cause.pretty(Cause.fail(caught)), "InvalidInput: The command is 4 bytes")
   })
 )
 

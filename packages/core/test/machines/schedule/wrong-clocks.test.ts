@@ -92,7 +92,7 @@ it.effect(
       assert.deepEqual(cluster.leaders(), [])
       yield* cluster.advance("4 seconds")
       assert.deepEqual(cluster.leaders(), [first])
-      assert.strictEqual(countLines(/votes for it anyway/), 1)
+      assert.strictEqual(countLines(/voting for it anyway/), 1)
     })
   )
 )

@@ -32,7 +32,7 @@ describe("a follower that is far behind", () => {
   )
 
   it.effect.each([
-    ["n1", "chunk", /more was written before its end than the log can keep/],
+    ["n1", "chunk", /more was written during the export than the log can keep/],
     ["n3", "install", /n3 needs another copy of the state/]
   ] as const)(
     "gets a second copy, with a warning, if the log overflows during the first (%#)",
@@ -72,7 +72,7 @@ describe("a follower that is far behind", () => {
       yield* Effect.andThen(cluster.start("n3"), advance("1 second"))
       Object.assign(machine, { export: dying })
       yield* advance("11 seconds")
-      assert.match(cluster.logs.join(), /but got a string.*was not closed: not closed/s)
+      assert.match(cluster.logs.join(), /but got a string.*could not be closed: not closed/s)
       assert.lengthOf(yield* cluster.read("n3"), 31)
       assert.strictEqual((yield* cluster.raft("n1").status).term, 1)
     })
@@ -210,7 +210,7 @@ it.effect(
       yield* kill("n1")
       assert.include(
         (yield* Effect.flip(seed(copy))).message,
-        "it has the data of a node; nothing was changed"
+        "it already contains a node's data; nothing was changed"
       )
     })
 )

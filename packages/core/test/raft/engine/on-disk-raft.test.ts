@@ -186,7 +186,10 @@ describe("a node does not start, and changes nothing, if its database", () => {
       })
 
   it.effect("is missing", () =>
-    refusal(({ engine }) => Effect.sync(() => (engine("n3").current = empty)), /is empty, but it had the log/)
+    refusal(
+      ({ engine }) => Effect.sync(() => (engine("n3").current = empty)),
+      /is empty, but it had applied the log/
+    )
   )
   it.effect("is too old", () =>
     refusal(
@@ -244,7 +247,7 @@ it.effect("the snapshot of a service on Raft.layer is not installed", () =>
       Effect.provide(Raft.layer({ nodeId: "n1", members })),
       Effect.provideContext(ports)
     )
-    assert.include((yield* Effect.flip(start("n1"))).message, "snapshot of a service on Raft.layer")
+    assert.include((yield* Effect.flip(start("n1"))).message, "snapshot from a service on Raft.layer")
     assert.isEmpty(engine("n1").calls)
   })
 )
@@ -260,7 +263,7 @@ describe("a leader", () => {
       yield* advance("5 seconds")
       const { health, role } = yield* cluster.raft("n1").status
       assert.deepStrictEqual([role, health.state], ["Follower", "Lagging"])
-      assert.match(cluster.logs.join(), /hands over to n\d, because a call of its state machine/)
+      assert.match(cluster.logs.join(), /handing over to n\d, because a call to its state machine/)
     })
   )
 

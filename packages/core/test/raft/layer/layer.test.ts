@@ -133,7 +133,7 @@ it.effect("the store of a node with state machines is refused, and keeps its dat
     assert.strictEqual(error._tag, "InvalidOptions")
     assert.match(
       error.message,
-      /^directory: it has data of state machines \(.*Journal\).* The data is intact/
+      /^directory: it contains data from state machines \(.*Journal\).* The data is intact/
     )
     const running = yield* Effect.forkChild(append)
     yield* TestClock.adjust("2 seconds")

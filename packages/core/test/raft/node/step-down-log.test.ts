@@ -16,7 +16,7 @@ type Case = readonly [
 it.effect.each<Case>([
   ["no majority has answered", ({ network }, leader) => Effect.sync(() => network.isolate(leader))],
   [
-    "its disk has completed no write",
+    "its disk has not completed a write",
     (cluster, leader) =>
       Effect.andThen(cluster.disk.hang(cluster.ownerOf(leader)), cluster.at(leader).Append({ text: "x" }))
   ],
@@ -46,7 +46,7 @@ it.effect.each<Case>([
     yield* cause(cluster, leader)
     yield* cluster.advance("5 seconds")
     yield* cluster.disk.repair(cluster.ownerOf(leader))
-    const logged = lines.filter((line) => line.includes("steps down"))
+    const logged = lines.filter((line) => line.includes("stepping down"))
     assert.lengthOf(logged, 1)
     assert.include(logged[0], reason)
   }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))

@@ -174,7 +174,7 @@ const rejected = (
 }
 
 const transferFailures: Readonly<Record<Exclude<TransferRefusal, "NotLeader" | "AlreadyLeader">, string>> = {
-  InProgress: "another transfer is in progress; wait until it has ended",
+  InProgress: "another transfer is in progress; wait for it to finish",
   NoSuccessor: "the leader is not in contact with another voter that could take over",
   ClockAhead: "its clock is far ahead of the majority's, so timers would fire early; correct the clock first",
   NotAVoter: "only a voter can become the leader; the status shows the voters"

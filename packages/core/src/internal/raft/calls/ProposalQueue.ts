@@ -149,7 +149,7 @@ export class ProposalQueue implements TimedCalls {
     const { handlerMillis = 0, name = "a command" } = this.lastCost ?? {}
     return (
       this.node.describeBlockedLog() ??
-      `More commands arrive than this leader can serve. The latest was ${name}, which takes about ` +
+      `More commands are arriving than this leader can serve. The latest was ${name}, which takes about ` +
         `${Number(handlerMillis.toPrecision(2))} ms. Send fewer commands, make them cheaper, or give the nodes more CPU time`
     )
   }

@@ -12,7 +12,7 @@ import { flooded, maxWaitTimeouts } from "./ProposalQueue.ts"
 const longWaitMillis = 50
 
 const describeCause = () =>
-  "More queries arrive than this node can answer. Send fewer, make them cheaper, or spread them over the nodes"
+  "More queries are arriving than this node can answer. Send fewer, make them cheaper, or spread them over the nodes"
 
 export const make = (
   slices: TimeSlice.Shared,

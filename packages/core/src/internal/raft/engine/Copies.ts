@@ -60,7 +60,9 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   /** A leftover copy is harmless: it only takes up space until the next mark replaces it. */
   const removeCopy = (meta: SnapshotMeta) =>
     Effect.catch(writeMark(meta), ({ message }) =>
-      Effect.logWarning(`A copy of the state stays in the directory until the next snapshot: ${message}`)
+      Effect.logWarning(
+        `A copy of the state will remain in the directory until the next snapshot: ${message}`
+      )
     )
 
   const describeState = (): SnapshotMeta => {
@@ -77,7 +79,9 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   /** No mark is written during an export, so the log grows. Once it exceeds its limit, the peer would need another copy anyway. */
   const overtaken = Effect.sleep(config.electionTimeoutMillis).pipe(
     Effect.repeat({ while: () => Compaction.mayHoldLog(node.state()) }),
-    Effect.andThen(Effect.fail(toIoFailed("export", "more was written before its end than the log can keep")))
+    Effect.andThen(
+      Effect.fail(toIoFailed("export", "more was written during the export than the log can keep"))
+    )
   )
 
   /** Writes an export into the store. If that fails, a mark takes the place of the unfinished part. */

@@ -91,7 +91,7 @@ export const make = Effect.fnUntraced(function* (
     )
 
   const exportFailed = (cause: unknown) => Effect.fail(Position.toIoFailed("export", cause))
-  const replaced = () => exportFailed("the node has stopped, or a leader's snapshot replaces its state")
+  const replaced = () => exportFailed("the node has stopped, or a leader's snapshot is replacing its state")
 
   return {
     index: () => index,
@@ -164,7 +164,7 @@ const forkGuarded = (parent: Scope.Scope) => {
   const scope = Scope.makeUnsafe()
   const close = (exit: Exit.Exit<unknown, unknown>) =>
     Effect.catchDefect(Scope.close(scope, exit), (defect) =>
-      Effect.logWarning(`An export of the state machine was not closed: ${messageOf(defect)}`)
+      Effect.logWarning(`An export of the state machine could not be closed: ${messageOf(defect)}`)
     )
   return Effect.as(Scope.addFinalizerExit(parent, close), scope)
 }

@@ -143,10 +143,10 @@ const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
     lastMillis = nowMillis
     node.supervisor.runFork(
       Effect.logWarning(
-        `This leader hands over to ${to}, because a call of its state machine has not ended for ${Math.round(stalledMillis)} ms. Check the engine and its disk`
+        `This leader is handing over to ${to}, because a call to its state machine has been running for ${Math.round(stalledMillis)} ms. Check the engine and its disk`
       ).pipe(
         Effect.andThen(calls.admin.transferLeadership(to)),
-        Effect.catch(({ message }) => Effect.logWarning(`The handover has failed: ${message}`)),
+        Effect.catch(({ message }) => Effect.logWarning(`The handover failed: ${message}`)),
         Effect.asVoid
       )
     )

@@ -29,7 +29,7 @@ export const toIoFailed = (operation: string, cause: unknown): StorageError =>
       })
 
 const rebuild =
-  "Otherwise rebuild the node: empty both its directory and its database, and it gets the data from the leader (docs/guides/machines/own-storage-engine.md)"
+  "Otherwise rebuild the node: empty both its directory and its database, and it will get the data from the leader (docs/guides/machines/own-storage-engine.md)"
 
 const refuse = (cause: string, cure: string) =>
   new InvalidOptions({ option: "directory", detail: `${cause}; nothing was changed. ${cure}. ${rebuild}` })
@@ -53,7 +53,7 @@ export const find = Effect.fnUntraced(function* (
   if (snapshot?.["isExport"] === true) {
     if ((index ?? 0) < snapshot.lastIndex) return undefined
   } else if (snapshot !== undefined && snapshot.onDiskBytes === undefined)
-    return yield* refuse("it has the snapshot of a service on Raft.layer", "Use a different directory")
+    return yield* refuse("it contains a snapshot from a service on Raft.layer", "Use a different directory")
 
   const flushedIndex = snapshot?.lastIndex ?? 0
   const lastIndex = Math.max(base.index, flushedIndex, ...blocks.slice(-1).map(LogEntry.lastIndex))
@@ -65,14 +65,14 @@ export const find = Effect.fnUntraced(function* (
       )
     if (flushedIndex === 0) return LogIndex.zero
     return yield* refuse(
-      `the state machine's database is empty, but it had the log up to index ${flushedIndex}`,
+      `the state machine's database is empty, but it had applied the log up to index ${flushedIndex}`,
       "Check the path of the database, and that its volume is mounted"
     )
   }
   if (position === undefined)
     return yield* refuse(
-      `the state machine's position is ${messageOf(stored).slice(0, 100)}, which no apply was given`,
-      "Return exactly the string that apply has stored, or undefined"
+      `the state machine's position is ${messageOf(stored).slice(0, 100)}, which was never passed to apply`,
+      "Return exactly the string that apply stored, or undefined"
     )
   if (index === undefined)
     return yield* refuse(

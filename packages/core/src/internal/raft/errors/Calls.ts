@@ -29,7 +29,7 @@ export class CommandTooLarge extends Invalid<CommandTooLarge>()("CommandTooLarge
   maxBytes: Schema.Natural
 }) {
   override get message() {
-    return `The command takes ${this.bytes} bytes; at most ${this.maxBytes} are allowed (maxCommandBytes)`
+    return `The command is ${this.bytes} bytes; at most ${this.maxBytes} are allowed (maxCommandBytes)`
   }
 }
 

@@ -30,7 +30,7 @@ export class StorageFailure extends Stop<StorageFailure>()("StorageFailure", {
     const cause = `The node stopped because its storage failed: ${this.detail}`
     return hasSteps(cause)
       ? cause
-      : withSteps(cause, "Fix that cause, and keep the directory as it is", "Start the node again")
+      : withSteps(cause, "Fix the cause, and keep the directory as it is", "Start the node again")
   }
 }
 
@@ -49,8 +49,8 @@ export class MachineFailure extends Stop<MachineFailure>()("MachineFailure", {
     if (hasSteps(cause)) return cause
     return withSteps(
       cause,
-      "Keep all directories as they are, and leave the nodes that still run as they are",
-      "If the cause is on this server, such as a full disk, a locked file or too little memory, remove it and start this node again",
+      "Keep all directories as they are, and leave any running nodes alone",
+      "If the cause is on this server, such as a full disk, a locked file or too little memory, fix it and start this node again",
       "If the cause is in the code, every node stops at this entry, and no node can skip it: start them with a build that can apply it"
     )
   }
@@ -71,7 +71,7 @@ export class DuplicateNode extends Stop<DuplicateNode>()("DuplicateNode", {
 }) {
   override get message() {
     return withSteps(
-      `The node stopped because another process runs with its id: ${this.detail}`,
+      `The node stopped because another process is running with its id: ${this.detail}`,
       "Leave the first process running, and keep this one from being restarted",
       'If this process should be a member too, start it with a new id, an empty directory and the option "join", and add it to the members (docs/guides/operate/members.md)',
       "If it should replace the first one, do the same, and then remove the first one from the members"
@@ -92,7 +92,7 @@ export class InvariantBroken extends Stop<InvariantBroken>()("InvariantBroken", 
     return withSteps(
       `The node stopped because an invariant was broken: ${this.detail}`,
       "Leave the other nodes running. Keep this node's log and a copy of its directory, and report the bug",
-      "Start the node again. Continue with the next steps only if it stops again while a majority runs without it",
+      "Start the node again. Continue with the next steps only if it stops again while a majority is running without it",
       ...replaceNodeSteps()
     )
   }

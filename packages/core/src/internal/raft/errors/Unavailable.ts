@@ -21,7 +21,7 @@ export class NotLeader extends Temporary<NotLeader>()("NotLeader", {
   override get message() {
     if (this.isTransferring === true) return `This node is transferring its leadership to ${this.leader}`
     return this.leader === null
-      ? "This node is not the leader, and it knows of none"
+      ? "This node is not the leader, and does not know who is"
       : `This node is not the leader; ${this.leader} is`
   }
 }
@@ -57,7 +57,7 @@ export class Lagging extends Temporary<Lagging>()("Lagging", {
 }) {
   override get message() {
     if (this.detail !== undefined) return `This node is not ready: ${this.detail}`
-    return `This node lags behind: it has applied index ${this.appliedIndex}, but the leader has committed ${this.commitIndex}. Use another node, or try again later`
+    return `This node is lagging: it has applied index ${this.appliedIndex}, but the leader has committed ${this.commitIndex}. Use another node, or try again later`
   }
 }
 
@@ -122,15 +122,15 @@ export class Overloaded extends Temporary<Overloaded>()("Overloaded", {
     if (maintenance !== undefined) return `${describeWait(maintenance)}; try again when it has finished`
     switch (kind) {
       case "QueueTimeout":
-        return `Overloaded: so many calls are waiting that this one does not get its turn within ${limit} ms (${bound}); try again later`
+        return `Overloaded: so many calls are waiting that this one cannot get its turn within ${limit} ms (${bound}); try again later`
       case "Flood":
-        return "Overloaded: far more calls arrive than can be answered; try again later"
+        return "Overloaded: far more calls are arriving than can be answered; try again later"
       case "Starved":
         return `Overloaded: the node is so busy that this query got too little CPU time to finish within ${limit} ms (${bound}); try again later`
       case "DiskFull":
         return `Overloaded: this node's disk is nearly full, and the last ${limit / 2 ** 20} MiB are reserved for the log (${bound}); try another node, or free disk space`
       default:
-        return `Overloaded: ${bound} (${limit}) is reached; try again later`
+        return `Overloaded: ${bound} (${limit}) has been reached; try again later`
     }
   }
 }

@@ -69,13 +69,13 @@ const openStore = Effect.fnUntraced(function* ({ clusterName, groupId, nodeId }:
   if (findWriter(store.recovered) === "Machines") {
     const names = store.recovered.identity?.machines?.map(({ name }) => name).join(", ") ?? "from a backup"
     return yield* refuseDirectory(
-      `it has data of state machines (${names}), which a service on Raft.layer cannot read. ` +
+      `it contains data from state machines (${names}), which a service on Raft.layer cannot read. ` +
         "The data is intact. Use a different directory, or start a node with those machines on it"
     )
   }
   if (isSeeding(store.recovered))
     return yield* refuseDirectory(
-      "OnDiskRaft.seed was interrupted, so it has only a part of the copy. Seed it again"
+      "OnDiskRaft.seed was interrupted, so the directory contains only part of the copy. Seed it again"
     )
   return store
 })

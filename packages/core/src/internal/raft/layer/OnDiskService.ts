@@ -204,14 +204,14 @@ export const seed = Effect.fnUntraced(function* <E, R>(
   if (membership.voters.length === 0)
     return yield* new InvalidOptions({
       option: "join",
-      detail: "a seeded node begins a new cluster. List its members instead"
+      detail: "a seeded node starts a new cluster. List its members instead"
     })
   const store = yield* Recovery.openStore({ clusterName, groupId, nodeId })
   const { identity: stored, snapshot } = store.recovered
   const hasData = isUsed(store.recovered) || snapshot !== undefined || (stored?.cluster ?? null) !== null
   if (hasData && !BareNode.isSeeding(store.recovered))
     return yield* BareNode.refuseDirectory(
-      "it has the data of a node; nothing was changed. Seed an empty or a new directory"
+      "it already contains a node's data; nothing was changed. Seed an empty or new directory"
     )
 
   // Without this flag, a node would mistake a partly seeded directory for an empty one, and start an empty cluster.

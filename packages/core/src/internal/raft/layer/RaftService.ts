@@ -54,7 +54,7 @@ export const make = (options: NodeOptions.NumericOptions) =>
       snapshot?.onDiskBytes === undefined
         ? Effect.undefined
         : BareNode.refuseDirectory(
-            "it has the log of an OnDiskRaft, whose state is in a storage engine. The data is intact. Use a different directory, or start OnDiskRaft.layer on it"
+            "it contains the log of an OnDiskRaft, whose state is in a storage engine. The data is intact. Use a different directory, or start OnDiskRaft.layer on it"
           ),
     make: Effect.fnUntraced(function* (raft: Raft.Raft) {
       const channel = yield* ApplyChannel.make

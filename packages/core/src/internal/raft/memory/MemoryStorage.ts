@@ -146,7 +146,7 @@ export const open = (snapshots: StoredBytes, disk: Disk): SnapshotStore => {
     writer: Effect.fnUntraced(function* ({ meta, purpose, resume = false }) {
       yield* disk.expectOpen
       const claim = Effect.sync(() => {
-        if (writing.has(purpose)) throw new Error(`A snapshot writer for "${purpose}" is open already`)
+        if (writing.has(purpose)) throw new Error(`A snapshot writer for "${purpose}" is already open`)
         writing.add(purpose)
       })
       yield* Effect.acquireRelease(claim, () => Effect.sync(() => writing.delete(purpose)))

@@ -37,7 +37,7 @@ export const make = Effect.fnUntraced(function* (
   const limit = new ConcurrencyLimit(nowMillis, initialEntries)
   const catchUp = new CatchUpRoom(nowMillis, config.heartbeatIntervalMillis, (id) =>
     node.supervisor.runFork(
-      Effect.logInfo(`This leader runs its handlers at half speed until ${id} has caught up`)
+      Effect.logInfo(`This leader is running its handlers at half speed until ${id} has caught up`)
     )
   )
   const hasWaiting = yield* Latch.make()

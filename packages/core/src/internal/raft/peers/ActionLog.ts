@@ -118,14 +118,14 @@ const describeDrop = ({ reason, from, message }: MessageDropped): string => {
     case "Contradicted":
       return `${dropped}: ${describeContradiction}`
     case "ReplyFromNonMember":
-      return `${dropped}: it does not belong to a request of this node`
+      return `${dropped}: it does not match any request from this node`
   }
 }
 
 const describeFull = (leader: NodeId, limitBytes: number): string =>
   `This node has asked ${leader} to send no more entries for now, because the committed entries that it has not applied have ` +
   `reached maxUncommittedBytes (${limitBytes} bytes). Its state machine is slower than the leader's, or busy with one long entry ` +
-  "or a snapshot, or its service does not read applyCh. If a majority needs this node, commands wait for it. If this lasts, check its CPU and its disk"
+  "or a snapshot, or its service is not reading applyCh. If a majority needs this node, commands wait for it. If this persists, check its CPU and its disk"
 
 /** To Raft this is a rejected append, but that word would make an operator look for a fault. */
 const describeRejection = (
@@ -140,18 +140,18 @@ const describeRejection = (
 /** The leader's log message about a peer that has lost acknowledged entries. */
 const describeLostLog = ({ acknowledged, peer }: PeerLostEntries): string =>
   `${peer} has lost entries that it had acknowledged, up to index ${acknowledged}: its directory was replaced by ` +
-  "an old copy. The leader sends them again. Do not stop another node before this one has caught up"
+  "an old copy. The leader is resending them. Do not stop another node until this one has caught up"
 
 /** A voter's log message about a candidate whose clock is far ahead. */
 const describeCandidateClock = ({ aheadMillis, candidate, granted }: CandidateClockAhead): string =>
   `The clock of ${candidate} is ${formatSkew(aheadMillis / 1000)} ahead of this node's clock and log. ` +
   (granted
-    ? "This node votes for it anyway, because no other leader was elected. If that clock is wrong, timers fire early"
+    ? "This node is voting for it anyway, because no other leader was elected. If that clock is wrong, timers will fire early"
     : "This node refuses to vote for it. Check both clocks")
 
 /** Logs why a leader stepped down, as a warning if the cause was a fault. */
 const logStepDown = ({ reason, term }: SteppedDown): Effect.Effect<void> => {
-  const because = `This node steps down as the leader of term ${term}, because`
+  const because = `This node is stepping down as the leader of term ${term}, because`
   switch (reason._tag) {
     case "NoQuorum":
       return Effect.logWarning(
@@ -159,7 +159,7 @@ const logStepDown = ({ reason, term }: SteppedDown): Effect.Effect<void> => {
       )
     case "DiskStalled":
       return Effect.logWarning(
-        `${because} its disk has completed no write for ${Math.round(reason.forMillis)} ms, while another voter has stored its entries. Check the disk`
+        `${because} its disk has not completed a write for ${Math.round(reason.forMillis)} ms, while another voter has stored its entries. Check the disk`
       )
     case "HigherTerm":
       return Effect.logInfo(`${because} ${reason.from} is in term ${reason.term}: there was another election`)

@@ -146,7 +146,7 @@ export const make = (options: Options) => {
     const received = Option.getOrUndefined(ClusterIdentity.decodeIntroduction(encoded))
     if (received === undefined)
       return {
-        detail: `node ${peer} sent no valid introduction: it may run another version of effect-raft`,
+        detail: `node ${peer} sent an invalid introduction: it may be running a different version of effect-raft`,
         isTemporary: false
       }
     const introduction = newerOf(introductions.get(peer), received)
@@ -252,10 +252,10 @@ export const make = (options: Options) => {
   })
 
   const describeMissing = (missing: ReadonlyArray<NodeId>): string => {
-    const waits = "it creates no cluster. If it waits for a restore, empty this node's directory"
+    const waits = "it is not creating a cluster. If it is waiting for a restore, empty this node's directory"
     const describe = (peer: NodeId) =>
       `${peer} (${refusals.reasonOf(peer) ?? (isConnected(peer) ? waits : "not connected")})`
-    return `The cluster is created when all bootstrap members have answered; missing: ${missing.map(describe).join(", ")}`
+    return `The cluster will be created once all bootstrap members have answered; missing: ${missing.map(describe).join(", ")}`
   }
 
   const reportMissing = Effect.gen(function* () {

@@ -33,7 +33,9 @@ export const make = (state: () => NodeState, configured: ReadonlyMap<string, Pee
       )
       return endpoint.setPeers(new Map(valid))
     }).pipe(
-      Effect.catch((error) => Effect.logError(`The transport keeps its previous peers: ${error.message}`))
+      Effect.catch((error) =>
+        Effect.logError(`The transport is keeping its previous peers: ${error.message}`)
+      )
     )
   return {
     /** Call it after every turn. It is cheap if the membership has not changed. */

@@ -263,7 +263,7 @@ export class NotAStore extends Schema.TaggedError<NotAStore>()("NotAStore", {
   found: Schema.String
 }) {
   override get message() {
-    return `${this.location} is not a data directory of effect-raft: it contains ${this.found}; nothing was changed. Name the directory of one node, or an empty or new directory for a new node`
+    return `${this.location} is not a data directory of effect-raft: it contains ${this.found}; nothing was changed. Specify a single node's directory, or an empty or new directory for a new node`
   }
 }
 

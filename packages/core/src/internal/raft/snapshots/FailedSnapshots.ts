@@ -25,7 +25,7 @@ export const make = (purpose: Purpose) => {
       backoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
       yield* Metric.update(failed, 1)
       yield* Effect.logWarning(
-        `${consequence[purpose]}: ${error.message}. The node continues and tries again in ${thisMillis / 1000} s`
+        `${consequence[purpose]}: ${error.message}. The node keeps running and will try again in ${thisMillis / 1000} s`
       )
       yield* Effect.sleep(thisMillis)
     }),

@@ -108,8 +108,8 @@ const sendWhenNeeded = (
   const failures = FailedSnapshots.make("Send")
   let hasSentCopy = false
   const warnOfNextCopy = Effect.logWarning(
-    `${peer} needs another copy of the state. If that repeats, more is written while one is sent and installed than the log can keep, ` +
-      "and it catches up only when the writes slow down"
+    `${peer} needs another copy of the state. If this keeps happening, the log cannot hold all the writes that arrive while a copy is sent and installed, ` +
+      "and the peer will catch up only when the writes slow down"
   )
   const sendCopy = Effect.suspend(() => (hasSentCopy ? warnOfNextCopy : Effect.void)).pipe(
     Effect.andThen(sendNewest),
