@@ -1,8 +1,8 @@
-/** The client of the service, which the labs call a clerk. It finds a server that answers, and numbers its writes. */
+/** The service's client, which the labs call a clerk. It finds a server that answers, and numbers its writes. */
 import { Effect, Schedule, Semaphore } from "effect"
 import type { Server, Write } from "./KvServer.ts"
 
-/** `clientId` must be new: the servers ignore the writes of an earlier clerk's numbers. */
+/** `clientId` must be unique, or the servers will mistake new writes for duplicates. */
 export const makeClerk = (clientId: string, servers: ReadonlyArray<Server>) => {
   let current = 0
   let sequence = 0

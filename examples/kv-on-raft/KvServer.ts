@@ -1,4 +1,4 @@
-/** A key-value service on Raft, as in the labs of MIT 6.824. Each node runs one server. */
+/** A key-value service on Raft, as in MIT's 6.824 labs. Each node runs one server. */
 import { Raft } from "@effect-raft/core/Raft"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import { Context, Deferred, Effect, Layer, Queue, Schema, Stream, SubscriptionRef } from "effect"
@@ -13,7 +13,7 @@ export const Write = Schema.Struct({
 })
 export type Write = typeof Write.Type
 
-/** This server could not complete the request. A write may still take effect. Send it again, with the same number. */
+/** This server could not complete the request. A write may still take effect. Retry with the same sequence number. */
 export class TryAgain extends Schema.TaggedError<TryAgain>()("TryAgain", { message: Schema.String }) {
   readonly isRetryable = true
 }
@@ -26,7 +26,7 @@ export interface Server {
 export class KvServer extends Context.Service<
   KvServer,
   Server & {
-    /** All keys and values at one moment, for a copy of the data. */
+    /** A consistent view of all keys and values, for dumps. */
     readonly entries: Effect.Effect<ReadonlyArray<[string, string]>, RaftError | TryAgain>
     /** Fails when the server has stopped for good, with the node's error or with a defect of our own. */
     readonly failure: Effect.Effect<never, RaftError>
@@ -53,7 +53,7 @@ const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
   const raft = yield* Raft
 
   let values = new Map<string, string>()
-  /** The number of each client's last applied write. */
+  /** The sequence number of each client's last applied write. */
   let lastSequences = new Map<string, number>()
   const lastApplied = yield* SubscriptionRef.make(0)
   let snapshotIndex = 0
@@ -83,7 +83,7 @@ const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
       snapshotIndex = message.index
     }
   })
-  // A forked fiber fails silently, so we pass on why the loop has ended.
+  // A forked fiber fails silently, so we record why the loop ended.
   const stopped = yield* Deferred.make<never, RaftError>()
   yield* Effect.forever(applyNext).pipe(
     Effect.catchCause((cause) => Deferred.failCause(stopped, cause)),
@@ -123,6 +123,6 @@ const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
   return { get, write, entries, failure }
 })
 
-/** The server of one node. It needs `Raft`. */
+/** One node's server. It needs `Raft`. */
 export const layer = (options: { readonly snapshotEveryEntries: number }) =>
   Layer.effect(KvServer, make(options.snapshotEveryEntries))

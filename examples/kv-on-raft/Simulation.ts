@@ -6,7 +6,7 @@ import { KvServer, layer } from "./KvServer.ts"
 
 type Input = Linearizability.KvInput
 
-/** Carries out one request of the checker's model. */
+/** Carries out one request from the checker's model. */
 export const send = (clerk: ReturnType<typeof makeClerk>) => (input: Input) => {
   if (input.op === "get") return clerk.get(input.key)
   if (input.op === "put" || input.op === "append")

@@ -1,4 +1,4 @@
-/** Repeats a seed that fails, and prints the lines of its trace that have some text: `node explain.ts SEED TEXT`. */
+/** Replays a failing seed, and prints the trace lines that contain TEXT: `node explain.ts SEED TEXT`. */
 import { RaftTest } from "@effect-raft/testing"
 import { Console, Effect } from "effect"
 import { simulate } from "./Simulation.ts"

@@ -6,14 +6,14 @@ import { KvServer, layer } from "./KvServer.ts"
 
 const failure = KvServer.use((server) => server.failure)
 
-it.effect("an append whose replies are lost is applied once, also after a power failure", () =>
+it.effect("an append whose replies are lost is applied once, even after a power failure", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.makeService(layer({ snapshotEveryEntries: 1 }), { failure })
     const network = cluster.client("ann")
     const servers = cluster.nodeIds.map((nodeId) => network.connect(KvServer, nodeId))
     const clerk = makeClerk("ann", servers)
 
-    // Ann's requests arrive, but the replies don't, so her clerk sends the append again and again.
+    // Ann's requests arrive, but the replies don't, so her clerk keeps resending the append.
     for (const nodeId of cluster.nodeIds) yield* cluster.cut({ from: nodeId, to: "ann" })
     const appending = yield* Effect.forkChild(clerk.append("k", "x"))
     yield* cluster.advance("2 seconds")

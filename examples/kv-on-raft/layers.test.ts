@@ -7,7 +7,7 @@ import { KvServer, layer } from "./KvServer.ts"
 
 const members = { n1: "memory:1", n2: "memory:2", n3: "memory:3" }
 
-/** Each node has its own Scope. Closing that with a defect stops the node like a crash. */
+/** Each node has its own Scope. Closing it with a defect stops the node like a crash. */
 const startNode = Effect.fnUntraced(function* (nodeId: string) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   const node = Layer.provideMerge(layer({ snapshotEveryEntries: 10 }), Raft.layer({ nodeId, members }))
@@ -19,7 +19,7 @@ const startNode = Effect.fnUntraced(function* (nodeId: string) {
   }
 })
 
-/** The clerk sleeps between its attempts, so time must pass while it works. */
+/** The clerk sleeps between attempts, so time must pass while it works. */
 const inFiveSeconds = <A, E>(effect: Effect.Effect<A, E>) =>
   Effect.forkChild(effect, { startImmediately: true }).pipe(
     Effect.tap(TestClock.adjust("5 seconds")),

@@ -9,7 +9,7 @@ const startNode = (nodeId: string) =>
 const program = Effect.gen(function* () {
   const nodes = yield* Effect.forEach(Object.keys(members), startNode)
 
-  // Only the leader takes commands, so try each node, until one of them has been elected.
+  // Only the leader accepts commands, so try each node until one of them has been elected.
   const command = new TextEncoder().encode("hello")
   const tryEach = Effect.firstSuccessOf(nodes.map((raft) => raft.start(command)))
   yield* Console.log("started", yield* Effect.retry(Effect.delay(tryEach, "50 millis"), { times: 100 }))

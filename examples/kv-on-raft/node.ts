@@ -9,10 +9,10 @@ import { KvServer, layer, type TryAgain, Write } from "./KvServer.ts"
 const n = Number(process.argv[2])
 const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
 
-// The variable RAFT_OPTIONS can override these options, and add others.
+// The RAFT_OPTIONS environment variable can override these options, and add others.
 const options = NodeRaft.optionsFromEnv({
   nodeId: `n${n}`,
-  // Any further node waits until it is added to the cluster.
+  // Any additional node waits until it is added to the cluster.
   ...(n <= 3 ? { members } : { join: true, address: `127.0.0.1:${7000 + n}` }),
   directory: `data/n${n}`,
   http: `127.0.0.1:${7100 + n}`
@@ -24,7 +24,7 @@ const error = [Retry, NodeHttp.BadRequest] as const
 const toHttpError = ({ isRetryable, message }: RaftError | TryAgain) =>
   isRetryable ? Retry.make({ message }) : NodeHttp.BadRequest.make({ message, in: "body" })
 
-// With TLS, a client's certificate needs the role of the endpoint.
+// With TLS, a client's certificate needs the endpoint's role.
 const get = HttpApiEndpoint.post("get", "/get", {
   payload: Schema.Struct({ key: Schema.String }),
   success: Schema.NullOr(Schema.String),
@@ -43,7 +43,7 @@ const api = HttpApi.make("kv").add(
   HttpApiGroup.make("kv").add(get, write, dump).middleware(NodeHttp.RefuseBadRequests)
 )
 
-/** A line of a dump is the write that brings one key back. */
+/** Each line of a dump is a write that restores one key. */
 const toLine = ([key, value]: readonly [string, string], at: number) =>
   `${JSON.stringify({ op: "put", key, value, clientId: "dump", sequence: at + 1 })}\n`
 
@@ -67,6 +67,6 @@ const app = NodeHttp.layerApi(api).pipe(
   Layer.provideMerge(raft)
 )
 
-// After a failure of the disk or of the apply loop, the process exits, so that it can be restarted.
+// If the disk or the apply loop fails, the process exits so that it can be restarted.
 const untilFailure = KvServer.use((server) => server.failure)
 NodeRuntime.runMain(NodeRaft.launch(app, untilFailure))
