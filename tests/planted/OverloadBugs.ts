@@ -6,7 +6,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
   {
     name: "a leader with a long queue refuses the commands that it has just appended",
     claim: "a command that fails with the outcome none is never applied (docs/concepts/overload.md)",
-    file: "raft/node/Calls.ts",
+    file: "raft/node/RaftCalls.ts",
     find: "admission.onTaken()\n      settle(turn, applier.appliedIndex())",
     replace:
       "admission.onTaken()\n      settle(turn, applier.appliedIndex())\n" +
@@ -41,7 +41,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
   {
     name: "a follower gives up on a command that still waits at the leader",
     claim: "patient callers are not refused (docs/concepts/overload.md)",
-    file: "raft/node/Calls.ts",
+    file: "raft/node/RaftCalls.ts",
     find: "forwarder.reportQueued(turn.nowMillis)",
     replace: "",
     aim: Aims.overloaded("patient and impatient callers")

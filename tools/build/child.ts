@@ -9,7 +9,7 @@ import { build, type Plugin } from "rolldown"
 const sqlite = path.resolve(import.meta.dirname, "../../packages/sqlite")
 const source = path.join(sqlite, "src/internal/child")
 
-/** Replaces `Program.ts`. Throws if the program imports another package, which would make it large and slow to start. */
+/** Replaces `ProgramUrl.ts`. Throws if the program imports another package, which would make it large and slow to start. */
 export const programModule = async (): Promise<string> => {
   const { output } = await build({
     input: path.join(source, "main.ts"),
@@ -25,8 +25,8 @@ export const programModule = async (): Promise<string> => {
 
 export const childPlugin: Plugin = {
   name: "sqlite-child",
-  load: (id) => (path.normalize(id) === path.join(source, "Program.ts") ? programModule() : null)
+  load: (id) => (path.normalize(id) === path.join(source, "ProgramUrl.ts") ? programModule() : null)
 }
 
 if (import.meta.main)
-  fs.writeFileSync(path.join(sqlite, "dist/internal/child/Program.js"), await programModule())
+  fs.writeFileSync(path.join(sqlite, "dist/internal/child/ProgramUrl.js"), await programModule())

@@ -14,7 +14,7 @@ import * as Layer from "effect/Layer"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import { ClusterMachine } from "./ClusterMachine.ts"
-import { toMillis } from "./internal/storage/Calls.ts"
+import { toMillis } from "./internal/storage/StorageCalls.ts"
 import {
   ActionRefused,
   type Count,

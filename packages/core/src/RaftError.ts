@@ -10,9 +10,9 @@
  *
  * @since 0.1.0
  */
-import type { Compacted } from "./internal/machines/errors/Calls.ts"
+import type { Compacted } from "./internal/machines/errors/MethodErrors.ts"
 import type { RaftErrorReason, SpecificReason } from "./internal/machines/errors/Reasons.ts"
-import type { MembershipRejected, TransferFailed } from "./internal/raft/errors/Administration.ts"
+import type { MembershipRejected, TransferFailed } from "./internal/raft/errors/AdminErrors.ts"
 import * as Generic from "./internal/raft/errors/RaftError.ts"
 
 export {
@@ -24,7 +24,7 @@ export {
   InvalidReply,
   QueryTooExpensive,
   QuotaExceeded
-} from "./internal/machines/errors/Calls.ts"
+} from "./internal/machines/errors/MethodErrors.ts"
 export { HistoryChanged, StateDiverged } from "./internal/machines/errors/Divergence.ts"
 export {
   type Denied,
@@ -54,9 +54,9 @@ export {
   IncompatibleSchema,
   MigrationChanged,
   MigrationFailed
-} from "./internal/machines/errors/Stops.ts"
-export { MembershipRejected, TransferFailed } from "./internal/raft/errors/Administration.ts"
-export { CommandFailed, CommandTooLarge, InvalidArgument } from "./internal/raft/errors/Calls.ts"
+} from "./internal/machines/errors/Incompatible.ts"
+export { MembershipRejected, TransferFailed } from "./internal/raft/errors/AdminErrors.ts"
+export { CommandFailed, CommandTooLarge, InvalidArgument } from "./internal/raft/errors/CallErrors.ts"
 export { type ReasonGroup, specificOf } from "./internal/raft/errors/RaftError.ts"
 export type { Outcome } from "./internal/raft/errors/Reason.ts"
 export {

@@ -52,8 +52,8 @@ export {
   ScheduledItem,
   ScheduledItemDetails
 } from "./internal/machines/model/RaftStatus.ts"
-import type { Health } from "./internal/machines/model/Health.ts"
-export { describeHealth, Health, isServing, statesOf } from "./internal/machines/model/Health.ts"
+import type { Health } from "./internal/machines/model/MachineHealth.ts"
+export { describeHealth, Health, isServing, statesOf } from "./internal/machines/model/MachineHealth.ts"
 export { describeClock, Role } from "./internal/raft/model/NodeStatus.ts"
 export type { Committed } from "./internal/machines/replica/CommittedCommands.ts"
 

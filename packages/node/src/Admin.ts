@@ -25,7 +25,7 @@ import * as Stream from "effect/Stream"
 import type { HttpClient } from "effect/http/HttpClient"
 import * as Endpoint from "./internal/admin/Endpoint.ts"
 import { type Answer, api, Call, type Member, type Status } from "./internal/admin/Api.ts"
-import type { StopVerdict } from "./internal/autopilot/Service.ts"
+import type { StopVerdict } from "./internal/autopilot/AutopilotServices.ts"
 
 export { Answer, api, Call, Member, Status } from "./internal/admin/Api.ts"
 export { EndpointsInvalid, RequestFailed } from "./internal/admin/Endpoint.ts"

@@ -20,7 +20,7 @@ import {
   type KubernetesOptions,
   MemberSource,
   type Options
-} from "./internal/autopilot/Service.ts"
+} from "./internal/autopilot/AutopilotServices.ts"
 
 export {
   Autopilot,
@@ -30,7 +30,7 @@ export {
   SourceUnavailable,
   Status,
   StopVerdict
-} from "./internal/autopilot/Service.ts"
+} from "./internal/autopilot/AutopilotServices.ts"
 
 /**
  * Runs the autopilot on a node until the layer is released. `node` is the service of that node: `RaftNode`, or `Raft`. Give every

@@ -17,7 +17,7 @@ import type * as HttpApi from "effect/http-api/HttpApi"
 import type * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import type { HttpClient } from "effect/http/HttpClient"
 import type { RefuseBadRequests } from "./internal/http/ApiError.ts"
-import { Server } from "./internal/http/Service.ts"
+import { Server } from "./internal/http/HttpServices.ts"
 import { type Options, resolve, type Security } from "./internal/http/Settings.ts"
 
 export {
@@ -32,7 +32,7 @@ export {
   Unavailable
 } from "./internal/http/ApiError.ts"
 export { Access, CrossSite, RestOfPath, Role, type Rules } from "./internal/http/Rules.ts"
-export { type Authenticator, ReserveBytes, Server } from "./internal/http/Service.ts"
+export { type Authenticator, ReserveBytes, Server } from "./internal/http/HttpServices.ts"
 export type { Options, Security } from "./internal/http/Settings.ts"
 
 /**

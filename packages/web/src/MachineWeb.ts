@@ -36,7 +36,7 @@ import type { ApiError } from "./ApiError.ts"
 import * as MachineHttp from "./MachineHttp.ts"
 import * as Admission from "./internal/Admission.ts"
 import * as Authentication from "./internal/Authentication.ts"
-import * as Calls from "./internal/Calls.ts"
+import * as WebCalls from "./internal/WebCalls.ts"
 import * as Endpoints from "./internal/Endpoints.ts"
 import * as Failures from "./internal/Failures.ts"
 import * as HttpHandlers from "./internal/HttpHandlers.ts"
@@ -177,7 +177,7 @@ export const layerGroup = <
   | HttpApiEndpoint.MiddlewareServices<EndpointsIn<Groups, Id>>
 > => {
   const build = Effect.fnUntraced(function* (group: HttpApiBuilder.Handlers.FromGroup<HttpApiGroup.Top>) {
-    const mistake = Calls.findMistake(machine.internals.machine, contract)
+    const mistake = WebCalls.findMistake(machine.internals.machine, contract)
     if (mistake !== undefined) return yield* new InvalidOptions({ option: "contract", detail: mistake })
     const { limits, maxConnectionAgeMillis, origins } = yield* OptionSchema.decode(schema, options)
     const admission = Admission.make({

@@ -7,7 +7,7 @@ import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
-import * as Calls from "../src/internal/Calls.ts"
+import * as WebCalls from "../src/internal/WebCalls.ts"
 import * as Failures from "../src/internal/Failures.ts"
 
 const stalled = fromReason(new QueryStalled({ detail: "10.0.0.1:7000: no answer" }))
@@ -25,7 +25,7 @@ it.effect("an event stream continues at the next node", () =>
   Effect.gen(function* () {
     let attempts = 0
     const changes = () => Stream.suspend(() => (++attempts === 1 ? Stream.fail(stalled) : Stream.succeed(7)))
-    const { subscribe } = Calls.make({ Count: { changes } }, "Count", { success: Schema.Int }, failures)
+    const { subscribe } = WebCalls.make({ Count: { changes } }, "Count", { success: Schema.Int }, failures)
     const answers = yield* Effect.forkChild(Stream.runCollect(subscribe(Caller.web("ann"), {})))
     yield* TestClock.adjust("1 second")
     expect(yield* Fiber.join(answers)).toEqual(["7"])

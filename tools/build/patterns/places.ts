@@ -91,7 +91,7 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "06-channels",
-    file: `${core}/raft/node/Calls.ts`,
+    file: `${core}/raft/node/RaftCalls.ts`,
     name: "submit",
     uses: "outcome: Deferred.makeUnsafe()",
     text: "A proposal travels through the mailbox with a `Deferred` inside, on which its sender waits."
@@ -176,7 +176,7 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "14-happens-before",
-    file: `${core}/raft/node/Calls.ts`,
+    file: `${core}/raft/node/RaftCalls.ts`,
     name: "settle",
     uses: "proposals.answerSubmitted",
     text: "Completing a `Deferred` runs its caller. So the first loop records everything, and only the second answers."

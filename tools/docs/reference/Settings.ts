@@ -44,12 +44,12 @@ const nodes: ReadonlyArray<Group> = [
   [
     "Autopilot",
     "A node's option `autopilot`, and the options of `Autopilot.layer`",
-    ["node/src/internal/autopilot/Service.ts", "Options"]
+    ["node/src/internal/autopilot/AutopilotServices.ts", "Options"]
   ],
   [
     "Members from Kubernetes",
     "The options of `Autopilot.layerKubernetes`",
-    ["node/src/internal/autopilot/Service.ts", "KubernetesOptions"]
+    ["node/src/internal/autopilot/AutopilotServices.ts", "KubernetesOptions"]
   ],
   ["HTTP server", "A node's option `http`", [http, "Options"]],
   [

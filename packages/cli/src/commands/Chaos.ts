@@ -8,7 +8,7 @@ import * as Random from "effect/Random"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as Apis from "../chaos/Apis.ts"
-import * as Chaos from "../chaos/Chaos.ts"
+import * as ChaosRun from "../chaos/ChaosRun.ts"
 import * as Faults from "../chaos/Faults.ts"
 import * as Report from "../chaos/Report.ts"
 import { fail } from "../ExitCode.ts"
@@ -68,9 +68,14 @@ export const chaos = Command.make(
       Ports.reserve((base) => ClusterPlan.portsFrom(base, nodes))
     )
     if (!json) yield* Console.log(`${nodes} nodes, seed ${seed}, faults: ${faults.join(", ")}`)
-    const run = yield* Chaos.run({ api, plan, seed, faults, durationMillis: duration, isQuiet: json }).pipe(
-      Effect.mapError(({ message }) => fail(`${message}\nThe nodes' logs are ${directory}/*.log`))
-    )
+    const run = yield* ChaosRun.run({
+      api,
+      plan,
+      seed,
+      faults,
+      durationMillis: duration,
+      isQuiet: json
+    }).pipe(Effect.mapError(({ message }) => fail(`${message}\nThe nodes' logs are ${directory}/*.log`)))
     const report = Report.make(run)
     yield* Console.log(json ? Report.toJson(report) : Report.describe(report))
     if (report.verdict === "linearizable") return

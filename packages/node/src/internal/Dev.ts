@@ -16,7 +16,7 @@ import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import { existsSync, readdirSync } from "node:fs"
 import { join } from "node:path"
-import { Server } from "./http/Service.ts"
+import { Server } from "./http/HttpServices.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
 
 const storeName = "dev-data"

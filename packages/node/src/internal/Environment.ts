@@ -7,7 +7,7 @@ import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
 import * as Autopilot from "../Autopilot.ts"
-import { kubernetesSchema, optionsSchema } from "./autopilot/Service.ts"
+import { kubernetesSchema, optionsSchema } from "./autopilot/AutopilotServices.ts"
 import { node, type Options } from "./Options.ts"
 
 /**

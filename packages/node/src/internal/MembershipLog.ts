@@ -4,7 +4,7 @@
  */
 import * as Membership from "@effect-raft/core/Membership"
 import * as Effect from "effect/Effect"
-import type { Autopilot } from "./autopilot/Service.ts"
+import type { Autopilot } from "./autopilot/AutopilotServices.ts"
 import type { AnyStatus } from "./AnyNode.ts"
 
 const checkIntervalMillis = 5_000

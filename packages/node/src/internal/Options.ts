@@ -21,7 +21,10 @@ import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import type * as NodeHttp from "../NodeHttp.ts"
 import type { Archive } from "./Archived.ts"
-import { type Options as AutopilotOptions, optionsSchema as autopilot } from "./autopilot/Service.ts"
+import {
+  type Options as AutopilotOptions,
+  optionsSchema as autopilot
+} from "./autopilot/AutopilotServices.ts"
 import * as HttpSettings from "./http/Settings.ts"
 
 /**

@@ -4,7 +4,7 @@ import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
 import * as SharedQuerySets from "@effect-raft/web/internal/SharedQuerySets"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as JsonCall from "@effect-raft/core/internal/service/http/JsonCall"
-import * as Calls from "@effect-raft/web/internal/Calls"
+import * as WebCalls from "@effect-raft/web/internal/WebCalls"
 import * as Failures from "@effect-raft/web/internal/Failures"
 import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -292,7 +292,12 @@ it.effect("an old node's web server refuses an unknown field only while releases
     const methods = Old.internals.makeMethods({ ...channel, ...channel.withoutCaller })
     const failures = Failures.make(() => Effect.void)
     const post = (name: string, json: object) => {
-      const { call } = Calls.make(methods, name, Old.internals.machine.definition.commands[name]!, failures)
+      const { call } = WebCalls.make(
+        methods,
+        name,
+        Old.internals.machine.definition.commands[name]!,
+        failures
+      )
       // The test cluster would check any other caller against the class `New`.
       return cluster.drive(call({ kind: "client", id: null, role: "node" }, json))
     }

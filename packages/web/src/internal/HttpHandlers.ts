@@ -11,7 +11,7 @@ import * as Stream from "effect/Stream"
 import { HttpServerRequest, ParsedSearchParams } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import { type Admission, maxBodyBytes } from "./Admission.ts"
-import * as Calls from "./Calls.ts"
+import * as WebCalls from "./WebCalls.ts"
 import { isText, payloadOf, toStreamError } from "./Endpoints.ts"
 import * as Errors from "./Errors.ts"
 
@@ -29,7 +29,7 @@ const readParameters = (method: Method) => {
   )
   const parse = Payloads.makeParser(Schema.Struct(fields))
   return Effect.flatMap(ParsedSearchParams, (parameters) =>
-    Effect.mapErrorEager(parse(parameters), Calls.toBadRequest)
+    Effect.mapErrorEager(parse(parameters), WebCalls.toBadRequest)
   )
 }
 
@@ -60,18 +60,18 @@ const makeEventStream = (method: Method, { awaitTurn }: Admission) => {
 export const make = ({ commands = {}, queries = {} }: Contract, service: object, admission: Admission) => {
   const handlers: Record<string, Handler> = {}
   for (const [name, method] of Object.entries(commands)) {
-    const { call } = Calls.make(service, name, method, admission.failures)
+    const { call } = WebCalls.make(service, name, method, admission.failures)
     handlers[name] = Effect.fnUntraced(function* (caller: Caller) {
       const request = yield* HttpServerRequest
       const body = yield* readBody(request, caller, admission)
-      const json = yield* Effect.mapError(parseBody(body), Calls.toBadRequest)
+      const json = yield* Effect.mapError(parseBody(body), WebCalls.toBadRequest)
       // The IETF's draft puts the key in quotes, and most clients do not.
       const key = request.headers["idempotency-key"]?.replace(/^"(.*)"$/, "$1")
       return yield* admission.runCommand(caller, Buffer.byteLength(body), call(caller, json, key))
     })
   }
   for (const [name, method] of Object.entries(queries)) {
-    const { call, subscribe } = Calls.make(service, name, method, admission.failures)
+    const { call, subscribe } = WebCalls.make(service, name, method, admission.failures)
     const parameters = readParameters(method)
     const toEventStream = makeEventStream(method, admission)
     handlers[name] = (caller) =>

@@ -18,7 +18,7 @@ import * as Socket from "effect/socket/Socket"
 import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import { ApiError } from "../ApiError.ts"
 import { type Admission, maxBodyBytes, Server } from "./Admission.ts"
-import * as Calls from "./Calls.ts"
+import * as WebCalls from "./WebCalls.ts"
 import * as Errors from "./Errors.ts"
 import * as Rpcs from "./Rpcs.ts"
 import * as SocketProtocol from "./SocketProtocol.ts"
@@ -81,8 +81,8 @@ const makeRouter = (methods: ReadonlyMap<string, Kind>, service: object, maxComm
   const findRefusal = (name: string, payload: unknown, bytes: number) => {
     const kind = methods.get(name)
     if (kind === undefined)
-      return Calls.apisDiffer(service)
-        ? Calls.deployInProgress
+      return WebCalls.apisDiffer(service)
+        ? WebCalls.deployInProgress
         : Errors.make(400, `This server has no method ${name.slice(0, 100)}; reload the page`)
     const { expected, isValid } = payloads[kind]
     if (!isValid(payload)) return Errors.make(400, `The payload of ${expected}`)
@@ -141,7 +141,7 @@ export const make = Effect.fnUntraced(function* (
   )
   const handlers = yield* group.toHandlers({
     ...Record.map(commands, (method, name) => {
-      const { call } = Calls.make(service, name, method, admission.failures)
+      const { call } = WebCalls.make(service, name, method, admission.failures)
       return ({ caller: madeBy, input, key }: typeof Rpcs.Command.Type, { headers }: Metadata) =>
         Effect.flatMap(admit, ({ caller, queries: live }) => {
           if (madeBy !== undefined && madeBy !== caller.id) return Effect.fail(otherCaller)
@@ -165,7 +165,7 @@ export const make = Effect.fnUntraced(function* (
           )
     ),
     ...Record.mapEntries(queries, (method, name) => {
-      const { call } = Calls.make(service, name, method, admission.failures)
+      const { call } = WebCalls.make(service, name, method, admission.failures)
       const ask = ({ input }: typeof Rpcs.Once.Type, { headers }: Metadata) =>
         Effect.flatMap(admit, ({ caller }) =>
           admission.runQuery(caller, Number(headers[sizeHeader]), call(caller, input))

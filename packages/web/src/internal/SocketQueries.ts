@@ -10,7 +10,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { ApiError } from "../ApiError.ts"
 import type { Admission } from "./Admission.ts"
-import * as Calls from "./Calls.ts"
+import * as WebCalls from "./WebCalls.ts"
 import * as Errors from "./Errors.ts"
 import * as Patches from "./Patches.ts"
 import * as Rpcs from "./Rpcs.ts"
@@ -34,7 +34,7 @@ const alreadyOpen = Errors.make(400, `This socket already has a ${Rpcs.states} s
 /** In a separate web process, succeeds only if a node accepts its client. After a restore, none does until the process is restarted. */
 export const probe = ({ queries = {} }: Contract, service: object, { failures }: Admission) =>
   SharedQuerySets.probe(
-    Object.entries(queries).map(([name, method]) => Calls.make(service, name, method, failures).changes)
+    Object.entries(queries).map(([name, method]) => WebCalls.make(service, name, method, failures).changes)
   )
 
 export type SocketQueries = ReturnType<ReturnType<typeof make>>
@@ -42,7 +42,7 @@ export type SocketQueries = ReturnType<ReturnType<typeof make>>
 /** Returns the function that makes the queries of a new socket. */
 export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, failures }: Admission) => {
   const methods = Record.map(queries, (method, name) => {
-    const calls = Calls.make(service, name, method, failures)
+    const calls = WebCalls.make(service, name, method, failures)
     const error = Schema.fromJsonString(Schema.toCodecJson(Rpcs.toResults(method).error))
     const encode = Schema.encodeUnknownSync(Schema.toCodecJson(Rpcs.toResults(method).success))
     const render = (answer: unknown) => Patches.toAnswer(encode(answer))

@@ -6,7 +6,7 @@ import * as Fiber from "effect/Fiber"
 import * as Schedule from "effect/Schedule"
 import type * as Scope from "effect/Scope"
 import type { ClusterMachine } from "../../ClusterMachine.ts"
-import { limited } from "../storage/Calls.ts"
+import { limited } from "../storage/StorageCalls.ts"
 import type { Outcome, SettleRequest } from "./QueueRecords.ts"
 
 /** How long claims last that are not renewed. */

@@ -12,7 +12,7 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as SecureRandom from "effect/crypto/SecureRandom"
 import type { ClusterMachine } from "../../ClusterMachine.ts"
-import { limited } from "../storage/Calls.ts"
+import { limited } from "../storage/StorageCalls.ts"
 import { type QueueClaims, type Settle, ttlMillis } from "./QueueClaims.ts"
 import type { Claimed } from "./QueueRecords.ts"
 

@@ -42,7 +42,7 @@ import {
 } from "../machine/Message.ts"
 import { type MessageTooLarge, ShardLost, toTooLarge } from "../machine/MessageError.ts"
 import { addressKey, entityKey } from "../machine/Messages.ts"
-import { partsOf, toMillis } from "./Calls.ts"
+import { partsOf, toMillis } from "./StorageCalls.ts"
 import * as EncodedMessage from "./EncodedMessage.ts"
 import { expirationMillis, LocalRunner, type RunnerState } from "./LocalRunner.ts"
 

@@ -23,7 +23,7 @@ import type * as Rpc from "effect/rpc/Rpc"
 import { CurrentAttempt } from "effect/workflow/Activity"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { isWorkflowType } from "../machine/Message.ts"
-import * as Calls from "./Calls.ts"
+import * as StorageCalls from "./StorageCalls.ts"
 
 /** How long it waits for any answer of the state machine: three election timeouts, by default. */
 const silenceMillis = 1500
@@ -94,7 +94,7 @@ export class Shutdown {
         Effect.tap(() => Effect.map(Monotonic.currentMillis, (now) => (this.answeredMillis = now))),
         Effect.tapError((error) => (isOutage(error) ? this.giveUpIfBegun : Effect.void))
       )
-      return Calls.call(Effect.raceFirst(answer, this.silence), timeout).pipe(
+      return StorageCalls.call(Effect.raceFirst(answer, this.silence), timeout).pipe(
         Effect.catch((error) => (this.hasGivenUp ? orElse : Effect.fail(error)))
       )
     })

@@ -5,7 +5,7 @@
  */
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
-import type { CommandFailed } from "./errors/Calls.ts"
+import type { CommandFailed } from "./errors/CallErrors.ts"
 import type { Stop } from "./errors/Reason.ts"
 import type { ForwardingApplication } from "./calls/Forwarding.ts"
 import type { ReadableIndex } from "./calls/Reads.ts"

@@ -33,7 +33,7 @@ import * as TimeSlice from "../util/TimeSlice.ts"
 import * as Applier from "./node/Applier.ts"
 import * as Snapshotter from "./snapshots/Snapshotter.ts"
 import * as Actor from "./node/Actor.ts"
-import * as Calls from "./node/Calls.ts"
+import * as RaftCalls from "./node/RaftCalls.ts"
 import * as LogWriter from "./node/LogWriter.ts"
 import * as Node from "./node/Node.ts"
 import * as Peers from "./node/Peers.ts"
@@ -52,7 +52,7 @@ export const make = (options: Options, supervisor: Supervisor) =>
     const node = yield* Node.make(options, supervisor)
     const applier = new Applier.Applier(node)
     const peers = yield* Peers.open(node, options)
-    const calls = yield* Calls.make(node, peers, applier)
+    const calls = yield* RaftCalls.make(node, peers, applier)
     const snapshotter = yield* Snapshotter.make({
       config: node.config,
       store: node.store.snapshots,

@@ -22,7 +22,7 @@ import type { NodeId } from "./model/NodeId.ts"
 import type { AnnouncedStatus } from "./model/NodeStatus.ts"
 import type { ForwardReply } from "./model/RaftMessage.ts"
 import type { ResolvedConfig } from "./model/ResolvedConfig.ts"
-import type { Calls } from "./node/Calls.ts"
+import type { RaftCalls } from "./node/RaftCalls.ts"
 import type { Supervisor } from "./node/Supervisor.ts"
 import type { SnapshotStore, StorageError, StoreOwner } from "./ports/RaftStorage.ts"
 import type { Endpoint } from "./ports/RaftTransport.ts"
@@ -128,11 +128,11 @@ interface ApplicationCalls<Reply, Failure> {
   /** Why the log is not advancing, for use in a warning; `undefined` if it is advancing. */
   readonly describeBlockedLog: () => string | undefined
   /** Fails proposals that the application has queued but that are not in the log. */
-  readonly refuse: Calls["refuse"]
+  readonly refuse: RaftCalls["refuse"]
   /** Fails the proposals that have been waiting for the log or for the applier since `sinceMillis` or earlier, as if they had timed out. */
   readonly expireProposals: (sinceMillis: number) => void
   /** Counts other calls that the application has refused with `Overloaded`. */
-  readonly countRefusals: Calls["countRefusals"]
+  readonly countRefusals: RaftCalls["countRefusals"]
   /** Forwards a command to the leader, and waits for the outcome. */
   readonly forward: ForwardingNode<Reply, Failure>["forward"]
   /** Waits until the applied state is recent enough for a linearizable read. */

@@ -10,7 +10,7 @@ import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import * as OpenApi from "effect/http-api/OpenApi"
-import * as Autopilot from "../autopilot/Service.ts"
+import * as Autopilot from "../autopilot/AutopilotServices.ts"
 import * as ApiError from "../http/ApiError.ts"
 import { Access, CrossSite, Role } from "../http/Rules.ts"
 

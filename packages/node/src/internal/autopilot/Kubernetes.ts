@@ -10,7 +10,12 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientResponse from "effect/http/HttpClientResponse"
-import { type KubernetesOptions, kubernetesSchema, MemberSource, SourceUnavailable } from "./Service.ts"
+import {
+  type KubernetesOptions,
+  kubernetesSchema,
+  MemberSource,
+  SourceUnavailable
+} from "./AutopilotServices.ts"
 
 /** Where the files `token`, `ca.crt` and `namespace` are. Tests have their own. */
 export const AccountDirectory = Context.Reference("@effect-raft/node/AccountDirectory", {

@@ -11,7 +11,7 @@ import * as Runtime from "effect/Runtime"
 import * as DelayedStop from "./DelayedStop.ts"
 import * as Metrics from "./Metrics.ts"
 import * as Reconciler from "./Reconciler.ts"
-import { Autopilot, MemberSource, type Options, optionsSchema } from "./Service.ts"
+import { Autopilot, MemberSource, type Options, optionsSchema } from "./AutopilotServices.ts"
 import * as Source from "./Source.ts"
 import * as Steps from "./Steps.ts"
 

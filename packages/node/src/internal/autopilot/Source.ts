@@ -8,7 +8,7 @@ import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as Semaphore from "effect/Semaphore"
 import type * as Metrics from "./Metrics.ts"
-import { type MemberSource, SourceUnavailable } from "./Service.ts"
+import { type MemberSource, SourceUnavailable } from "./AutopilotServices.ts"
 import type { Declared } from "./Steps.ts"
 
 export interface Source {

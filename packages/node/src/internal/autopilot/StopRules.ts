@@ -8,7 +8,7 @@
 import { StoreId } from "@effect-raft/core/Identity"
 import { Membership, Quorum } from "@effect-raft/core/unstable"
 import * as Schema from "effect/Schema"
-import type { StopVerdict } from "./Service.ts"
+import type { StopVerdict } from "./AutopilotServices.ts"
 import { type Declared, toFollow } from "./Steps.ts"
 import type { AnyStatus } from "../AnyNode.ts"
 

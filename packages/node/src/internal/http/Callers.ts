@@ -16,7 +16,7 @@ import { type AnyNode, hasMachines } from "../AnyNode.ts"
 import * as ApiError from "./ApiError.ts"
 import * as Permissions from "./Permissions.ts"
 import type { Rules } from "./Rules.ts"
-import type { Authenticator } from "./Service.ts"
+import type { Authenticator } from "./HttpServices.ts"
 
 type Response = HttpServerResponse.HttpServerResponse
 type Refusal = Effect.Error<ReturnType<Authenticator>>

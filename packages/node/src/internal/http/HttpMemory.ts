@@ -15,7 +15,7 @@ import * as Stream from "effect/Stream"
 import * as HttpBody from "effect/http/HttpBody"
 import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
-import { ReserveBytes } from "./Service.ts"
+import { ReserveBytes } from "./HttpServices.ts"
 
 /** The application reads no larger body. */
 const maxBodyBytes = 2 * 1024 * 1024

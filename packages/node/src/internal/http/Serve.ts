@@ -34,7 +34,7 @@ import * as Permissions from "./Permissions.ts"
 import * as RouteTable from "./RouteTable.ts"
 import * as Rules from "./Rules.ts"
 import { rulesSchema } from "./Rules.ts"
-import { type Authenticator, Server } from "./Service.ts"
+import { type Authenticator, Server } from "./HttpServices.ts"
 import type { Settings } from "./Settings.ts"
 
 /** A server with the admin API of a node. */

@@ -8,7 +8,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import type { Calls, Reply } from "./main.ts"
-import * as Program from "./Program.ts"
+import * as ProgramUrl from "./ProgramUrl.ts"
 import * as SpaceGuard from "./SpaceGuard.ts"
 
 /** The process could not be started, or has ended. */
@@ -122,7 +122,7 @@ export const start = Effect.gen(function* () {
       return Deferred.await(reply)
     }).pipe(Effect.onInterrupt(() => kill(started)))
 
-  const hello = yield* send(Program.url)
+  const hello = yield* send(ProgramUrl.url)
   // Except on Linux, a package manager may have replaced the binary since this process started.
   if (!("value" in hello) || hello.value !== process.versions["sqlite"])
     return yield* new ChildEnded({

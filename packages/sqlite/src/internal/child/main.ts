@@ -1,7 +1,7 @@
 /**
  * The program of the child process, which runs the SQL that would block a node's event loop. It answers one request at a time.
  *
- * It is bundled into a string (see `Program.ts`), so neither it nor what it imports may use a value of another package.
+ * It is bundled into a string (see `ProgramUrl.ts`), so neither it nor what it imports may use a value of another package.
  */
 import { ResultTooLarge } from "../sql/Values.ts"
 import * as Reader from "./Reader.ts"

@@ -9,7 +9,7 @@
  */
 import type { Model } from "./Model.ts"
 import { type BitSet, hasBit } from "./SearchState.ts"
-import type { Optional, Workload } from "./Workload.ts"
+import type { Optional, SearchInput } from "./SearchInput.ts"
 
 /** Number of operations that are checked in each step, in the order of their returns. */
 const lookahead = 8
@@ -64,7 +64,7 @@ export class Demand<State, Input, Output> {
   private readonly byResult = new Map<string, { readonly result: State; readonly operations: Operations }>()
   private readonly steppers: Array<{ readonly input: Input; readonly operations: Operations }> = []
 
-  constructor(model: Model<State, Input, Output>, { required, optional }: Workload<State, Input, Output>) {
+  constructor(model: Model<State, Input, Output>, { required, optional }: SearchInput<State, Input, Output>) {
     this.model = model
     this.optional = optional
     this.isPlaced = new Uint8Array(required.length)

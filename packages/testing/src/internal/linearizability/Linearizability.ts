@@ -12,7 +12,7 @@ import { Demand } from "./Demand.ts"
 import type { Operation } from "./History.ts"
 import type { Model, Part } from "./Model.ts"
 import { type DeadEnd, type Found, search } from "./Search.ts"
-import * as Workload from "./Workload.ts"
+import * as SearchInput from "./SearchInput.ts"
 import { findContradiction } from "./Zones.ts"
 
 export { Unknown } from "./Model.ts"
@@ -149,11 +149,11 @@ const decide = <State, Input, Output>(
   maxSteps: number
 ): Found<State, Input, Output> => {
   const narrowed = model.narrow?.(operations) ?? model
-  const workload = Workload.make(narrowed, operations)
-  const demand = new Demand(narrowed, workload)
-  const contradiction = findContradiction(workload, demand.unique())
-  if (contradiction === undefined) return search(narrowed, workload, demand, maxSteps)
-  const { operation } = workload.required[contradiction]!
+  const searchInput = SearchInput.make(narrowed, operations)
+  const demand = new Demand(narrowed, searchInput)
+  const contradiction = findContradiction(searchInput, demand.unique())
+  if (contradiction === undefined) return search(narrowed, searchInput, demand, maxSteps)
+  const { operation } = searchInput.required[contradiction]!
   const { steps, longest } = upTo(model, operations, operation, maxSteps)
   return { _tag: "NoOrder", steps, longest }
 }

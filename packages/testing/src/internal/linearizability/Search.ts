@@ -22,7 +22,7 @@ import type { Demand } from "./Demand.ts"
 import type { Operation } from "./History.ts"
 import { type Model, type Need, Unknown } from "./Model.ts"
 import { type BitSet, emptyBits, EntryList, hasBit, Visited, withBit } from "./SearchState.ts"
-import type * as Workload from "./Workload.ts"
+import type { Optional, SearchInput } from "./SearchInput.ts"
 
 /** The longest order found, which cannot be completed. */
 export interface DeadEnd<State, Input, Output> {
@@ -75,15 +75,15 @@ interface Frame<State, Input, Output> {
 
 export const search = <State, Input, Output>(
   model: Model<State, Input, Output>,
-  workload: Workload.Workload<State, Input, Output>,
+  searchInput: SearchInput<State, Input, Output>,
   demand: Demand<State, Input, Output>,
   maxSteps: number
-): Found<State, Input, Output> => new Search(model, workload, demand).run(maxSteps)
+): Found<State, Input, Output> => new Search(model, searchInput, demand).run(maxSteps)
 
 class Search<State, Input, Output> {
   private readonly model: Model<State, Input, Output>
-  private readonly required: Workload.Workload<State, Input, Output>["required"]
-  private readonly optional: Workload.Workload<State, Input, Output>["optional"]
+  private readonly required: SearchInput<State, Input, Output>["required"]
+  private readonly optional: SearchInput<State, Input, Output>["optional"]
   private readonly optionalCount: number
   private readonly demand: Demand<State, Input, Output>
   private readonly left: EntryList
@@ -97,13 +97,13 @@ class Search<State, Input, Output> {
 
   constructor(
     model: Model<State, Input, Output>,
-    workload: Workload.Workload<State, Input, Output>,
+    searchInput: SearchInput<State, Input, Output>,
     demand: Demand<State, Input, Output>
   ) {
     this.model = model
-    this.required = workload.required
-    this.optional = workload.optional
-    this.optionalCount = workload.optionalCount
+    this.required = searchInput.required
+    this.optional = searchInput.optional
+    this.optionalCount = searchInput.optionalCount
     this.demand = demand
     this.left = new EntryList(this.required.map(({ operation }) => operation))
   }
@@ -304,10 +304,7 @@ const keyOf = <State, Input, Output>(
   state: State | undefined
 ): string | undefined => (state === undefined ? undefined : model.key(state))
 
-const firstUnused = <State, Input, Output>(
-  group: Workload.Optional<State, Input, Output>,
-  used: BitSet
-): number => {
+const firstUnused = <State, Input, Output>(group: Optional<State, Input, Output>, used: BitSet): number => {
   let bit = group.firstBit
   while (bit < group.firstBit + group.operations.length && hasBit(used, bit)) bit++
   return bit

@@ -8,7 +8,7 @@
  * trying all orders of the earlier operations.
  */
 import type { Unique } from "./Demand.ts"
-import type { Workload } from "./Workload.ts"
+import type { SearchInput } from "./SearchInput.ts"
 
 /**
  * The time in which a unique state must exist, and the operation that read it last. If `toNanos` is before `fromNanos`,
@@ -28,7 +28,7 @@ interface Change {
 
 /** Returns the operation that reads a state which must already have been replaced, if there is one. */
 export const findContradiction = <State, Input, Output>(
-  { required }: Workload<State, Input, Output>,
+  { required }: SearchInput<State, Input, Output>,
   unique: ReadonlyArray<Unique>
 ): number | undefined => {
   const all = unique.map((state) => zoneOf(required, state)).sort((a, b) => a.toNanos - b.toNanos)
@@ -48,7 +48,7 @@ export const findContradiction = <State, Input, Output>(
   return undefined
 }
 
-type RequiredOperations = Workload<unknown, unknown, unknown>["required"]
+type RequiredOperations = SearchInput<unknown, unknown, unknown>["required"]
 
 const zoneOf = (required: RequiredOperations, { origin, neededBy }: Unique): Zone => {
   const ids = origin === undefined ? neededBy : [origin, ...neededBy]

@@ -34,7 +34,7 @@ import * as ConsistencyCheck from "./ConsistencyCheck.ts"
 import * as DigestComparison from "./DigestComparison.ts"
 import type { Replicas } from "../replica/Replicas.ts"
 import type { RaftHandle } from "../../raft/RaftHandle.ts"
-import type { WithHealth } from "../model/Health.ts"
+import type { WithHealth } from "../model/MachineHealth.ts"
 
 export interface Peers
   extends

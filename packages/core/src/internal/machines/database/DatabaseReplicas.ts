@@ -13,7 +13,7 @@ import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import { Replicas, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as DatabaseReplica from "./DatabaseReplica.ts"
-import type { Position } from "./Position.ts"
+import type { Position } from "./DiskPosition.ts"
 import type * as Snapshot from "../../raft/model/Snapshot.ts"
 
 /** The machine that has `onDisk` continues with the `open` files, if there are any. */

@@ -9,7 +9,7 @@ import * as Stream from "effect/Stream"
 import type { Copy } from "../model/OnDisk.ts"
 import type { MachineSnapshot, SnapshotMeta } from "../../raft/model/Snapshot.ts"
 import type { SnapshotReader } from "../../raft/ports/RaftStorage.ts"
-import * as BackupCheck from "./BackupCheck.ts"
+import * as IntegrityCheck from "./IntegrityCheck.ts"
 import { bytesOf, type DiskState } from "./DiskState.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import type { NotYet } from "../../raft/Application.ts"
@@ -35,7 +35,7 @@ export const make = (node: Host, disk: DiskState) => {
   const { applier, replicas } = node
   const replica = DatabaseReplicas.findInFiles(replicas)!
   const describe: DatabaseReplicas.Describe = (taken) => describeSnapshot(node, taken)
-  const backupCheck = BackupCheck.make(disk.machine)
+  const backupCheck = IntegrityCheck.make(disk.machine)
   const persisted = Latch.makeUnsafe(false)
   /** Held for a commit, and from the commit of a copy until later ones no longer affect that copy. */
   const committing = Semaphore.makeUnsafe(1)

@@ -27,7 +27,7 @@ import {
 } from "../../raft/ports/RaftStorage.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { explainFault } from "./MigrationHistory.ts"
-import * as Position from "./Position.ts"
+import * as DiskPosition from "./DiskPosition.ts"
 import type { Machine } from "../definition/Machine.ts"
 import { type Store, toDamageError } from "../model/Store.ts"
 
@@ -42,9 +42,9 @@ export interface PlannedMigration {
   readonly scripts: ReadonlyArray<string>
   readonly clock: LogClock
   /** `undefined` if this is the first entry of its machine. */
-  readonly before: Position.Position | undefined
+  readonly before: DiskPosition.Position | undefined
   /** The position if all scripts succeed. */
-  readonly after: Position.Position
+  readonly after: DiskPosition.Position
 }
 
 export class DiskState {
@@ -52,7 +52,7 @@ export class DiskState {
   /** The name of its state machine. */
   readonly machine: string
   /** Of the last commit; `undefined` for the initial state. */
-  position: Position.Position | undefined
+  position: DiskPosition.Position | undefined
   /** Each commit names the store. A new one gets its id after this is opened, and before the first commit. */
   storeId: StoreId | undefined
   private readonly snapshots: SnapshotStore
@@ -78,7 +78,7 @@ export class DiskState {
     this.snapshots = snapshots
     this.directory = directory
     this.storeId = storeId
-    const found = files.recovered && Position.codec.decode(files.recovered)
+    const found = files.recovered && DiskPosition.codec.decode(files.recovered)
     if (found !== undefined && found.storeId !== storeId) throw new Error("they were written by another node")
     this.position = found
   }
@@ -110,7 +110,7 @@ export class DiskState {
   }
 
   /** Commits the state with the position that `current` returns, if it returns one. Run it {@link betweenEntries}. */
-  commit(current: () => Position.Position | undefined): Effect.Effect<void, StorageError> {
+  commit(current: () => DiskPosition.Position | undefined): Effect.Effect<void, StorageError> {
     return Effect.suspend(() => {
       if (this.isBroken) return Effect.fail(this.ioFailed("commit", "the state machine has failed"))
       const position = current()
@@ -201,7 +201,7 @@ export class DiskState {
     return this.index === index
       ? Effect.filterOrFail(
           this.files.export(onPinned),
-          ({ position }) => Position.codec.decode(position).meta.lastIndex === index,
+          ({ position }) => DiskPosition.codec.decode(position).meta.lastIndex === index,
           replaced
         )
       : Effect.fail(replaced())
@@ -213,8 +213,8 @@ export class DiskState {
     return Effect.suspend(() => Effect.andThen(this.stop(error), error))
   }
 
-  private encode(position: Position.Position): Uint8Array {
-    return Position.codec.encode({ ...position, storeId: this.storeId! })
+  private encode(position: DiskPosition.Position): Uint8Array {
+    return DiskPosition.codec.encode({ ...position, storeId: this.storeId! })
   }
 
   private readonly stop = (error: StorageError) => {

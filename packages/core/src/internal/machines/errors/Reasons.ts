@@ -1,7 +1,7 @@
 /** All reasons with which a method of a state machine can fail, their groups, and their Schemas. */
 import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
-import { CommandFailed, CommandTooLarge, InvalidArgument } from "../../raft/errors/Calls.ts"
+import { CommandFailed, CommandTooLarge, InvalidArgument } from "../../raft/errors/CallErrors.ts"
 import { RaftError, ReasonGroup, specificOf, toGroup } from "../../raft/errors/RaftError.ts"
 import { isStop, type Reason } from "../../raft/errors/Reason.ts"
 import { raftStops } from "../../raft/errors/Stops.ts"
@@ -14,12 +14,12 @@ import {
   InvalidReply,
   QueryTooExpensive,
   QuotaExceeded
-} from "./Calls.ts"
+} from "./MethodErrors.ts"
 import { HistoryChanged, StateDiverged } from "./Divergence.ts"
 import { AnswerTooLarge, QueryStalled, Unreachable } from "./Remote.ts"
 import { ApiMismatch, MachineNotActive, MigrationPending, VersionNotActive } from "./Rollout.ts"
 import { AlreadyAcknowledged, IdempotencyKeyReused, SessionExpired, StaleToken } from "./Sessions.ts"
-import { BinaryTooOld, EngineMismatch, MigrationChanged, MigrationFailed } from "./Stops.ts"
+import { BinaryTooOld, EngineMismatch, MigrationChanged, MigrationFailed } from "./Incompatible.ts"
 
 /**
  * Exactly what happened: the `cause` of a reason that is a group, or any other reason. Transports carry these.

@@ -3,7 +3,7 @@ import type * as MutableRef from "effect/MutableRef"
 import type * as Scope from "effect/Scope"
 import type { RaftLog } from "../../raft/consensus/RaftLog.ts"
 import type * as LogIndex from "../../raft/model/LogIndex.ts"
-import type * as Health from "../model/Health.ts"
+import type * as MachineHealth from "../model/MachineHealth.ts"
 import type { MachineConfig } from "../model/MachineConfig.ts"
 import type { ArchiveStatus } from "../model/RaftStatus.ts"
 import type { RecordedDigests } from "../model/StateDigest.ts"
@@ -29,8 +29,8 @@ export interface ArchiveObserver {
 
 export interface Host
   extends
-    Omit<RaftHandle<Reply, SpecificReason>, "identity" | keyof Health.WithHealth>,
-    Health.WithHealth,
+    Omit<RaftHandle<Reply, SpecificReason>, "identity" | keyof MachineHealth.WithHealth>,
+    MachineHealth.WithHealth,
     Pick<CheckedNode, "v8"> {
   readonly config: MachineConfig
   readonly identity: () => StoredIdentity

@@ -5,7 +5,7 @@ import * as Schema from "effect/Schema"
 import { NodeId } from "../../raft/model/NodeId.ts"
 import { NodeStatus } from "../../raft/model/NodeStatus.ts"
 import { Engine, Paused } from "./SnapshotMeta.ts"
-import { Health } from "./Health.ts"
+import { Health } from "./MachineHealth.ts"
 
 /** A command or job in the schedule of a state machine. */
 export const ScheduledItem = Schema.Struct({

@@ -28,7 +28,7 @@ import type { ArchiveObserver, Host } from "../host/Host.ts"
 import * as Machines from "../host/Machines.ts"
 import * as KeptAnswers from "../live/KeptAnswers.ts"
 import * as TimeBudget from "../live/TimeBudget.ts"
-import * as Health from "../model/Health.ts"
+import * as MachineHealth from "../model/MachineHealth.ts"
 import type { MachineConfig } from "../model/MachineConfig.ts"
 import { isPossible } from "../model/SnapshotMeta.ts"
 import { type Store, validate } from "../model/Store.ts"
@@ -113,7 +113,7 @@ export const recover = Effect.fnUntraced(function* (
     const identity = raft.identity as Host["identity"]
     const node: Host = {
       ...raft,
-      ...Health.wrap(raft),
+      ...MachineHealth.wrap(raft),
       config,
       identity,
       replicas,

@@ -6,7 +6,7 @@
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
-import { MembershipRejected, TransferFailed } from "../errors/Administration.ts"
+import { MembershipRejected, TransferFailed } from "../errors/AdminErrors.ts"
 import type { Stop } from "../errors/Reason.ts"
 import { NotLeader, OutcomeUnknown, type Overloaded } from "../errors/Unavailable.ts"
 import type { Endpoint } from "../ports/RaftTransport.ts"

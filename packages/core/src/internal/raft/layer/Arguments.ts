@@ -4,7 +4,7 @@
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as OptionSchema from "../../util/OptionSchema.ts"
-import { InvalidArgument } from "../errors/Calls.ts"
+import { InvalidArgument } from "../errors/CallErrors.ts"
 import { LogIndex } from "../model/LogIndex.ts"
 import { MembershipChange } from "../model/Membership.ts"
 import { NodeId } from "../model/NodeId.ts"

@@ -14,7 +14,7 @@ import { writeAll } from "../engine/Copies.ts"
 import * as Engine from "../engine/Engine.ts"
 import * as EngineApplication from "../engine/EngineApplication.ts"
 import * as Position from "../engine/Position.ts"
-import { CommandTooLarge, InvalidArgument } from "../errors/Calls.ts"
+import { CommandTooLarge, InvalidArgument } from "../errors/CallErrors.ts"
 import {
   assertReasons,
   fromReason,

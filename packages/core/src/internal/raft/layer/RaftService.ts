@@ -3,7 +3,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
-import { CommandTooLarge, InvalidArgument } from "../errors/Calls.ts"
+import { CommandTooLarge, InvalidArgument } from "../errors/CallErrors.ts"
 import { assertReasons, type ReasonGroup, toRaftError } from "../errors/RaftError.ts"
 import * as Reads from "../calls/Reads.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"

@@ -6,7 +6,7 @@ import * as Queue from "effect/Queue"
 import type { Application } from "../Application.ts"
 import type { Action } from "../consensus/Action.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
-import type { Calls } from "./Calls.ts"
+import type { RaftCalls } from "./RaftCalls.ts"
 import { announce, hasStatusChanged, isPersist, type Node } from "./Node.ts"
 import { Outbox } from "./Outbox.ts"
 import type { Peers } from "./Peers.ts"
@@ -18,7 +18,7 @@ import * as Turn from "./Turn.ts"
 export const run = Effect.fnUntraced(function* (
   node: Node,
   peers: Peers,
-  calls: Calls,
+  calls: RaftCalls,
   snapshots: Snapshots,
   application: Omit<Application, "apply">
 ) {

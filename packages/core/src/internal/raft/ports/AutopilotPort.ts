@@ -1,5 +1,5 @@
 import type * as Effect from "effect/Effect"
-import type { MembershipRejected } from "../errors/Administration.ts"
+import type { MembershipRejected } from "../errors/AdminErrors.ts"
 import type { Stop } from "../errors/Reason.ts"
 import type { NotLeader, OutcomeUnknown, Overloaded } from "../errors/Unavailable.ts"
 import type { Membership, MembershipChange } from "../model/Membership.ts"

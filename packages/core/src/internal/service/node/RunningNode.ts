@@ -17,7 +17,7 @@ import type { Endpoint } from "../../raft/ports/RaftTransport.ts"
 import type { SnapshotStream } from "../../raft/snapshots/Snapshotter.ts"
 import type { Applier } from "../../raft/node/Applier.ts"
 import type { ArchiveSource } from "../../machines/host/ArchiveSource.ts"
-import type { Calls } from "../../raft/node/Calls.ts"
+import type { RaftCalls } from "../../raft/node/RaftCalls.ts"
 import type { Handshakes } from "../../raft/peers/Handshakes.ts"
 import type { Reachability } from "../../raft/peers/Reachability.ts"
 import type { Host } from "../../machines/host/Host.ts"
@@ -42,7 +42,7 @@ export interface RunningNode
     ReadingNode<SpecificReason>,
     Pick<Applier, "appliedIndex" | "restoredIndex">,
     Pick<MachineApplier, "tookEffect">,
-    Pick<Calls, "countRefusals" | "hasHandedOver">,
+    Pick<RaftCalls, "countRefusals" | "hasHandedOver">,
     Pick<MachineCalls, "check" | "proposeAll">,
     Pick<Host, "admission" | "config" | "health" | "owner" | "releases" | "replicas" | "wallMillis">,
     Pick<Handshakes, "clusterId">,

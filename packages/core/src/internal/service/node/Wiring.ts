@@ -33,7 +33,7 @@ import * as FirstAnswers from "../../machines/live/FirstAnswers.ts"
 import * as QuerySets from "../../machines/live/QuerySets.ts"
 import * as Requests from "../../machines/live/Requests.ts"
 import { withoutBuiltIns } from "../../machines/definition/Machine.ts"
-import { isServing } from "../../machines/model/Health.ts"
+import { isServing } from "../../machines/model/MachineHealth.ts"
 import * as Monitor from "../../machines/model/Monitor.ts"
 import * as Starvation from "../../machines/model/Starvation.ts"
 import * as Versions from "../../machines/definition/Versions.ts"
@@ -47,7 +47,7 @@ import * as Attempts from "../../machines/schedule/Attempts.ts"
 import * as Scheduler from "../../machines/schedule/Scheduler.ts"
 import * as Administration from "../../raft/layer/Administration.ts"
 import * as TransferOnShutdown from "../../raft/layer/TransferOnShutdown.ts"
-import * as MachineMetrics from "./MachineMetrics.ts"
+import * as ReplicaMetrics from "./ReplicaMetrics.ts"
 import * as NodeMetrics from "../../raft/layer/NodeMetrics.ts"
 import * as Raft from "../../raft/Raft.ts"
 import * as RaftHandle from "../../raft/RaftHandle.ts"
@@ -70,7 +70,7 @@ export const make = (
       )
       // The metrics live in the caller's Scope, so that they also show a node that has failed.
       yield* NodeMetrics.register(raft, metrics)
-      yield* MachineMetrics.register(running)
+      yield* ReplicaMetrics.register(running)
       return running
     })
   )

@@ -30,7 +30,7 @@ import type { Node } from "./Node.ts"
 import type { Peers } from "./Peers.ts"
 import type { Turn } from "./Turn.ts"
 
-export type Calls = Effect.Success<ReturnType<typeof make>>
+export type RaftCalls = Effect.Success<ReturnType<typeof make>>
 
 export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, applier: Applier) {
   const { config, mailbox, nowMillis, proposals, reads, supervisor } = node

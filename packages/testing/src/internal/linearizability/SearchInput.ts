@@ -25,7 +25,7 @@ export interface Optional<State, Input, Output> extends Known<State> {
   firstBit: number
 }
 
-export interface Workload<State, Input, Output> {
+export interface SearchInput<State, Input, Output> {
   readonly required: ReadonlyArray<Required<State, Input, Output>>
   readonly optional: ReadonlyArray<Optional<State, Input, Output>>
   /** Total number of operations in `optional`. */
@@ -35,7 +35,7 @@ export interface Workload<State, Input, Output> {
 export const make = <State, Input, Output>(
   model: Model<State, Input, Output>,
   operations: ReadonlyArray<Operation<Input, Output>>
-): Workload<State, Input, Output> => {
+): SearchInput<State, Input, Output> => {
   const optional = optionalOf(model, operations)
   let optionalCount = 0
   for (const group of optional) {
