@@ -1,5 +1,5 @@
 /**
- * Runs a command as part of this one: it has the same terminal, gets the signals that this process gets, and decides the exit code.
+ * Runs a command as a child process that shares this one's terminal, receives its signals, and determines its exit code.
  */
 import * as NodeOs from "node:os"
 import * as Deferred from "effect/Deferred"
@@ -14,11 +14,11 @@ import { CommandFailed, ofLock, Reported } from "./ExitCode.ts"
 export interface Options {
   readonly command: ReadonlyArray<string>
   readonly env: Readonly<Record<string, string>>
-  /** How long it may take to stop after SIGTERM. Then it gets SIGKILL. */
+  /** How long the command has to exit after SIGTERM before it is sent SIGKILL. */
   readonly graceMillis: number
 }
 
-/** The number that a shell reports for a process that a signal has ended. */
+/** The exit code that a shell reports for a process killed by a signal. */
 const codeOf = (status: ExitStatus): number => {
   if (status._tag === "Exited") return status.code
   const numbers: Partial<Record<ChildProcess.Signal, number>> = NodeOs.constants.signals
@@ -26,10 +26,9 @@ const codeOf = (status: ExitStatus): number => {
 }
 
 /**
- * Runs the command, and returns its exit code. If it is interrupted, it stops the command, and ends after it.
+ * Runs the command, and returns its exit code. If interrupted, it stops the command and waits for it to exit.
  *
- * Without a terminal, the command gets a process group of its own, so that signals also reach the processes that it has started. In a terminal it
- * stays in the group of this process, because no other one may read from the terminal, and signals reach only the command itself.
+ * Without a terminal, the command gets its own process group, so that signals also reach its children. In a terminal it stays in this process's group, because no other group may read from the terminal, and signals reach only the command itself.
  */
 export const run = Effect.fnUntraced(function* ({ command, env, graceMillis }: Options) {
   const [program = "", ...args] = command
@@ -63,12 +62,11 @@ export const run = Effect.fnUntraced(function* ({ command, env, graceMillis }: O
 }, Effect.scoped)
 
 /**
- * Without a listener, SIGQUIT would end this process alone, and SIGTSTP would stop it: the lease would expire while the command continues. So
- * the listeners are there before the command starts.
+ * Without a listener, SIGQUIT would kill only this process, and SIGTSTP would suspend it: the lease would expire while the command keeps running. So the listeners are installed before the command starts.
  */
 const alwaysForwarded = ["SIGTERM", "SIGQUIT", ...Signals.free] as const
 
-/** Sends signals that this process gets to a process too, or to a process group, whose number is negative, as soon as it is known. */
+/** Forwards this process's signals to another process, or to a process group (a negative id), as soon as its id is known. */
 const forward = (signals: ReadonlyArray<NodeJS.Signals>, receiver: Deferred.Deferred<number>) =>
   Signals.on(signals, (signal) =>
     // It may have ended just now.
@@ -78,8 +76,7 @@ const forward = (signals: ReadonlyArray<NodeJS.Signals>, receiver: Deferred.Defe
   )
 
 /**
- * Runs an effect that runs a command for some of its time. A signal to this process interrupts the effect only when no command runs: the command has
- * got the signal too, and decides what to do. `ended` waits until none runs, and returns the exit code of one that has ended by itself.
+ * Runs an effect that spends part of its time running a command. A signal interrupts the effect only while no command is running; otherwise the command receives the signal too, and decides what to do. `ended` waits until no command is running, and returns the exit code if the command exited on its own.
  */
 export const leaveSignalsTo = <E, R>(
   ended: Effect.Effect<number | undefined>,

@@ -49,7 +49,7 @@ const settings = Layer.mergeAll(
   Logger.layer([NodeLog.logger])
 )
 
-/** Runs the command that these arguments begin with, those after the command's name. */
+/** Runs the subcommand named by the first argument. `args` excludes the program's name. */
 export const run = (args: ReadonlyArray<string>) =>
   Effect.andThen(
     refuseChanged(args),
@@ -61,7 +61,7 @@ export const run = (args: ReadonlyArray<string>) =>
     Effect.provide(settings)
   )
 
-/** Node replaces bytes that are not UTF-8 by U+FFFD. So two different keys could become the same one. */
+/** Node replaces bytes that are not UTF-8 with U+FFFD, so two different keys could collide. */
 const refuseChanged = (args: ReadonlyArray<string>): Effect.Effect<void, CommandFailed> => {
   const changed = args.find((argument) => argument.includes("\u{FFFD}"))
   if (changed === undefined) return Effect.void
@@ -76,7 +76,7 @@ const refuseChanged = (args: ReadonlyArray<string>): Effect.Effect<void, Command
 }
 
 /**
- * The commands, in the order of the help. A module is loaded when its command is called, so that the process of a node does not
+ * The commands, in the order that `--help` lists them. A module is loaded when its command is called, so that a node's process does not
  * keep the simulator and the clients in memory.
  */
 const loaders = {
@@ -112,7 +112,7 @@ type Name = keyof typeof loaders
 /** One of the commands. */
 export type Any = Awaited<ReturnType<(typeof loaders)[Name]>>
 
-/** The command that these arguments begin with; all commands if they begin with something else. */
+/** Loads the command named by the first argument, or all commands if there is no such command. */
 export const load = ([first = ""]: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<Any>> =>
   Effect.promise(() => Promise.all((isName(first) ? [first] : names).map((name) => loaders[name]())))
 

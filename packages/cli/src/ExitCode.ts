@@ -21,20 +21,20 @@ export const unavailable = 3
 /** The answer was lost. The write may have taken effect, or may still do so. */
 export const outcomeUnknown = 4
 // 5 is taken: `serve` has the codes of `NodeRaft.launch`.
-/** `lock` exits as its command does, so its own codes are high, as those of `timeout` and `env`. */
+/** `lock` passes on its command's exit code, so its own codes are high, like those of `timeout` and `env`. */
 export const ofLock = {
-  /** The command has run, and was stopped because the lock was lost. */
+  /** The command started, but was stopped because the lock was lost. */
   lost: 123,
-  /** The command never ran, because another process held the lock until the end of `--wait`. */
+  /** The command never ran, because another process held the lock until `--wait` expired. */
   busy: 124,
   /** The command never ran, for any other reason. */
   notRun: 125,
   notExecutable: 126,
   notFound: 127
 } as const
-/** Ended by Ctrl-C before it was done. */
+/** Interrupted by Ctrl-C before it finished. */
 const interrupted = 130
-/** The reader of standard output has ended (`| head`). It is the code of a process that SIGPIPE has ended. */
+/** The reader of standard output has exited (`| head`). This is the exit code of a process killed by SIGPIPE. */
 export const readerGone = 141
 
 /** An error for the user, printed without a stack trace. */
@@ -67,13 +67,13 @@ const isMisuse = (error: unknown): boolean =>
   CliError.isCliError(error) &&
   (error._tag === "ShowHelp" ? error.errors.length > 0 : error._tag !== "UserError")
 
-/** A failure whose message has been printed already, here or by a child process. */
+/** A failure whose message has already been printed, here or by a child process. */
 export class Reported extends Schema.TaggedError<Reported>()("Reported", { exitCode: Schema.Int }) {
   override readonly [Runtime.errorExitCode] = this.exitCode
   override readonly [Runtime.errorReported] = false
 }
 
-/** For `lock`, whose exit code 2 is that of its command. */
+/** For `lock`, where exit code 2 is reserved for the command that it runs. */
 export const misuseAsNotRun = <E>(error: E): E | Reported =>
   !(error instanceof Reported) && codeOf(Exit.fail(error)) === usage
     ? new Reported({ exitCode: ofLock.notRun })
@@ -88,6 +88,6 @@ export const writerCodesHelp =
   "Exit codes: 0 done; 1 the key does not exist, or the condition did not hold; 2 wrong usage, or the nodes refuse this client; " +
   "3 no node could serve the request, and nothing was written; 4 the write may or may not have taken effect."
 
-/** The reason of a file error, in the same words as in a node's log. */
+/** The reason for a file error, in the same words as in a node's log. */
 export const fileErrorText = (error: PlatformError.PlatformError): string =>
   FileAdmin.errnoMessage(error.reason.cause ?? error)

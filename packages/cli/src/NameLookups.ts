@@ -1,5 +1,5 @@
 /**
- * Keeps a name server that does not answer from blocking the process. A call of getaddrinfo cannot be cancelled, and holds one
+ * Keeps an unresponsive name server from blocking the process. A getaddrinfo call cannot be cancelled, and holds one
  * of two threads for up to half a minute.
  */
 import Dns from "node:dns"
@@ -25,7 +25,7 @@ export const share = (): void => {
 }
 
 /**
- * The last listener of "exit". Node waits for its threads before it exits, so while a lookup is pending, the process
+ * The last "exit" listener. Node waits for its threads before it exits, so while a lookup is pending, the process
  * replaces itself with one that only exits with the same code. Windows cannot do that, and waits.
  */
 export const abandon = (): void => {

@@ -2,12 +2,11 @@
  * The runtime that the binary needs. This file imports nothing, so that an older Node can run it.
  */
 
-/** The first version with `node:sqlite`, for the log's lock, and with types in sources. */
+/** The first version with `node:sqlite`, for the log's lock, and with type stripping. */
 const oldest = { major: 22, minor: 19 }
 
 /**
- * Why the binary cannot run on these versions (`process.versions`); `undefined` if it can. Bun and Deno also have a version of
- * Node, but the binary is tested on Node only: docs/compatibility.md, "Versions of Node".
+ * Why the binary cannot run on these versions (`process.versions`); `undefined` if it can. Bun and Deno also report a Node version, but the binary is tested on Node only: docs/compatibility.md, "Versions of Node".
  */
 export const check = (
   versions: Readonly<Partial<Record<"node" | "bun" | "deno", string>>>

@@ -13,7 +13,7 @@ import * as Signals from "./Signals.ts"
 import * as StandardOutput from "./StandardOutput.ts"
 import * as ExitCode from "./ExitCode.ts"
 
-/** Runs the command that this process was started with, until it ends or a signal ends it. */
+/** Runs the command that this process was started with, until it finishes or a signal interrupts it. */
 export const run = (): void => {
   StandardOutput.check()
   process.stderr.on("error", () => undefined)

@@ -1,7 +1,7 @@
 /**
- * Makes sure that all of standard output is written, or that the exit code and a line on standard error say that it is not.
+ * Makes sure that all of standard output is written, or that the exit code and a line on standard error report the failure.
  *
- * Node does not: `console.log` ignores errors, and a write to a file succeeds if only a part of it fits on the disk.
+ * Node does not guarantee this: `console.log` ignores errors, and a write to a file succeeds even if only part of it fits on the disk.
  */
 import * as NodeFs from "node:fs"
 import * as NodeNet from "node:net"
@@ -12,7 +12,7 @@ import * as ExitCode from "./ExitCode.ts"
 
 /** Whether the command fails without its output. */
 let isNeeded = true
-/** The exit code that the first failure asks for. */
+/** The exit code for the first failure. */
 let failedWith: number | undefined
 
 /** Checks every write from now on. */
@@ -53,8 +53,7 @@ export const optional = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effec
   })
 
 /**
- * Prints a line, and waits while the reader is behind. Output without a fixed size needs it: `Console.log` keeps in memory
- * whatever a pipe does not take.
+ * Prints a line, and waits while the reader is behind. Use it for unbounded output: `Console.log` buffers in memory whatever the pipe does not accept.
  */
 export const printLine = (line: string): Effect.Effect<void> => Effect.andThen(Console.log(line), drained)
 
@@ -70,7 +69,7 @@ const drained = Effect.callback<void>((resume) => {
   return Effect.sync(stop)
 })
 
-/** The exit code if needed output was lost. */
+/** The exit code if required output was lost. */
 export const failure = (): number | undefined => (isNeeded ? failedWith : undefined)
 
 /** Calls back when everything is written or has failed. */

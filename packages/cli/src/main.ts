@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
  * The entry point of `effect-raft`. It checks the runtime before it loads anything that needs a newer one. The compile cache saves a
- * third of the CPU time of a start.
+ * third of the CPU time at startup.
  */
 import * as NodeModule from "node:module"
 import * as NodePath from "node:path"

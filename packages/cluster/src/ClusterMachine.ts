@@ -1,7 +1,7 @@
 /**
  * The replicated state behind Effect's cluster, workflows and persisted queues.
  *
- * `RaftCluster.layer` runs a node of it together with a runner. A process that needs only the queues uses
+ * `RaftCluster.layer` runs it together with a runner. A process that needs only the queues uses
  * `NodeRaft.layer(ClusterMachine, …)` or `NodeRaft.layerClient(ClusterMachine, …)`.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -18,8 +18,7 @@ import * as Workflows from "./internal/workflows/WorkflowCommands.ts"
 const Strings = Schema.Array(Schema.String)
 
 /**
- * The positions of messages. They are sent as differences, which usually take a byte each: a runner names all messages that it has read and
- * not answered, and a query may take 1 MiB.
+ * The positions of messages. They are sent as deltas, which usually take a byte each: a runner lists all messages that it has read but not answered, and a query is limited to 1 MiB.
  */
 const Positions = Schema.Array(Schema.Int).pipe(
   Schema.decodeTo(
@@ -37,12 +36,12 @@ const Positions = Schema.Array(Schema.Int).pipe(
 
 const entity = { entityType: Schema.String, entityId: Schema.String }
 
-/** A handler changes the state that it gets, and returns it. */
+/** A handler mutates the state that it is given, and returns it. */
 const done = (state: ClusterState) => ({ state })
 const reply = <A>(state: ClusterState, success: A) => ({ state, success })
 
 /**
- * The state machine with everything that Effect's cluster and persisted queues store. `NodeRaft.layer` runs a node of it.
+ * The state machine with everything that Effect's cluster and persisted queues store. `NodeRaft.layer` runs it on a node.
  *
  * @category services
  * @since 0.1.0
@@ -56,7 +55,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
       payload: {
         ...Sender,
         node: Schema.optionalKey(Schema.String),
-        /** The processes of the node that have ended, from `ProcessesOf`. */
+        /** The node's earlier processes, which have exited, from `ProcessesOf`. */
         previous: Schema.optionalKey(Strings),
         runner: Schema.String,
         isHealthy: Schema.Boolean,
@@ -88,7 +87,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
           ? { error: new AddressTaken({ address: sender.address }) }
           : reply(state, state.locks.acquire(processOf(sender), shards, ttlMillis, meta))
     },
-    /** Renews the registration and the locks of a runner. */
+    /** Renews a runner's registration and locks. */
     RefreshRunner: {
       payload: { ...Sender, shards: Strings },
       success: Strings,
@@ -113,7 +112,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
       }
     },
     // --- messages and replies ---
-    /** Saves a request, or returns the one that it repeats. */
+    /** Saves a request, or returns the original if it is a duplicate. */
     SaveRequest: {
       payload: {
         request: NewRequest,
@@ -143,7 +142,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
     SaveReplies: {
       payload: {
         replies: Schema.Array(NewReply),
-        /** The process of the runner that sends them; `null` in one that is not a runner. */
+        /** The runner process that sends the replies; `null` if the sender is not a runner. */
         runner: Schema.NullOr(Schema.String)
       },
       error: ReplyRefused,
@@ -193,7 +192,7 @@ export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effe
           isHealthy
         }))
     },
-    /** The processes of a node that are runners with this address, or still have locks. */
+    /** The processes of a node that are runners with this address, or still hold locks. */
     ProcessesOf: {
       payload: { node: Schema.String, address: Schema.String },
       success: Strings,

@@ -50,8 +50,7 @@ export interface Options extends RaftClusterStorage.Options {
    */
   readonly sharding?: Partial<Omit<ShardingConfig.ShardingConfig["Service"], "runnerAddress">> | undefined
   /**
-   * Whether this process keeps a connection to each runner, and releases a runner's shards at once when that breaks and the
-   * port refuses the next one. A firewall or proxy that rejects connections looks the same, and then work runs twice until
+   * Whether this process keeps a connection to each runner, and releases a runner's shards immediately when that connection breaks and reconnecting is refused. A firewall or proxy that rejects connections looks the same, and then work runs twice until
    * the runner's next lock renewal. Default: false, so a dead runner's work waits for `shardLockExpiration`.
    */
   readonly fastFailover?: boolean | undefined
@@ -84,9 +83,9 @@ export type Services = Sharding | WorkflowEngine | MessageStorage
 
 /**
  * Makes this process a runner, or with `runner: false` a client of the runners. Provide the {@link ClusterMachine} from a node
- * (`NodeRaft.layer`) or from a client (`NodeRaft.layerClient`). On a node with `http`, it adds the routes and metrics of workflows.
+ * (`NodeRaft.layer`) or from a client (`NodeRaft.layerClient`). On a node with `http`, it adds the workflow routes and metrics.
  *
- * It fails with `InvalidOptions` for an option or a port in use, and with `ConfigError` for one of Effect's settings in the environment.
+ * It fails with `InvalidOptions` if an option is invalid or the port is in use, and with `ConfigError` if one of Effect's settings in the environment is invalid.
  *
  * @example
  * ```ts
@@ -118,8 +117,8 @@ export const layer = (
   )
 
 /**
- * A runner for tests, which needs no port: as part of `app` in `RaftTest.make`, or on `StateMachine.layerMemory`. The runners of
- * a test cluster share 12 shards and talk in memory, also across a partition. The work of a killed node moves at once.
+ * A runner for tests, which needs no port. Use it as part of `app` in `RaftTest.make`, or on `StateMachine.layerMemory`. The runners of
+ * a test cluster share 12 shards and talk in memory, even across a partition. A killed node's work is reassigned immediately.
  *
  * @example
  * ```ts
@@ -147,7 +146,7 @@ export const layerMemory: Layer.Layer<Services, never, ClusterMachine | RaftNode
   })
 )
 
-/** The routes of workflows, if this process is a node with an HTTP server. */
+/** The workflow routes, if this process is a node with an HTTP server. */
 const layerHttp = Layer.unwrap(
   Effect.map(Effect.all([Effect.serviceOption(RaftNode), Effect.serviceOption(NodeHttp.Server)]), (found) =>
     Option.isSome(Option.all(found))

@@ -1,5 +1,5 @@
 /**
- * The storage of Effect's cluster in a {@link ClusterMachine}, for runners that are connected in another way, such as
+ * Storage for Effect's cluster in a {@link ClusterMachine}, for runners that are connected in another way, such as
  * over HTTP. Other applications use `RaftCluster`, which includes it.
  *
  * @since 0.1.0
@@ -30,7 +30,7 @@ export { AddressTaken } from "./internal/machine/Runners.ts"
 export type { Options } from "./internal/storage/RaftMessageStorage.ts"
 
 /**
- * Gives a layer of `Sharding` its two storages, wakes it for messages and timers, and adds the workflow engine.
+ * Provides a `Sharding` layer with message and runner storage, wakes it for messages and timers, and adds the workflow engine.
  *
  * @example
  * ```ts

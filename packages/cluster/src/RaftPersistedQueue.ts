@@ -1,12 +1,12 @@
 /**
  * Effect's `PersistedQueueStore` on the replicated state machine.
  *
- * Delivery is at least once, as with each store of `PersistedQueue`. A process renews its claims. If it dies, its elements are
- * delivered again after 30 seconds, and the attempt counts. Waiting fibers are woken when there is an element for them.
+ * Delivery is at least once, as with every `PersistedQueue` store. A process renews its claims. If it dies, its elements are
+ * redelivered after 30 seconds, and the attempt counts. Waiting fibers are woken when there is an element for them.
  *
- * All queues together take at most 256 MiB of memory on each node. Above that, `offer` fails. Completed elements count too if the
- * application has chosen their ids, so run `PersistedQueue.layerCleanup`. `FailedElements` of `ClusterMachine` shows the failed ones.
- * The jobs of a `DurableQueue` are accepted even then, while less than 32 MiB of them wait in that queue.
+ * All queues together use at most 256 MiB of memory on each node. Above that, `offer` fails. Completed elements count too if the
+ * application chose their ids, so run `PersistedQueue.layerCleanup`. `FailedElements` of `ClusterMachine` shows the failed ones.
+ * The jobs of a `DurableQueue` are accepted even above the limit, as long as less than 32 MiB of them are waiting in that queue.
  *
  * @example
  * ```ts
@@ -104,7 +104,7 @@ export const layer: Layer.Layer<PersistedQueue.PersistedQueueStore, never, Clust
   make
 )
 
-/** Offers a job of a `DurableQueue`. Its result prevents that a replay offers it again, so its id is not kept when it completes. */
+/** Offers a job of a `DurableQueue`. Its result prevents a replay from offering it again, so its id is not kept when it completes. */
 const offerJob = Effect.fnUntraced(function* (
   machine: ClusterMachine["Service"],
   { executionId, interrupted, workflow }: WorkflowInstance["Service"],
@@ -136,7 +136,7 @@ const offerJob = Effect.fnUntraced(function* (
   )
 })
 
-/** `DurableQueue` repeats an offer after every error, for ever. A defect ends the workflow. */
+/** `DurableQueue` retries a failed offer forever. A defect ends the workflow. */
 const dieIfTooLarge = (error: unknown): Effect.Effect<void> => {
   const tooLarge = toTooLarge("request", error)
   return tooLarge === undefined ? Effect.void : Effect.die(tooLarge)
@@ -144,7 +144,7 @@ const dieIfTooLarge = (error: unknown): Effect.Effect<void> => {
 
 type TakeOptions = Parameters<PersistedQueue.PersistedQueueStore["Service"]["take"]>[0]
 
-/** How the work on an element has ended, by the exit of its Scope. */
+/** The outcome of processing an element, based on the exit of its Scope. */
 const outcomeOf = (
   exit: Exit.Exit<unknown, unknown>,
   attempts: number,

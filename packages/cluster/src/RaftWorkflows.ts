@@ -1,7 +1,7 @@
 /**
  * Finds, reads, retries, interrupts and deletes the durable workflows in a {@link ClusterMachine}.
  *
- * It needs only the state machine, as a node or as a client: neither the definitions of the workflows nor `Sharding`.
+ * It needs only the state machine, as a node or as a client. It does not need the workflow definitions or `Sharding`.
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { fromReason, InvalidArgument, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
@@ -50,11 +50,11 @@ export interface ListOptions {
   readonly name?: string | undefined
   /** Only the executions in this state. */
   readonly state?: State | undefined
-  /** Only those that started at least this long ago. */
+  /** Only the executions that started at least this long ago. */
   readonly olderThan?: Duration.Input | undefined
-  /** Only those that started at most this long ago. */
+  /** Only the executions that started at most this long ago. */
   readonly newerThan?: Duration.Input | undefined
-  /** The size of the page, from 1 to 500; other values are clamped. Default: 50. */
+  /** The page size, from 1 to 500; other values are clamped. Default: 50. */
   readonly limit?: number | undefined
   /** `next` of the previous page. */
   readonly cursor?: number | undefined
@@ -76,7 +76,7 @@ const retrySchema = Schema.Struct({ fromStart: OptionSchema.flag(false) })
 const deleteSchema = Schema.Struct({ force: OptionSchema.flag(false) })
 
 /**
- * Why `retry`, `interrupt` or `delete` has failed.
+ * Why `retry`, `interrupt` or `delete` failed.
  *
  * @category errors
  * @since 0.1.0
@@ -84,8 +84,8 @@ const deleteSchema = Schema.Struct({ force: OptionSchema.flag(false) })
 export type ActionError = WorkflowNotFound | ActionRefused | RaftError
 
 /**
- * The workflows of a cluster. `id` is an execution id. Reads are linearizable. Actions work also when the store is full, and
- * return when they are committed: a runner carries them out afterwards.
+ * The workflows of a cluster. `id` is an execution id. Reads are linearizable. Actions work even when the store is full, and
+ * return once they are committed: a runner carries them out afterwards.
  *
  * @example
  * ```ts
@@ -107,14 +107,13 @@ export class RaftWorkflows extends Context.Service<
   {
     /** A page of workflows, newest first. */
     readonly list: (options?: ListOptions) => Effect.Effect<Page, InvalidOptions | RaftError>
-    /** The numbers of workflows by name and state, sorted by name. None is 0. */
+    /** Workflow counts by name and state, sorted by name. Zero counts are omitted. */
     readonly counts: Effect.Effect<ReadonlyArray<Count>, RaftError>
     readonly show: (id: string) => Effect.Effect<Details, WorkflowNotFound | RaftError>
     /**
-     * Continues a failed workflow. The steps at which it has failed get one more attempt, also jobs and children. Completed steps
-     * are not repeated, nor are failed ones after which it continued.
+     * Resumes a failed workflow. The steps that made it fail get one more attempt, including jobs and children. Completed steps are not repeated, nor are failed steps that the workflow recovered from.
      *
-     * Compensations may have undone completed steps. If they ran as activities, the retry is refused; others leave no trace.
+     * Compensations may have undone completed steps. If they ran as activities, the retry is refused; other compensations cannot be detected.
      * `fromStart` is for such workflows: it discards all steps and children, and runs the workflow again with its payload.
      */
     readonly retry: (
@@ -161,8 +160,7 @@ export const layer: Layer.Layer<RaftWorkflows, never, ClusterMachine> = Layer.ef
     })
 
     /**
-     * Runners tell messages apart by their index in the log, so each workflow needs a command of its own. Children are first,
-     * because their parent would read the old failure.
+     * Runners tell messages apart by their index in the log, so each workflow needs its own command. Children go first, because their parent would otherwise read the old failure.
      */
     const retry = Effect.fnUntraced(function* (id: string, fromStart: boolean) {
       const nowMillis = yield* Clock.currentTimeMillis

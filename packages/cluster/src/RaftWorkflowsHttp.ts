@@ -1,6 +1,6 @@
 /**
- * The workflows on the HTTP server of a node: routes to find, retry, interrupt and delete them, and their metrics. The
- * dashboard of a node with these routes has the page "Workflows".
+ * Exposes workflows on a node's HTTP server: routes to find, retry, interrupt and delete them, and their metrics. The
+ * dashboard of a node with these routes has a "Workflows" page.
  *
  * Every node answers every request: it forwards changes to the leader, and asks it to confirm reads.
  *
@@ -18,8 +18,8 @@ import * as Metrics from "./internal/http/Metrics.ts"
 export { WorkflowsApi as api } from "./internal/http/Api.ts"
 
 /**
- * Adds the routes of {@link api} to the node's server, and the gauges `cluster_…` to `/metrics`. `RaftCluster.layer`
- * on a node with `http` includes it; a node that only stores adds it itself.
+ * Adds the routes of {@link api} to the node's server, and the `cluster_…` gauges to `/metrics`. `RaftCluster.layer`
+ * on a node with `http` includes it; on a storage-only node, add it yourself.
  *
  * @example
  * ```ts

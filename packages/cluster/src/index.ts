@@ -1,5 +1,5 @@
 /**
- * The state machine of the cluster, and the storages for Effect, one namespace each.
+ * The cluster's state machine, and the storage backends for Effect, one namespace each.
  */
 export { ClusterMachine } from "./ClusterMachine.ts"
 export * as RaftCluster from "./RaftCluster.ts"

@@ -1,10 +1,10 @@
 /**
- * The web page of a node, for any state machine: who leads, how many nodes may fail, the logs, the rate and latency of
- * writes, and the size, commands and schedule of each machine. Where the node serves the key-value store, the page also shows the keys, and with
+ * A node's web dashboard, for any state machine. It shows which node is the leader, how many nodes may fail, the logs, the rate and latency of
+ * writes, and the size, commands and schedule of each machine. If the node serves the key-value store, the page also shows the keys, and with
  * `RaftWorkflowsHttp` the workflows.
  *
- * Until a page is opened, it costs a node a few counters for each command, and one fiber, which wakes up at elections and
- * membership changes. Everything else starts at the first request, and runs while a page is open.
+ * Until a page is opened, the dashboard costs only a few counters per command, and one fiber, which wakes up on elections and
+ * membership changes. Everything else starts on the first request, and runs while a page is open.
  *
  * @since 0.1.0
  */
@@ -25,7 +25,7 @@ export type { GatewayOptions } from "./internal/Gateway.ts"
 export { SentMessages } from "./internal/SentMessages.ts"
 
 /**
- * Serves the page at `/` of the node's HTTP server.
+ * Serves the page at `/` on the node's HTTP server.
  *
  * @example
  * ```ts
@@ -89,8 +89,8 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Laye
 ).pipe(Layer.fresh)
 
 /**
- * Serves the page from a process that has started the nodes, as `effect-raft up` does. That page outlives each node, and
- * can have buttons that break the cluster. All other requests are passed on to the leader. The nodes need {@link layer};
+ * Serves the page from the process that started the nodes, as `effect-raft up` does. That page outlives any node, and
+ * can have buttons that break the cluster. All other requests are forwarded to the leader. The nodes need {@link layer};
  * provide `NodeHttp.layerServer`.
  *
  * @category layers

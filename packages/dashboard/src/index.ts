@@ -1,2 +1,2 @@
-/** The web page of a node. */
+/** A node's web dashboard. */
 export * as Dashboard from "./Dashboard.ts"

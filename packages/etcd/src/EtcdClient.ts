@@ -1,8 +1,8 @@
 /**
- * A small client of the etcd v3 API, for tools and tests. It talks to one endpoint, of etcd or of `EtcdServer`, and never
- * retries. Applications use `Kv`, or the etcd client of their language.
+ * A small client for the etcd v3 API, for tools and tests. It talks to one endpoint, either etcd or `EtcdServer`, and never
+ * retries. Applications use `Kv`, or the etcd client for their language.
  *
- * Messages have the fields of etcd's API, with its names. Ids are `bigint`, enums are numbers.
+ * Messages have the same fields and names as in etcd's API. Ids are `bigint`, enums are numbers.
  *
  * @since 0.1.0
  */
@@ -34,11 +34,11 @@ export type { Request, RequestInit, Response } from "./internal/protocol/Methods
  * @since 0.1.0
  */
 export interface Options {
-  /** Such as "127.0.0.1:2379" or "https://etcd-1:2379". */
+  /** The server's address, such as "127.0.0.1:2379" or "https://etcd-1:2379". */
   readonly endpoint: string
-  /** This client's certificate, and the authority of the server's. Default: none; "https:" then trusts the system's authorities. */
+  /** This client's certificate, and the CA that signed the server's. Default: none; "https:" then trusts the system's authorities. */
   readonly tls?: Tls.TlsFiles | undefined
-  /** The deadline of each call that is not a stream. Default: 10 seconds. */
+  /** The deadline for each non-streaming call. Default: 10 seconds. */
   readonly timeout?: Duration.Input | undefined
 }
 
@@ -74,7 +74,7 @@ export interface EtcdClient {
     request: Methods.RequestInit<Name>,
     metadata?: Metadata
   ) => Effect.Effect<Methods.Response<Name>, EtcdError>
-  /** Sends the requests while the responses are read. */
+  /** Sends the requests while the responses are being read. */
   readonly stream: <Name extends Methods.NameOf<"Stream" | "Duplex">>(
     name: Name,
     requests: Stream.Stream<Methods.RequestInit<Name>>,
@@ -83,7 +83,7 @@ export interface EtcdClient {
 }
 
 /**
- * Connects on the first call, and again after the connection was lost, until the scope closes.
+ * Connects on the first call, and reconnects whenever the connection is lost, until the scope closes.
  *
  * @example
  * ```ts
@@ -214,7 +214,7 @@ const toWire = (name: Methods.Name) => {
 
 const toBuffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
-/** Writes, and waits until all is sent. A stream of objects would buffer sixteen, of any size. */
+/** Writes, and waits until everything is sent. An object stream would buffer sixteen messages of any size. */
 const write = (stream: Writable, chunks: NonEmptyReadonlyArray<unknown>): Effect.Effect<void> =>
   Effect.callback((resume) => {
     for (const chunk of chunks.slice(0, -1)) stream.write(chunk)

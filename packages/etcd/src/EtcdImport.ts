@@ -1,5 +1,5 @@
 /**
- * Copies the keys and leases of an etcd cluster, as they are at one revision. `effect-raft import` uses it.
+ * Copies the keys and leases of an etcd cluster, as of a single revision. `effect-raft import` uses it.
  *
  * @since 0.1.0
  */
@@ -25,7 +25,7 @@ export class ImportFailed extends Data.TaggedError("ImportFailed")<{
 }> {}
 
 /**
- * How far the copy is.
+ * The progress of the copy.
  *
  * @category models
  * @since 0.1.0
@@ -34,7 +34,7 @@ export interface Progress {
   readonly revision: number
   readonly keys: number
   readonly totalKeys: number
-  /** Of the keys and values. */
+  /** The size of the keys and values copied so far. */
   readonly bytes: number
   readonly leases: number
 }
@@ -46,7 +46,7 @@ export interface Progress {
  * @since 0.1.0
  */
 export interface Options {
-  /** For each call, such as the `token` of a user who may read everything. */
+  /** Metadata sent with each call, such as the `token` of a user who may read everything. */
   readonly metadata?: Metadata | undefined
   /** Runs after each page. */
   readonly onProgress?: ((progress: Progress) => Effect.Effect<void>) | undefined
@@ -62,8 +62,7 @@ const pageBytes = 8 * 1024 * 1024
 const maxPageKeys = 10_000
 
 /**
- * Reads all keys, with their revisions, versions and leases, and returns the bytes of a backup. Writes after the revision
- * are not in it, nor are history, users and roles.
+ * Reads all keys, with their revisions, versions and leases, and returns the bytes of a backup. The backup does not include later writes, history, users or roles.
  *
  * @example
  * ```ts
@@ -110,7 +109,7 @@ export const read: (
       const listed = yield* etcd.call("LeaseLeases", {}, metadata)
       yield* Effect.forEach(listed.leases, ({ ID }) => addLease(ID), { concurrency: 32, discard: true })
 
-      /** Values can be a million times larger than those of the page before. */
+      /** Values can be a million times larger than those on the previous page. */
       const page = (key: Uint8Array, limit: number): Effect.Effect<Response<"Range">, EtcdError> =>
         Effect.catchIf(
           etcd.call("Range", { key, range_end: first, revision, limit }, metadata),

@@ -46,35 +46,33 @@ import * as MaintenanceService from "./internal/services/MaintenanceService.ts"
 import * as WatchService from "./internal/services/WatchService.ts"
 
 /**
- * The port of the API, and its protection.
+ * Where the API listens, and how it is protected.
  *
  * @category options
  * @since 0.1.0
  */
 export interface Options {
-  /** Such as "127.0.0.1:2379". */
+  /** The address to listen on, such as "127.0.0.1:2379". */
   readonly listen: string
   /**
-   * The URL at which clients reach it. Give it to the node too, as `attributes: { etcd: url }`, so that the other nodes
-   * can list it and forward changes of members to it. Default: that of `listen`.
+   * The URL at which clients reach the API. Pass it to the node too, as `attributes: { etcd: url }`, so that the other nodes
+   * can list it and forward membership changes to it. Default: derived from `listen`.
    */
   readonly url?: string | undefined
-  /** The node's certificate. Clients must present one too, and its role limits them. Default: no encryption. */
+  /** The node's certificate. Clients must present one too, and its role determines what they may do. Default: no encryption. */
   readonly tls?: Tls.TlsFiles | undefined
-  /** Whether it may listen at an address other than loopback without `tls`. Default: false. */
+  /** Whether the server may listen on a non-loopback address without `tls`. Default: false. */
   readonly insecure?: boolean | undefined
   /**
-   * At this limit, the oldest connection that has sent nothing or has no valid certificate is closed; without one, further
-   * connections are. Default: an eighth of the files that the process may open, at most 10,000.
+   * At this limit, the oldest connection that has sent nothing or has no valid certificate is closed; if there is no such connection, new ones are closed instead. Default: an eighth of the process's open file limit, at most 10,000.
    */
   readonly maxConnections?: number | undefined
   /**
-   * The memory for requests in transfer and for unread responses, of all connections together. Watches, large ranges and
-   * large transactions wait at a third of it. A range may take half of it, and one with a `limit` is cut short at an eighth. At the
+   * The memory for requests in transit and unread responses, across all connections. Watches, large ranges and large transactions wait once a third of it is in use. A range may use up to half of it, and a range with a `limit` is truncated at an eighth. At the
    * limit, the connection that uses the most is closed. Default: 256 MiB.
    */
   readonly maxHeldBytes?: ByteSize.Input | undefined
-  /** How often a watch with `progress_notify` hears of the revision while nothing changes. Default: 5 seconds. */
+  /** How often a watch with `progress_notify` is sent the current revision while nothing changes. Default: 5 seconds. */
   readonly progressInterval?: Duration.Input | undefined
 }
 
@@ -90,8 +88,7 @@ export class EtcdServer extends Context.Service<
 >()("@effect-raft/etcd/EtcdServer") {}
 
 /**
- * Listens until the layer is released. Then streams end with Unavailable, so that their clients continue at another node,
- * and other calls get two seconds. For requests of etcd's size, start the node with `config: { maxCommandBytes }` of `Kv`.
+ * Listens until the layer is released. Then streams end with Unavailable, so that their clients fail over to another node, and other calls get two seconds to finish. To accept requests as large as etcd does, start the node with `config: { maxCommandBytes }`, using the value from `Kv`.
  *
  * @example
  * ```ts

@@ -21,7 +21,7 @@ export class ContractViolation extends Schema.TaggedError<ContractViolation>()("
 }
 
 /**
- * One requirement. `run` fails or dies if it is not met. `E` is the error of the port.
+ * One requirement. `run` fails or dies if it is not met. `E` is the port's error type.
  *
  * @category models
  * @since 0.1.0

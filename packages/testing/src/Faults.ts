@@ -1,5 +1,5 @@
 /**
- * The faults of a test: what links do to messages, what disks do in a crash, and the random numbers that decide.
+ * Fault injection for tests: what links do to messages, what disks do in a crash, and the random numbers behind both.
  *
  * @since 0.1.0
  */

@@ -1,7 +1,7 @@
 /**
  * The requirements for every `OnDiskStateMachine`, as named effects for any test runner.
  *
- * A case passes if its effect succeeds. The cases use places with different names, so one empty directory is enough for all:
+ * A case passes if its effect succeeds. Each case uses its own location names, so they can all share one empty directory:
  *
  * ```ts
  * const open = (name: string) => MyEngine.layer(`${directory}/${name}`)
@@ -11,8 +11,7 @@
  * }
  * ```
  *
- * The cases can interrupt and close a real engine, but they cannot cut its power. So they notice a `flush` that does nothing only in an
- * engine on `RaftTest.Disk`.
+ * The cases can interrupt and close a real engine, but they cannot cut its power. So they can detect a no-op `flush` only if the engine runs on `RaftTest.Disk`.
  *
  * @since 0.1.0
  */
@@ -49,13 +48,12 @@ import * as Difference from "./internal/invariants/Difference.ts"
  */
 export interface ContractOptions<A = never, R = never> {
   /**
-   * The engine at the place with this name, which can be the name of a directory. A new place is empty, and one that is reopened has
-   * its data. The layer may ask for a `RaftTest.Disk`, which has the same name.
+   * Opens the engine at the named location; the name can be used as a directory name. A new location is empty, and a reopened one still has its data. The layer may ask for a `RaftTest.Disk`, which has the same name.
    */
   readonly open: (name: string) => Layer.Layer<A | OnDiskStateMachine, unknown, R>
   /**
    * At least four commands, which are applied in this order to an empty engine. Both halves of the list must change the state. The
-   * cases find more if later commands depend on earlier ones, and if the second half creates keys that the first does not.
+   * cases find more bugs if later commands depend on earlier ones, and if the second half creates keys that the first does not.
    */
   readonly commands: ReadonlyArray<Uint8Array>
   /** Reads the whole state as plain data, without the position. Default: the bytes of an export, which must then be equal for equal states. */
@@ -69,7 +67,7 @@ const schema = OptionSchema.struct<ContractOptions>()({
 })
 
 /**
- * All cases. An error of the engine fails a case with `ContractViolation` too.
+ * All cases. An engine error also fails the case with `ContractViolation`.
  *
  * @category functions
  * @since 0.1.0
@@ -92,7 +90,7 @@ export const cases = <A = never, R = never>(
     )
   }))
 
-/** The commands in two halves, and what an engine has after each half if it gets one command at a time. */
+/** The commands in two halves, and an engine's state after each half when it applies one command at a time. */
 const makeSample = Effect.fnUntraced(function* (session: Session, all: ReadonlyArray<Uint8Array>) {
   if (all.length < 4) return yield* violated(`expected at least 4 commands, got ${all.length}`)
   const middle = Math.ceil(all.length / 2)
@@ -147,7 +145,7 @@ const expectPosition = (what: string, engine: Engine, expected: string | undefin
 const expectEmpty = (what: string, engine: Engine, expected: boolean) =>
   Effect.flatMap(engine.isEmpty, (isEmpty) => expectSame(what, isEmpty, expected, "isEmpty"))
 
-/** Makes the calls with which Raft installs a copy. */
+/** Makes the same calls that Raft makes to install a copy. */
 const install = (engine: Engine, bytes: Uint8Array, chunkBytes = 64) =>
   Effect.all(
     [
@@ -159,7 +157,7 @@ const install = (engine: Engine, bytes: Uint8Array, chunkBytes = 64) =>
     { discard: true }
   )
 
-/** A call is crashed at no more than this many of its waits, because each try opens a new engine. */
+/** The maximum number of crash points tried per call, because each attempt opens a new engine. */
 const maxCrashes = 40
 
 const readFailed = new StorageError({
@@ -358,6 +356,6 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
   )
 }
 
-/** A node reads the position at every start, whatever the install has left. */
+/** A node reads the position at every start, whatever the install left behind. */
 const repeatInstall = (when: string, engine: Engine, copy: Sample["first"]) =>
   Effect.all([engine.position, install(engine, copy.bytes), expectState(`${when} and a retry`, engine, copy)])

@@ -39,7 +39,7 @@ import type { Case, ContractViolation } from "./Contract.ts"
 export type { Site } from "./internal/contracts/TransportContractNode.ts"
 
 /**
- * Makes a new network. Its result makes the sites of that network, one for each node.
+ * Creates a new network, and returns an effect that creates one site on it per node.
  *
  * @category models
  * @since 0.1.0

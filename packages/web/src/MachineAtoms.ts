@@ -1,6 +1,6 @@
 /**
  * The live queries and commands of a contract as atoms, over one WebSocket to `MachineWeb`. Start with {@link make}. React reads
- * each of them with `useAtomValue` of `@effect/atom-react`. This module loads nothing of a node.
+ * each of them with `useAtomValue` of `@effect/atom-react`. This module does not load any server code.
  *
  * @since 0.1.0
  */
@@ -16,7 +16,7 @@ import * as Atoms from "./internal/page/Atoms.ts"
  * on each newer state, and must not modify its argument. It does not run while the query has no answer, as after a declared error.
  * If it throws, the query shows that defect for as long as the update lasts.
  *
- * For a list, give the payload without `after`, `through` and `limit`. `apply` then gets the rows of all loaded pages as one array.
+ * For a list, pass the payload without `after`, `through` and `limit`. `apply` then gets the rows of all loaded pages as one array.
  *
  * `read` returns the answer of another live query in the same state, without optimistic updates, or `undefined` if the page has none.
  *
@@ -45,7 +45,7 @@ export type Update<Queries> = <Name extends keyof Queries>(
  * @since 0.1.0
  */
 export interface ListOptions<Row, Cursor> {
-  /** The place of a row in the list, such as its id. No two rows may have the same cursor. */
+  /** A row's position in the list, such as its id. No two rows may have the same cursor. */
   readonly cursor: (row: Row) => Cursor
   /** How many rows are loaded at a time. Default: 50. */
   readonly pageSize?: number | undefined
@@ -58,11 +58,11 @@ export interface ListOptions<Row, Cursor> {
  * @since 0.1.0
  */
 export interface List<Row> {
-  /** The rows from the beginning of the list, without gaps, in the order of the query. */
+  /** The rows from the beginning of the list, without gaps, in query order. */
   readonly items: ReadonlyArray<Row>
-  /** Whether `items` reaches to the end of the list. */
+  /** Whether `items` reaches the end of the list. */
   readonly done: boolean
-  /** Whether the next page has been asked for, and has not arrived yet. */
+  /** Whether the next page has been requested but has not arrived yet. */
   readonly isLoadingMore: boolean
 }
 
@@ -77,7 +77,7 @@ type OptionsOf<Query> = [Bounds, Success<Query>] extends [keyof Input<Query>, Re
 
 /**
  * The atoms of the commands `C` and the queries `Q`. Each registry opens one socket when it first needs it, and closes it ten seconds
- * after the last of these atoms was in use. While React renders on a server, the queries have no answer and open no socket.
+ * after the last of these atoms was last used. During server-side rendering, the queries have no answer and open no socket.
  *
  * A payload is copied when it is passed, so it may be modified afterwards. An optional field may be `undefined`.
  *
@@ -87,31 +87,29 @@ type OptionsOf<Query> = [Bounds, Success<Query>] extends [keyof Input<Query>, Re
 export interface MachineAtoms<C, Q> {
   /**
    * The current answer of a query; equal arguments give the same atom. It is `waiting` while it has optimistic updates or has
-   * lost its server. When the page finds that its login has changed, the atom starts again without an answer.
+   * lost its server. When the page detects that its login has changed, the atom resets and discards its answer.
    *
-   * All live queries of a registry show the same committed state, and change in one batch. That state never goes back, also when
-   * the page moves to another server. A declared error, 401 or 403 is a part of it, and ends as soon as its cause does. While a query
-   * is denied, the page also checks for a new login, at least every 30 seconds. After a limit or an exception, the query is asked
-   * again with backoff, at least once a minute.
+   * All live queries of a registry show the same committed state, and change in one batch. That state never moves backward, even when
+   * the page moves to another server. A declared error, 401 or 403 is part of that state, and clears as soon as its cause does. While a query
+   * is denied, the page also checks for a new login, at least every 30 seconds. If it hits a limit or throws, the query is retried with backoff, at least once a minute.
    *
-   * An answer, and each row of an array in it, stays the same object for as long as it does not change. A query that is no longer
-   * used stays live for ten seconds, so it has its answer at once if it is used again. That holds for the latest 256 such queries,
-   * and not while a slow query holds the page back.
+   * An answer, and each row of an array in it, keeps its object identity for as long as it does not change. A query that is no longer
+   * used stays live for ten seconds, so its answer is available immediately if it is used again. This applies to the 256 most recent such queries, except while a slow query is holding the page back.
    */
   readonly live: <Name extends keyof Q>(
     name: Name,
     payload: Input<Q[Name]>
   ) => Atom.Atom<AsyncResult.AsyncResult<Success<Q[Name]>, Failure<Q[Name]> | ApiError>>
   /**
-   * A live list that grows page by page. Call this once, outside of components. The result gives the atom for a payload, and setting
+   * A live list that grows page by page. Call this once, outside of components. It returns a function from a payload to an atom, and setting
    * that atom loads the next page: `const [result, loadMore] = useAtom(messages({ channel }))`.
    *
-   * The query answers with an array, and its payload has three optional fields. It must return all rows that come `after` one cursor
+   * The query returns an array, and its payload has three optional fields. It must return all rows that come `after` one cursor
    * in its order, up to and including the cursor `through`, and at most `limit` of them. An absent field does not restrict the rows.
    *
-   * Everything that holds for `live` holds for the whole list. A row that was loaded stays until it is deleted or moves beyond the
-   * last page, and all rows that are inserted before that end appear. Each page is one live query, and grows with the rows that are
-   * inserted into it. If one fails, the list shows its error, and setting the atom then begins anew with the first page.
+   * All guarantees of `live` apply to the whole list. A row that was loaded stays until it is deleted or moves beyond the
+   * last page, and any row inserted within the loaded range appears. Each page is one live query, and grows with the rows that are
+   * inserted into it. If a page fails, the list shows its error, and setting the atom then starts over from the first page.
    */
   readonly list: <Name extends keyof Q>(
     name: Name,
@@ -121,11 +119,10 @@ export interface MachineAtoms<C, Q> {
     payload: Omit<Input<Q[Name]>, Bounds>
   ) => Atom.Writable<AsyncResult.AsyncResult<List<RowOf<Q[Name]>>, Failure<Q[Name]> | ApiError>, void>
   /**
-   * The answer of a query that is asked once, when the atom comes into use; equal arguments give the same atom. Refresh the atom to
-   * ask again. Use it for a search or a report: no write makes it run again, and slow SQL runs outside of the node's event loop.
+   * The answer of a query that runs once, when the atom is first used; equal arguments give the same atom. Refresh the atom to run the query again. Use it for a search or a report: writes do not rerun it, and slow SQL runs outside of the node's event loop.
    *
-   * The answer is linearizable, but no part of the state of the live queries, and optimistic updates do not change it. A 503 or 504 is
-   * retried for two minutes. When the login changes, the atom forgets its answer and asks again.
+   * The answer is linearizable, but is not part of the live queries' state, and optimistic updates do not change it. A 503 or 504 is
+   * retried for two minutes. When the login changes, the atom discards its answer and reruns the query.
    */
   readonly once: <Name extends keyof Q>(
     name: Name,
@@ -134,15 +131,14 @@ export interface MachineAtoms<C, Q> {
   /**
    * A function that sends a command. Create the atom once, outside of components.
    *
-   * Commands take effect in the order of their calls. Up to 100 are sent without waiting for a reply, and at most 1,000 may be
+   * Commands take effect in call order. Up to 100 are sent without waiting for a reply, and at most 1,000 may be
    * pending. Each is retried with the same idempotency key until two minutes after the call, and takes effect at most once. The
    * `outcome` of an `ApiError` covers all attempts.
    *
    * A command belongs to the caller of the page's latest socket, and fails with 401 if the login changes before it has run. On a page
    * that has tried all its `urls` and never had a socket, it fails with 503.
    *
-   * The function resolves when the live queries include the command, also if it has failed with a declared error. The changes of
-   * `optimistic` end in the same batch. If the page loses all servers between the reply and that state, it resolves with the reply
+   * The function resolves when the live queries include the command, even if it failed with a declared error. The `optimistic` updates are removed in the same batch. If the page loses all servers between the reply and that state, it resolves with the reply
    * after those two minutes.
    */
   readonly command: <Name extends keyof C>(
@@ -156,9 +152,8 @@ export interface MachineAtoms<C, Q> {
   /** How many commands have not resolved yet. They may be lost if the tab closes, so warn the user while there are any. */
   readonly pendingCommands: Atom.Atom<number>
   /**
-   * For a login or logout: `reconnect(() => fetch("/logout", { method: "POST" }))`. Closes the socket, forgets all answers, and
-   * fails the pending commands with 401, without waiting for a server. Then it runs `changeUser`, and connects again,
-   * also if that fails. Afterwards the other tabs with these `urls` reconnect too.
+   * For a login or logout: `reconnect(() => fetch("/logout", { method: "POST" }))`. Closes the socket, discards all answers, and
+   * fails the pending commands with 401, without waiting for a server. Then it runs `changeUser`, and reconnects, even if that fails. Afterwards the other tabs with these `urls` reconnect too.
    */
   readonly reconnect: Atom.Atom<<A = void>(changeUser?: () => Promise<A>) => Promise<A>>
 }
@@ -170,13 +165,13 @@ export interface MachineAtoms<C, Q> {
  * @since 0.1.0
  */
 export interface Options {
-  /** The sockets of the servers, which are tried in turn: "wss://example.com/board", or "/board" at the page's own origin. */
+  /** The servers' WebSocket URLs, which are tried in turn: "wss://example.com/board", or "/board" at the page's own origin. */
   readonly urls: ReadonlyArray<string>
   /**
    * For a login without a cookie: returns the user's current token, or nothing if nobody is logged in. It is called for each new
-   * socket, so at least every five minutes. The server's `caller` finds the token in the header `authorization`; it is never in a URL.
+   * socket, so at least every five minutes. The server's `caller` finds the token in the `authorization` header; it is never in a URL.
    *
-   * If the server takes a token for anonymous, the function is called once more, with `forceRefresh`. A new token of the same user
+   * If the server treats a token as anonymous, the function is called once more, with `forceRefresh`. A new token for the same user
    * changes nothing on the page. If the function throws, or takes more than ten seconds, the page behaves as in an outage.
    */
   readonly token?:
@@ -189,7 +184,7 @@ export interface Options {
 /**
  * Makes the atoms of a contract. Throws if `urls` is empty or invalid.
  *
- * A page keeps working with a later release that adds methods, fields of results, or fields of payloads that are optional or
+ * A page keeps working with a later release that adds methods, result fields, or payload fields that are optional or
  * have a constructor default. A removed method fails with the status 400, and a result that the page cannot decode with 500.
  *
  * @example
@@ -226,8 +221,7 @@ export const make = <C extends Contract>(
  * const found = useAtomValue(keep(chat.once("Search", { text })))
  * ```
  *
- * While that atom has no result, the returned one shows the last atom that had an answer, as `waiting`. That atom stays in use
- * meanwhile, so a live answer still belongs to the page's state, and no answer outlasts a logout. Its rows belong to the previous
+ * While that atom has no result, the returned one shows the last atom that had an answer, as `waiting`. That atom stays in use in the meantime, so a live answer still belongs to the page's state, and no answer outlasts a logout. Its rows belong to the previous
  * payload, so a command about a row should take what it needs from that row.
  *
  * @category combinators

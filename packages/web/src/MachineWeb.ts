@@ -45,8 +45,7 @@ import * as SocketHandler from "./internal/SocketHandler.ts"
 import * as SocketQueries from "./internal/SocketQueries.ts"
 
 /**
- * How much may be open at a time in one process, over HTTP and sockets together. Beyond a total the answer is 503, and
- * beyond the other limits 429. All anonymous callers together get half of each total.
+ * How much may be open at a time in one process, over HTTP and sockets together. Exceeding a total results in 503, and exceeding a per-caller limit in 429. Anonymous callers share half of each total.
  *
  * @category models
  * @since 0.1.0
@@ -54,19 +53,19 @@ import * as SocketQueries from "./internal/SocketQueries.ts"
 export interface Limits {
   /** Open WebSockets. Default: 10,000. */
   readonly sockets?: number
-  /** The WebSockets of one caller. Default: 32. */
+  /** WebSockets per caller. Default: 32. */
   readonly socketsPerCaller?: number
-  /** Commands, and as many queries. Each counts once for every 64 KiB of its input. Default: 2,048. */
+  /** Commands in flight; the same limit applies separately to queries. Each counts once for every 64 KiB of its input. Default: 2,048. */
   readonly calls?: number
-  /** The commands of one caller, and as many queries. Default: 256. */
+  /** Commands per caller; the same limit applies separately to queries. Default: 256. */
   readonly callsPerCaller?: number
   /** Live queries. Each counts once for every KiB of its input. Default: 50,000. */
   readonly subscriptions?: number
-  /** The live queries of one caller. Default: 1,024. */
+  /** Live queries per caller. Default: 1,024. */
   readonly subscriptionsPerCaller?: number
-  /** The bytes that have arrived of unfinished HTTP bodies above 16 KiB, and as many bytes of waiting WebSocket calls. Default: 256 MiB. */
+  /** Bytes received so far for unfinished HTTP bodies over 16 KiB; the same limit applies separately to queued WebSocket calls. Default: 256 MiB. */
   readonly uploadBytes?: number
-  /** At least the size of your largest command. Default: 16 MiB. */
+  /** Upload bytes per caller. Must be at least the size of your largest command. Default: 16 MiB. */
   readonly uploadBytesPerCaller?: number
 }
 
@@ -78,22 +77,21 @@ export interface Limits {
  */
 export interface Options<R = never> {
   /**
-   * Returns `Caller.web(id)`, for each HTTP request and once for each socket. Without a valid login return
-   * `Caller.web(null)` and let `allow` refuse, because a page cannot see why its socket was refused. Never make an id of an
-   * unverified token: whoever can invent ids escapes all limits for a caller.
+   * Returns `Caller.web(id)`. It runs for each HTTP request and once per socket. Without a valid login, return
+   * `Caller.web(null)` and let `allow` refuse, because a page cannot see why its socket was refused. Never derive an id from an unverified token: anyone who can invent ids bypasses all per-caller limits.
    *
-   * The `token` of a page is in the header `authorization`, as `Bearer TOKEN`, if the server is a `WebServer`.
+   * A page's `token` is in the `authorization` header, as `Bearer TOKEN`, if the server is a `WebServer`.
    *
-   * It may query the machine. At most 256 run at a time. After a `RaftError` or 5 seconds, the request gets a 503.
+   * The function may query the machine. At most 256 calls run at a time. After a `RaftError` or 5 seconds, the request gets a 503.
    */
   readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller.Caller, ApiError | RaftError, R>
   /**
-   * The origins of the pages, such as "https://example.com". A request with another `Origin` gets 403. Default: the
-   * request's `Host`. For HTTP from another origin, also add `HttpRouter.cors`.
+   * The origins of the pages, such as "https://example.com". A request with any other `Origin` gets 403. Default: the
+   * request's `Host`. For cross-origin HTTP, also add `HttpRouter.cors`.
    */
   readonly origins?: ReadonlyArray<string> | undefined
   /**
-   * A socket or live query ends within this time, so that a logout takes effect; a page renews its socket unnoticed. Default and
+   * A socket or live query ends within this time, so that a logout takes effect; a page renews its socket transparently. Default and
    * maximum: 5 minutes, because a request must not wait in a socket until its idempotency key is forgotten.
    */
   readonly maxConnectionAge?: Duration.Input | undefined
@@ -150,7 +148,7 @@ const addHeaders = HttpEffect.appendPreResponseHandler((_, response) => {
 
 /**
  * Like {@link layer}, for a `MachineHttp.group(id, contract)` that you have added to your own `api`. The group's prefix and
- * middleware also apply to the upgrade of its socket. Put endpoints of your own into another group.
+ * middleware also apply to its WebSocket upgrade. Put your own endpoints in a separate group.
  *
  * @category layers
  * @since 0.1.0
@@ -213,11 +211,9 @@ type RouterServices = Layer.Services<ReturnType<typeof HttpApiBuilder.layer<stri
 
 /**
  * Adds the routes of `contract` to the `HttpRouter`: `/<id>/<Name>`, the socket at `/<id>`, and `/<id>/openapi.json`. Serve
- * them with `WebServer.layer`. Fails with `InvalidOptions` if the machine lacks a method of the contract, or its `allow`.
+ * them with `WebServer.layer`. Fails with `InvalidOptions` if the machine lacks a method of the contract, or an `allow` rule for it.
  *
- * Input is validated before it is proposed. A command may have `HttpIncomingMessage.MaxBodySize`, by default 1 MiB, and a
- * query 16 KiB. Unknown fields are ignored, but get a 503 from a node while the members have different APIs of a SQL machine.
- * A server over `layerClient` always ignores them, so deploy all such servers before the page that sends a new field.
+ * Input is validated before it is proposed. A command is limited to `HttpIncomingMessage.MaxBodySize`, by default 1 MiB, and a query to 16 KiB. Unknown fields are ignored, except that a node responds with 503 while the members disagree on a SQL machine's API. A server that uses `layerClient` always ignores them, so deploy all such servers before the page that sends a new field.
  *
  * @example
  * ```ts
@@ -263,10 +259,10 @@ const provideCallerToBody = (response: HttpServerResponse.HttpServerResponse, ca
 }
 
 /**
- * Makes routes of your own call as the web user: `Layer.provide(MyRoutes, MachineWeb.layerCaller(options))`. Without it, they call
+ * Makes your own routes call the machine as the web user: `Layer.provide(MyRoutes, MachineWeb.layerCaller(options))`. Without it, they call
  * as the node's own process, which skips every `allow`.
  *
- * It checks `origins`, runs `caller`, and provides the result as `Caller.Current`, also to a streamed body. If that fails, the
+ * It checks `origins`, runs `caller`, and provides the result as `Caller.Current`, including to a streamed body. If that fails, the
  * response is an `ApiError`, and the route does not run. `limits` and `maxConnectionAge` do not apply to these routes.
  *
  * @category layers

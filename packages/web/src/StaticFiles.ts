@@ -1,6 +1,5 @@
 /**
- * Serves the built files of a page from memory. Effect's `HttpStaticServer` opens a file for each request. In the process of a
- * node, strangers could use that to take the file descriptors and the threads that the Raft log needs.
+ * Serves a page's built files from memory. Effect's `HttpStaticServer` opens a file for each request. In a node's process, an attacker could use that to exhaust the file descriptors and the threads that the Raft log needs.
  *
  * @since 0.1.0
  */
@@ -27,16 +26,16 @@ import { gzip } from "node:zlib"
  * @since 0.1.0
  */
 export interface Options {
-  /** The directory of the build. It may be missing, as it is while a development server has the page. */
+  /** The build directory. It may be missing, as it is while a development server is serving the page. */
   readonly root: string
   /**
-   * The folder in `root` whose files have a hash in their names, such as Vite's "assets". Browsers keep those for a year, and
-   * revalidate all other files at each use. Default: none.
+   * The folder in `root` whose files have a hash in their names, such as Vite's "assets". Browsers cache those for a year, and
+   * revalidate all other files on each use. Default: none.
    */
   readonly immutable?: string | undefined
 }
 
-/** During a deploy, another server may have the file, so no cache must remember this answer. */
+/** During a deploy, another server may have the file, so this response must not be cached. */
 const schema = OptionSchema.struct<Options>()({
   root: OptionSchema.string("the path of a directory"),
   immutable: Schema.optional(Schema.String)
@@ -86,8 +85,7 @@ const prepareFile = Effect.fnUntraced(function* (
 })
 
 /**
- * Adds the route `GET /*`. It reads all files once, when it starts, and compresses them with gzip. The path of a folder
- * gets its `index.html`. Source maps (`*.map`) are not served. There are no range requests, so put videos elsewhere.
+ * Adds the route `GET /*`. It reads all files once, when it starts, and compresses them with gzip. A request for a folder gets its `index.html`. Source maps (`*.map`) are not served. Range requests are not supported, so put videos elsewhere.
  *
  * When a browser navigates to a path that has no file and no other route, such as `/channels/2`, it gets the `index.html` of
  * `root`, so that the page's own router can handle the path. A navigation is a request whose `Accept` header names `text/html`.

@@ -1,6 +1,6 @@
 /**
  * Node's HTTP server for `HttpRouter.serve`, set up to run behind a proxy: it has `/readyz`, drains before it stops, and
- * bounds the frames and buffers of sockets.
+ * bounds WebSocket frames and buffers.
  *
  * @since 0.1.0
  */
@@ -45,33 +45,33 @@ export interface Options<R = never> {
   readonly host?: string | undefined
   /** The TCP port to listen on. */
   readonly port: number
-  /** How long it serves on after it has turned unready. Longer than the proxy needs to notice. Default: 5 seconds. */
+  /** How long the server keeps serving after it reports that it is not ready. Make this longer than the proxy takes to notice. Default: 5 seconds. */
   readonly drainDelay?: Duration.Input | undefined
   /** How long open requests may then take to finish. Default: 10 seconds. */
   readonly drainTimeout?: Duration.Input | undefined
   /**
-   * When a silent connection is closed. Longer than the proxy's, which could otherwise send a request just then. Default:
-   * 620 seconds; nginx has 60, Caddy 120, and Google's load balancer 600.
+   * How long an idle connection stays open. Make this longer than the proxy's idle timeout, or the proxy may send a request just as the connection closes. Default:
+   * 620 seconds; nginx uses 60, Caddy 120, and Google's load balancer 600.
    */
   readonly idleTimeout?: Duration.Input | undefined
-  /** Limits for all connections together. */
+  /** Limits across all connections. */
   readonly limits?:
     | {
         /**
-         * Unsent answers and incomplete socket messages of all connections together. Beyond it, those that hold the most are
+         * The total size of unsent responses and incomplete socket messages. Above this limit, the connections that hold the most are
          * closed within 250 ms. Default: 256 MiB.
          */
         readonly bufferedBytes?: number
         /**
-         * A further connection displaces the one that has been idle longest, or is closed if none is idle. Sockets and event streams
-         * may take seven eighths of them. Default: a third of the files that the process may open, at most 20,000.
+         * Open connections. At this limit, a new connection evicts the one that has been idle longest, or is closed if none is idle. Sockets and event streams
+         * may use seven eighths of them. Default: a third of the process's open file limit, at most 20,000.
          */
         readonly connections?: number
       }
     | undefined
   /**
    * `/readyz` answers 200 if this succeeds within 5 seconds, and otherwise 503. Default: `ready` of the process's node.
-   * A separate web process has none. If its `MachineWeb` routes have a query, it is ready only while a node accepts its client.
+   * A separate web process has no node. If its `MachineWeb` routes have a query, it is ready only while a node accepts its client.
    */
   readonly ready?: Effect.Effect<unknown, unknown, R> | undefined
 }
@@ -228,22 +228,19 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
 })
 
 /**
- * The `HttpServer`. At SIGTERM under `NodeRaft.launch`, or when it is released, `/readyz` turns to 503 and the server serves
- * on for `drainDelay`. Then it stops listening, ends sockets and live queries, and finishes its requests. Only then does the
+ * The `HttpServer`. On SIGTERM under `NodeRaft.launch`, or when it is released, `/readyz` starts returning 503 and the server keeps serving for `drainDelay`. Then it stops listening, closes sockets and live queries, and finishes in-flight requests. Only then does the
  * node stop.
  *
  * Fails with `InvalidOptions` if it cannot listen.
  *
  * A route that fails with a `RaftError` is answered with an `ApiError`, such as 503 while there is no leader.
  *
- * When requests arrive faster than the process can start them, they wait. Once callers begin to give up, those that have waited
+ * When requests arrive faster than the process can start them, they are queued. Once callers begin to give up, the requests that have waited
  * longest are answered with 503, before any route or middleware runs. `/readyz` never waits.
  *
- * A route reads a body of at most `HttpIncomingMessage.MaxBodySize`, by default 1 MiB. A socket is closed at a frame of more than
- * twice that, or with 16 MiB unsent.
- * It is read at no more than about 1,000 frames a second. The headers of a request must arrive within 20 seconds. Its body may pause for
- * as long, must average 500 bytes a second, and may take five minutes.
- * Pipelined requests run one at a time, and more than 16 that wait close their connection.
+ * A route reads a body of at most `HttpIncomingMessage.MaxBodySize`, by default 1 MiB. A socket is closed if a frame is more than twice that size, or if 16 MiB are waiting to be sent.
+ * It is read at no more than about 1,000 frames a second. A request's headers must arrive within 20 seconds. Its body may pause for up to 20 seconds, must average 500 bytes a second, and may take up to five minutes.
+ * Pipelined requests run one at a time, and the connection is closed if more than 16 are waiting.
  *
  * @example
  * ```ts

@@ -23,7 +23,7 @@ it.effect.each([
       )
       expect(shown).toMatchObject({ status, outcome })
       expect(shown.message).toMatch(
-        /^Writes are waiting for migration 2 of the database, which has been running for 41 s\./
+        /^Writes wait for migration 2 of the database, which has been running for 41 s\./
       )
       expect(shown.message).not.toContain("secret")
       expect(shown.message.includes("no effect")).toBe(outcome === "none")

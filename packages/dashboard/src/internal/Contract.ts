@@ -143,7 +143,7 @@ export const Fault = Schema.TaggedUnion({
   SampleLoad: { isOn: Schema.Boolean }
 })
 /**
- * What a button of the page asks for: `Kill`, `Start`, `Pause`, `Continue`, `Cut`, `Heal`, `Add` or `SampleLoad`.
+ * The action that a dashboard button requests: `Kill`, `Start`, `Pause`, `Continue`, `Cut`, `Heal`, `Add` or `SampleLoad`.
  *
  * @category models
  * @since 0.1.0

@@ -28,23 +28,22 @@ import * as Routes from "./Routes.ts"
 import * as Site from "./Site.ts"
 
 /**
- * What only the process knows that has started the nodes.
+ * Information that is known only to the process that started the nodes.
  *
  * @category options
  * @since 0.1.0
  */
 export interface GatewayOptions {
-  /** The nodes with the URLs of their HTTP APIs, without TLS. It is called every second. */
+  /** Returns the nodes and the URLs of their HTTP APIs, without TLS. It is called every second. */
   readonly nodes: () => ReadonlyArray<{ readonly id: string; readonly url: string }>
-  /** The state of a node's process; `undefined` if it runs. */
+  /** The state of a node's process; `undefined` if it is running. */
   readonly stateOf: (id: string) => "starting" | "paused" | "down" | undefined
-  /** The links on which all messages are lost. Without this function, the page cannot cut links. */
+  /** The links on which all messages are dropped. Without this function, the page cannot cut links. */
   readonly cut?: (() => ReadonlyArray<Link>) | undefined
   /** Whether the sample load is on. Without this function, the page has no switch for it. */
   readonly isSampleLoadOn?: (() => boolean) | undefined
   /**
-   * Does what a button of the page asks for. `authorization` is that header of the page's request, for requests to the
-   * nodes. Without this function, the page has no such buttons and can change nothing.
+   * Performs the action that a button requests. `authorization` is the header from the page's request, to be forwarded to the nodes. Without this function, the page has no such buttons and is read-only.
    */
   readonly cause?:
     | ((

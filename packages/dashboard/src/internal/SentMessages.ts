@@ -2,7 +2,7 @@ import * as Context from "effect/Context"
 
 /**
  * Returns how many messages this node has sent to each other node, by tag. If it is provided to `Dashboard.layer`, the
- * page animates them. Count them with the option `mapTransport` of `NodeRaft.layer`. Default: none.
+ * page animates them. Count them with the `mapTransport` option of `NodeRaft.layer`. Default: none.
  *
  * @category services
  * @since 0.1.0

@@ -41,7 +41,7 @@ const toApiError = (error: AnyRaftError): ApiError => {
   if (migration !== undefined) {
     // The names of the migration and its machine would tell a stranger about the schema.
     const seconds = Math.round(migration.runningMillis / 1000)
-    const cause = `Writes are waiting for migration ${migration.position} of the database, which has been running for ${seconds} s.`
+    const cause = `Writes wait for migration ${migration.position} of the database, which has been running for ${seconds} s.`
     const effect =
       error.outcome === "none" ? "The call had no effect; retry it later." : Errors.make(status).message
     // Pages retry more slowly after `overloaded`, which suits a migration too.

@@ -87,7 +87,7 @@ class WorkflowsGroup extends HttpApiGroup.make("workflows")
 
 /**
  * The routes `/workflows` and `/workflow-overview`, which do what `RaftWorkflows` does. With certificates, a change needs
- * the role `writer`.
+ * the `writer` role.
  *
  * @category api
  * @since 0.1.0

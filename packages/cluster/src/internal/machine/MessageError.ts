@@ -4,7 +4,7 @@
 import { RaftError, specificOf } from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
 
-/** The stored messages take as much memory as they may. Replies are still accepted. */
+/** The stored messages have reached their memory limit. Replies are still accepted. */
 export class MessagesFull extends Schema.TaggedError<MessagesFull>()("MessagesFull", {
   bytes: Schema.Natural,
   maxBytes: Schema.Natural
@@ -24,7 +24,7 @@ export class IdTaken extends Schema.TaggedError<IdTaken>()("IdTaken", { id: Sche
   }
 }
 
-/** A request or a reply does not fit into a command of the log. The caller gets this as a defect, because a retry cannot help. */
+/** A request or a reply does not fit into a single command. The caller gets this as a defect, because a retry cannot help. */
 export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("MessageTooLarge", {
   kind: Schema.Literals(["request", "reply"]),
   bytes: Schema.Natural,
@@ -46,7 +46,7 @@ export const toTooLarge = (kind: MessageTooLarge["kind"], error: unknown): Messa
     : undefined
 }
 
-/** The request already has a different reply, which stays. */
+/** The request already has a different reply, which is kept. */
 export class AlreadyAnswered extends Schema.TaggedError<AlreadyAnswered>()("AlreadyAnswered", {
   requestId: Schema.String
 }) {
@@ -55,7 +55,7 @@ export class AlreadyAnswered extends Schema.TaggedError<AlreadyAnswered>()("Alre
   }
 }
 
-/** The runner has lost the shard of the request. Only the runner that holds its lock may answer. */
+/** The runner has lost the request's shard. Only the runner that holds its lock may answer. */
 export class ShardLost extends Schema.TaggedError<ShardLost>()("ShardLost", {
   requestId: Schema.String,
   shard: Schema.String,

@@ -49,13 +49,13 @@ import { expirationMillis, LocalRunner, type RunnerState } from "./LocalRunner.t
 /** How much is stored, and for how long. */
 export interface Options {
   /**
-   * How much memory the messages may take on each node. Above it, new workflows fail with a `PersistenceError` whose cause is
-   * {@link MessagesFull}. Requests to other entities may take an eighth more. Cron jobs, running workflows and their
-   * calls of entities are never refused, so leave room for them. Default: 256 MiB. Use the same value in all processes, because the one that sends a request decides.
+   * How much memory the messages may use on each node. Above this limit, new workflows fail with a `PersistenceError` whose cause is
+   * {@link MessagesFull}. Requests to other entities may exceed it by an eighth. Cron jobs, running workflows and their
+   * calls to entities are never refused, so leave room for them. Default: 256 MiB. Use the same value in all processes, because the sender's value is the one that applies.
    */
   readonly maxBytes?: ByteSize.Input | undefined
   /**
-   * How long finished workflows and runs of cron jobs are kept, at least 5 minutes. Default: 7 days. Use the same value in all
+   * How long finished workflows and cron job runs are kept, at least 5 minutes. Default: 7 days. Use the same value in all
    * processes.
    */
   readonly keepFinished?: Duration.Input | undefined

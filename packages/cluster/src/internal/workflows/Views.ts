@@ -4,8 +4,8 @@
 import * as Schema from "effect/Schema"
 
 /**
- * The state of a workflow. It is `running` also while it waits for a runner, and `suspended` while it waits for a timer, a
- * deferred, a job or a child. One that `Workflow.SuspendOnFailure` has stopped is `failed`.
+ * The state of a workflow. It counts as `running` even while it waits for a runner, and `suspended` while it waits for a timer, a
+ * deferred, a job or a child. A workflow stopped by `Workflow.SuspendOnFailure` is `failed`.
  *
  * @category schemas
  * @since 0.1.0
@@ -32,7 +32,7 @@ export const Summary = Schema.Struct({ id: Schema.String, name: Schema.String, .
 export type Summary = typeof Summary.Type
 
 /**
- * A part of a list, newest first. `next` is the `cursor` of the next page; `null` on the last one.
+ * One page of a list, newest first. `next` is the `cursor` of the next page; `null` on the last one.
  *
  * @category schemas
  * @since 0.1.0
@@ -41,7 +41,7 @@ export const Page = Schema.Struct({ workflows: Schema.Array(Summary), next: Sche
 export type Page = typeof Page.Type
 
 /**
- * The number of stored workflows with a name and a state.
+ * The number of stored workflows with a given name and state.
  *
  * @category schemas
  * @since 0.1.0
@@ -50,16 +50,15 @@ export const Count = Schema.Struct({ name: Schema.String, state: State, count: S
 export type Count = typeof Count.Type
 
 /**
- * A step of a workflow. Each attempt of an activity is a step. A timer that has not fired is `suspended`. A deferred, and a job
- * of a `DurableQueue`, is stored only with its result, so it appears when it ends. `result` and `error` are cut at 2,000
- * characters, and end with "…" then.
+ * A step of a workflow. Each attempt of an activity is a step. A timer that has not fired is `suspended`. A deferred or a `DurableQueue` job is stored only with its result, so it appears only once it has finished. `result` and `error` are truncated to 2,000
+ * characters, with a trailing "…".
  *
  * @category schemas
  * @since 0.1.0
  */
 export const Step = Schema.Struct({
   kind: Schema.Literals(["activity", "timer", "deferred", "job", "child"]),
-  /** For a job the name of its queue, for a child that of its workflow. */
+  /** For a job, the queue's name; for a child, the workflow's name. */
   name: Schema.String,
   /** Counts from 1. Only activities have more than one. */
   attempt: Schema.Natural,
@@ -74,7 +73,7 @@ export const Step = Schema.Struct({
 export type Step = typeof Step.Type
 
 /**
- * A workflow with its steps. `payload`, `result` and `error` are cut at 64,000 characters, and end with "…" then.
+ * A workflow with its steps. `payload`, `result` and `error` are truncated to 64,000 characters, with a trailing "…".
  *
  * @category schemas
  * @since 0.1.0
@@ -85,14 +84,14 @@ export const Details = Schema.Struct({
   payload: Schema.String,
   /** JSON; `null` unless it has completed with a value. */
   result: Schema.NullOr(Schema.String),
-  /** The workflow that has started it. */
+  /** The workflow that started this one. */
   parent: Schema.NullOr(Schema.Struct({ id: Schema.String, name: Schema.String })),
   shard: Schema.String,
   /** The address of the runner that holds its shard; `null` if none does. */
   runner: Schema.NullOr(Schema.String),
-  /** Whether it was asked to stop, and has not stopped yet. */
+  /** Whether it was asked to stop but has not stopped yet. */
   isInterrupting: Schema.Boolean,
-  /** The last 500, in the order in which they started. */
+  /** The last 500 steps, in the order in which they started. */
   steps: Schema.Array(Step),
   /** The number of earlier steps that are not in `steps`. */
   omittedSteps: Schema.Natural
@@ -121,11 +120,11 @@ export type Runner = typeof Runner.Type
  * @since 0.1.0
  */
 export const Usage = Schema.Struct({
-  /** About how much memory the messages take on each node. */
+  /** Roughly how much memory the messages use on each node. */
   bytes: Schema.Natural,
-  /** The `maxBytes` of the process that has last sent a request; `null` before the first one. */
+  /** The `maxBytes` of the process that most recently sent a request; `null` before the first one. */
   maxBytes: Schema.NullOr(Schema.Natural),
-  /** For how long the oldest message that is due has had no final reply, also if it is being processed; 0 if there is none. */
+  /** How long the oldest due message has been waiting for a final reply, even if it is being processed; 0 if there is none. */
   oldestUnprocessedMillis: Schema.Finite,
   /** The number of stored workflows that have failed. */
   failed: Schema.Natural
@@ -150,7 +149,7 @@ export class WorkflowNotFound extends Schema.TaggedError<WorkflowNotFound>()("Wo
 }
 
 /**
- * The action is not possible in the current state of the workflow. Nothing was changed. `reason` says what to do.
+ * The action is not possible in the workflow's current state. Nothing was changed. `reason` says what to do.
  *
  * @category errors
  * @since 0.1.0

@@ -12,7 +12,7 @@ export class EtcdError extends Data.TaggedError("EtcdError")<{
   readonly code: number
   readonly message: string
 }> {
-  /** Which of a few errors this is, if its code does not tell. `NotConnected` means that the call was not sent. */
+  /** Identifies a few errors that the code alone does not distinguish. `NotConnected` means that the call was not sent. */
   get kind(): (typeof kinds)[number][0] | undefined {
     return kinds.find(([, text]) => this.message.startsWith(text))?.[0]
   }

@@ -17,7 +17,7 @@ import type { Testbed } from "./Testbed.ts"
 import type * as TestNodes from "./TestNodes.ts"
 
 /**
- * The settings of every kind of cluster; all have a default.
+ * The settings common to every kind of cluster; all are optional.
  *
  * @category models
  * @since 0.1.0
@@ -25,27 +25,27 @@ import type * as TestNodes from "./TestNodes.ts"
 export interface ClusterOptions {
   /** The number of members, with the ids n1, n2, … Default: 3. */
   readonly size?: number | undefined
-  /** The number of further nodes, which wait to be added at the address `memory:<id>`. Default: 0. */
+  /** The number of extra nodes, which wait to be added at the address `memory:<id>`. Default: 0. */
   readonly spares?: number | undefined
   /** The source of all randomness: the same seed gives the same run. Default: "1". */
   readonly seed?: string | undefined
   /**
    * Makes the cluster's own timeouts this many times longer, for a test that advances hours or days. Every heartbeat costs CPU time, and
    * an hour has 36,000 of them; with 100 it has 360. It multiplies `heartbeatInterval`, `electionTimeout`, `requestTimeout`,
-   * `sessionTimeout` and the default of `within`, but not the timers of your machines. A whole number up to 100,000. Default: 1.
+   * `sessionTimeout` and the default of `within`, but not your machines' timers. A whole number up to 100,000. Default: 1.
    */
   readonly timeoutScale?: number | undefined
   /** The initial settings of all links. Default: `Faults.reliable`. */
   readonly network?: LinkSettings | undefined
-  /** The disks of the nodes. Default: `Faults.makeMemoryDisk()`. */
+  /** The nodes' disks. Default: `Faults.makeMemoryDisk()`. */
   readonly disk?: FaultyDisk | undefined
   /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
   readonly trace?: boolean | undefined
-  /** The Raft group. The address of a node, in the trace and on the `Network`, is then `<groupId>/n1` instead of `n1`. Default: none. */
+  /** The Raft group. A node's address, in the trace and on the `Network`, is then `<groupId>/n1` instead of `n1`. Default: none. */
   readonly groupId?: string | undefined
   /**
-   * Another cluster of this test, whose `seed` and `trace` this one shares. Their services can call each other, and a failure in one
-   * ends the waits of both. Each needs its own `groupId`. Default: none.
+   * Another cluster in this test, whose `seed` and `trace` this one shares. Their services can call each other, and a failure in one
+   * aborts pending waits in both. Each needs its own `groupId`. Default: none.
    */
   readonly beside?: Pick<ClusterControl, "~testbed"> | undefined
 }
@@ -65,41 +65,40 @@ export const schema = OptionSchema.struct<ClusterOptions>()({
 })
 
 /**
- * Controls the nodes of a cluster, their network, their disks and the time. `E` is the error of the layer that runs in each node,
+ * Controls a cluster's nodes, network, disks and clock. `E` is the error of the layer that runs in each node,
  * which is called `app` here.
  *
  * @category models
  * @since 0.1.0
  */
 export interface ClusterControl<E = never> {
-  /** The ids of all nodes: the first members, and then the `spares`. */
+  /** The ids of all nodes: the bootstrap members, followed by the `spares`. */
   readonly nodeIds: ReadonlyArray<string>
 
-  /** Starts a stopped node with the contents of its disk. If a majority runs, it waits until `app` is built, and fails with its error. */
+  /** Starts a stopped node with the contents of its disk. If a majority is running, it waits until `app` is built, and fails if building it fails. */
   readonly start: (nodeId: string) => Effect.Effect<void, StartError | E>
   /**
-   * Stops a node gracefully: `app` closes first, and then a leader transfers its leadership. It dies with `NotReached` if that takes
+   * Stops a node gracefully: `app` closes first, and then the node transfers leadership if it is the leader. It dies with `NotReached` if that takes
    * more than 2 minutes of virtual time, times `timeoutScale`.
    */
   readonly stop: (nodeId: string) => Effect.Effect<void>
   /** `stop`, and then `start`. */
   readonly restart: (nodeId: string) => Effect.Effect<void, StartError | E>
   /**
-   * A power failure: writes that were not fsynced are lost, unless `fate` is "Kept". The timers of `app` stop. Its finalizers
-   * run when the node is dead, and nothing waits for them.
+   * Simulates a power failure: writes that were not fsynced are lost, unless `fate` is "Kept". The timers of `app` stop. Its finalizers
+   * run after the node has died, and nothing waits for them.
    */
   readonly kill: (nodeId: string, fate?: Fate) => Effect.Effect<void>
-  /** Like `kill`, and the disk is empty at the next `start`. The node then catches up, but counts for no majority until it is promoted again. */
+  /** Like `kill`, but the disk is empty at the next `start`. The node then catches up, but does not count toward a majority until it is promoted again. */
   readonly wipe: (nodeId: string) => Effect.Effect<void>
 
   /**
-   * Only nodes of the same side reach each other; those on no side form another one. Replaces an earlier partition. A caller on the
-   * `Network` reaches all sides, unless one of them has its name or address.
+   * Partitions the network so that only nodes on the same side can reach each other. Unlisted nodes form one more side. Replaces any earlier partition. A caller on the `Network` can reach all sides, unless a side lists its name or address.
    */
   readonly partition: (...sides: ReadonlyArray<ReadonlyArray<string>>) => Effect.Effect<void>
   /** Cuts a node off from all others, and from all callers on the `Network`. */
   readonly isolate: (nodeId: string) => Effect.Effect<void>
-  /** Drops the messages of one direction, including those in transit. One end may be a caller on the `Network`. */
+  /** Drops messages in one direction, including those in transit. One end may be a caller on the `Network`. */
   readonly cut: (link: { readonly from: string; readonly to: string }) => Effect.Effect<void>
   /** Undoes every `partition`, `isolate` and `cut` of this cluster. */
   readonly heal: Effect.Effect<void>
@@ -108,7 +107,7 @@ export interface ClusterControl<E = never> {
     settings: LinkSettings,
     link?: { readonly from: string; readonly to: string }
   ) => Effect.Effect<void>
-  /** The faults of a node's disk. */
+  /** Injects faults into a node's disk. */
   readonly disk: (nodeId: string) => {
     /** Writes do not return until `repair`. */
     readonly hang: Effect.Effect<void>
@@ -124,27 +123,26 @@ export interface ClusterControl<E = never> {
   readonly awaitLeader: (
     options?: Within & { readonly among?: ReadonlyArray<string> }
   ) => Effect.Effect<string, NotReached>
-  /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
+  /** Advances the clock until `holds` returns true. `what` describes the condition in the error. */
   readonly until: (what: string, holds: () => boolean, options?: Within) => Effect.Effect<void, NotReached>
-  /** Runs an effect, and advances the time until it completes. */
+  /** Runs an effect, and advances the clock until it completes. */
   readonly drive: <A, E, R>(
     effect: Effect.Effect<A, E, R>,
     options?: Within
   ) => Effect.Effect<A, E | NotReached, R>
-  /** Waits for this much virtual time. Any number of fibers and clusters can wait at once, and their durations overlap. */
+  /** Waits for this much virtual time. Any number of fibers and clusters can wait concurrently, and their durations overlap. */
   readonly advance: (duration: Duration.Input) => Effect.Effect<void>
 
   /**
-   * Says that a node will stop by itself, or that a fiber of its `app` will die, which otherwise fails the test. From now on, the test
-   * accepts such failures if their message has this text or pattern, such as "BinaryTooOld", at that node or at any. It fails at its end if there was none.
+   * Declares that a node is expected to stop on its own, or a fiber of its `app` to die, which would otherwise fail the test. From now on, the test accepts failures whose message matches this text or pattern, such as "BinaryTooOld", on the given node or, by default, on any node. If no such failure occurs, the test fails when it ends.
    */
   readonly expectFailure: (matching: string | RegExp, nodeId?: string) => Effect.Effect<void>
 
   /** What has happened so far, here and in the clusters `beside` this one. Each line is one event, and begins with its time in milliseconds. */
   readonly trace: () => ReadonlyArray<string>
-  /** Adds a line to the trace. Inside a node's `app`, `Effect.log` does that. */
+  /** Adds a line to the trace. Inside a node's `app`, `Effect.log` does the same. */
   readonly note: (text: string) => Effect.Effect<void>
-  /** Not for users: what `beside` takes from this cluster. */
+  /** Internal: what `beside` takes from this cluster. */
   readonly "~testbed": unknown
 }
 

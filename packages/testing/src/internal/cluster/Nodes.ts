@@ -27,7 +27,7 @@ export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
   what: Schema.String,
   withinMillis: Schema.Finite,
   seed: Schema.String,
-  /** The last lines of the trace, without the messages of Raft. */
+  /** The last lines of the trace, excluding Raft messages. */
   events: Schema.Array(Schema.String)
 }) {
   get summary() {

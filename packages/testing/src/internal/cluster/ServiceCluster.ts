@@ -16,7 +16,7 @@ import * as TestNodes from "./TestNodes.ts"
 export type ServiceCluster = AnyNodes<Raft["Service"]>
 
 /**
- * What the test kit needs to know about a service on `Raft`, whose bytes mean nothing to it. `A` is what the service's layer provides.
+ * What the test kit needs to know about a service on `Raft`, whose bytes are opaque to it. `A` is what the service's layer provides.
  *
  * @category models
  * @since 0.1.0
@@ -24,13 +24,13 @@ export type ServiceCluster = AnyNodes<Raft["Service"]>
 export interface ServiceChecks<A = never> {
   /**
    * An effect that fails when the service has failed on a node, such as `KvServer.use((server) => server.failure)`. The test then fails
-   * with its cause. A service needs this if it catches the cause of its apply loop, which hides that cause from the kit.
+   * with its cause. A service needs this if it catches failures in its apply loop, which hides them from the kit.
    */
   readonly failure?: Effect.Effect<unknown, unknown, A> | undefined
-  /** Your words for a command in the trace. Default: its text if it is text, such as JSON, and otherwise its size. */
+  /** Formats a command for the trace. Default: the command itself if it is text, such as JSON, and otherwise its size. */
   readonly describeCommand?: ((command: Uint8Array) => string) | undefined
   /**
-   * Whether the snapshots that nodes hand in for the same index must be equal. `true` compares their bytes. If equal states can
+   * Whether the snapshots that nodes take for the same index must be equal. `true` compares their bytes. If equal states can
    * have different bytes, pass a function that decodes a snapshot; the failure then also names the field that differs. Default: false.
    */
   readonly compareSnapshots?: boolean | ((snapshot: Uint8Array) => unknown) | undefined

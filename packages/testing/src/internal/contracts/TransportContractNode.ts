@@ -21,7 +21,7 @@ import { fingerprint } from "./RaftMessageArbitrary.ts"
 import { ContractViolation } from "../../Contract.ts"
 
 /**
- * A place for one open node, and the address by which its peers reach it.
+ * A slot for one open node, and the address at which its peers reach it.
  *
  * @category models
  * @since 0.1.0

@@ -11,8 +11,8 @@ import type * as Effect from "effect/Effect"
 import type { RaftStorage, RecoveredState, StoreOwner } from "@effect-raft/core/RaftStorage"
 
 /**
- * What happens to unacknowledged writes in a crash. A batch or the commit of a snapshot is either lost or kept as a
- * whole, and so is the part of a snapshot that was not committed. A store in files may also keep some of the bytes
+ * What happens to unacknowledged writes in a crash. A batch or a snapshot commit is either lost or kept as a
+ * whole, and so is the uncommitted part of a snapshot. A file-based store may also keep some of the bytes
  * after a power failure, and must handle them.
  *
  * @category models
@@ -29,40 +29,40 @@ export type Fate = "Lost" | "Kept"
 export interface FaultyDisk {
   readonly storage: RaftStorage["Service"]
   /**
-   * Crashes the machine of a node. The store is closed, and writes in progress fail. `fate` decides whether they and
-   * unfinished snapshots are kept; the default "Lost" is a power failure. The settings remain.
+   * Crashes a node's host. The store is closed, and writes in progress fail. `fate` decides whether they and
+   * unfinished snapshots are kept; the default "Lost" is a power failure. The disk's settings are kept.
    */
   readonly crash: (owner: StoreOwner, fate?: Fate) => Effect.Effect<void>
-  /** Replaces the disk by an empty one, which includes a crash. */
+  /** Replaces the disk with an empty one, which implies a crash. */
   readonly wipe: (owner: StoreOwner) => Effect.Effect<void>
-  /** The duration of each write and each commit of a snapshot from now on. Default: 0. */
+  /** Sets how long each write and each snapshot commit takes from now on. Default: 0. */
   readonly setWriteLatency: (owner: StoreOwner, latency: Duration.Input) => Effect.Effect<void>
-  /** Writes and commits of snapshots do not return until `release` or a crash. */
+  /** Writes and snapshot commits do not return until `release` or a crash. */
   readonly hang: (owner: StoreOwner) => Effect.Effect<void>
   readonly release: (owner: StoreOwner) => Effect.Effect<void>
   /** Removes all faults: a hang, a latency, a pending failure. */
   readonly repair: (owner: StoreOwner) => Effect.Effect<void>
   /**
-   * One of the next operations, at the latest the next write or commit, fails with `IoFailed`. `fate` decides whether
+   * An upcoming operation, no later than the next write or commit, fails with `IoFailed`. `fate` decides whether
    * its data is kept. Default: "Lost".
    */
   readonly failNextWrite: (owner: StoreOwner, fate?: Fate) => Effect.Effect<void>
   /** The state that the node would recover if it crashed now and lost its writes in progress. */
   readonly durable: (owner: StoreOwner) => Effect.Effect<RecoveredState>
-  /** The durable state, without a copy; use it before the next write. */
+  /** The durable state. It is not a copy, so use it before the next write. */
   readonly peek: (owner: StoreOwner) => Pick<RecoveredState, "hardState" | "base" | "blocks">
   /** Number of acknowledged batches, including earlier runs. */
   readonly acknowledgedWrites: (owner: StoreOwner) => Effect.Effect<number>
 }
 
 /**
- * Events of the disks in a simulation; its summary counts them.
+ * Disk events, which are counted in a simulation's summary.
  *
  * @category models
  * @since 0.1.0
  */
 export type DiskEvent =
-  /** A power failure left a part of the unsynced data. */
+  /** A power failure preserved only part of the unsynced data. */
   | "tornWrites"
   /** An fsync reported an error. */
   | "failedFsyncs"
@@ -74,7 +74,7 @@ export type DiskEvent =
   | "segmentsRemoved"
   /** A segment kept for reuse became the next one. */
   | "segmentsReused"
-  /** A start removed an incomplete write. */
+  /** An incomplete write was removed at startup. */
   | "tailsCut"
 
 /**

@@ -9,7 +9,7 @@ import * as Stream from "effect/Stream"
 import type { Fate, FaultyDisk } from "./FaultyDisk.ts"
 
 /**
- * The reads of a {@link Disk}, or of one of its snapshots.
+ * The read operations of a {@link Disk}, or of one of its snapshots.
  *
  * @category models
  * @since 0.1.0
@@ -18,7 +18,7 @@ export interface DiskReader {
   readonly get: (key: string) => Effect.Effect<Uint8Array | undefined, StorageError>
   /**
    * The rows from the key `gte` up to, but not including, `lt`, in the order of JavaScript's `<`. Default: all rows. It reads a few rows at a
-   * time, so it sees the writes that happen meanwhile, unless it scans a `snapshot`.
+   * time, so it sees concurrent writes, unless it scans a `snapshot`.
    */
   readonly scan: (range?: {
     readonly gte?: string | undefined
@@ -30,7 +30,7 @@ export interface DiskReader {
  * The simulated disk of one node, as a small ordered key-value store. A service and a state machine layer can ask for it in
  * `makeService`, `makeOnDisk` and their simulations.
  *
- * Its data survives a restart and a crash of the process, but a power failure loses every write since the last `flush`. It is wiped
+ * Its data survives a restart and a process crash, but a power failure loses every write since the last `flush`. It is wiped
  * together with the node's log, and each cluster and each simulated run has new disks. In a simulation its calls take
  * time, so that crashes happen in the middle of your code. They fail only in a process that has been killed.
  *
@@ -54,16 +54,16 @@ export class Disk extends Context.Service<
   DiskReader & {
     /**
      * A name such as `default-n1-disk1`, which a real engine can use for its directory. It stays the same across restarts, and changes
-     * when the disk is wiped. The next cluster has the same names, so give each cluster its own parent directory.
+     * when the disk is wiped. Every cluster uses the same names, so give each cluster its own parent directory.
      */
     readonly name: string
-    /** Writes all rows atomically, in their order. A value of `undefined` deletes the key. */
+    /** Writes all rows atomically, in order. A value of `undefined` deletes the key. */
     readonly write: (
       rows: Iterable<readonly [key: string, value: Uint8Array | undefined]>
     ) => Effect.Effect<void, StorageError>
     /** Makes all writes so far survive a power failure. */
     readonly flush: Effect.Effect<void, StorageError>
-    /** Pins the current rows: later writes do not show in the result. */
+    /** Pins the current rows: later writes are not visible in the result. */
     readonly snapshot: Effect.Effect<DiskReader, StorageError>
   }
 >()("@effect-raft/testing/Disk") {}

@@ -17,13 +17,13 @@ import { type Rng, makeRng } from "../network/LinkFaults.ts"
 import type { Fate } from "./FaultyDisk.ts"
 
 /**
- * Events of the states on disk in a simulation; its summary counts them.
+ * Events involving on-disk state, which are counted in a simulation's summary.
  *
  * @category models
  * @since 0.1.0
  */
 export type StateEvent =
-  /** A start found a commit. */
+  /** A node found a commit at startup. */
   | "statesRecovered"
   /** A crash or a failed flush lost commits. */
   | "statesRolledBack"

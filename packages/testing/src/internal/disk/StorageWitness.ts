@@ -31,7 +31,7 @@ export class StorageBroken extends Error {
 }
 
 /**
- * A storage that is checked at each opening, and what it has acknowledged. It helps to implement a `FaultyDisk`.
+ * A storage that is checked each time it is opened, with a record of what it has acknowledged. Useful for implementing a `FaultyDisk`.
  *
  * @category models
  * @since 0.1.0
@@ -43,9 +43,9 @@ export interface StorageWitness {
   readonly acknowledged: (owner: StoreOwner) => Readonly<StoredState>
   readonly snapshot: (owner: StoreOwner) => SnapshotMeta | undefined
   readonly savedIdentity: (owner: StoreOwner) => StoredIdentity | undefined
-  /** Number of acknowledged batches, including earlier openings. */
+  /** Number of acknowledged batches, including those from before the store was reopened. */
   readonly acknowledgedWrites: (owner: StoreOwner) => number
-  /** Must be called when a store is removed on purpose. The next opening expects an empty one. */
+  /** Must be called when a store is removed on purpose. The store is then expected to be empty when it is next opened. */
   readonly forget: (owner: StoreOwner) => void
 }
 
@@ -79,7 +79,7 @@ const newRecord = (nodeId: NodeId): StoreRecord => ({
 })
 
 /**
- * Wraps a storage, and dies if a store that is opened again does not contain exactly what it has acknowledged.
+ * Wraps a storage, and dies if a reopened store does not contain exactly what it acknowledged.
  *
  * @category constructors
  * @since 0.1.0

@@ -22,7 +22,7 @@ export type Outcome<Output> =
   | { readonly _tag: "Unknown" }
 
 /**
- * One operation of one client.
+ * One operation by one client.
  *
  * @category models
  * @since 0.1.0
@@ -31,7 +31,7 @@ export interface Operation<Input, Output> {
   readonly client: number
   readonly input: Input
   readonly callNanos: number
-  /** The time of the answer, or at which the client gave up. Never before the call. */
+  /** When the response arrived, or when the client gave up. Never before the call. */
   readonly returnNanos: number
   readonly outcome: Outcome<Output>
 }
@@ -45,7 +45,7 @@ export interface Asked<Input, Output, A, E> {
 }
 
 /**
- * Records the operations of clients, with their times and outcomes.
+ * Records client operations, with their times and outcomes.
  *
  * @category models
  * @since 0.1.0
@@ -59,9 +59,9 @@ export interface Recorder<Input, Output> {
     effect: Effect.Effect<A, E, R>,
     asked: Asked<Input, Output, A, E>
   ) => Effect.Effect<A, E, R>
-  /** Records an operation of code without Effect: it starts now and ends when the returned function is called. */
+  /** Records an operation from non-Effect code: it starts now and ends when the returned function is called. */
   readonly begin: <A, E>(asked: Asked<Input, Output, A, E>) => (exit: Exit.Exit<A, E>) => Outcome<Output>
-  /** All operations so far, in the order of their calls. Running ones are `Unknown`. */
+  /** All operations so far, in call order. Those still in flight are `Unknown`. */
   readonly operations: Effect.Effect<ReadonlyArray<Operation<Input, Output>>>
 }
 

@@ -319,7 +319,7 @@ export const FromLine = Line.pipe(
  * @since 0.1.0
  */
 export class MalformedLine extends Schema.TaggedError<MalformedLine>()("MalformedLine", {
-  /** Counted from 1. */
+  /** The line number, starting at 1. */
   line: Schema.Natural,
   detail: Schema.String
 }) {
@@ -343,7 +343,7 @@ export const encode = (operations: ReadonlyArray<KvOperation>): Effect.Effect<st
   )
 
 /**
- * Parses a history. Empty lines are refused, except after the last line feed.
+ * Parses a history. Empty lines are rejected, except after the last line feed.
  *
  * @category encoding
  * @since 0.1.0

@@ -19,7 +19,7 @@ export { Unknown } from "./Model.ts"
 export type { Model } from "./Model.ts"
 
 /**
- * The result of a check. `TooHard` is not a pass: the search reached its limit of steps.
+ * The result of a check. `TooHard` is not a pass: the search reached its step limit.
  *
  * @category models
  * @since 0.1.0
@@ -48,7 +48,7 @@ export interface Options<Input = never, Output = never> {
    */
   readonly order?: ReadonlyArray<Operation<Input, Output>>
   /**
-   * Maximum number of model steps for each part. Default: 5,000,000, which takes some seconds and in the worst case
+   * Maximum number of model steps for each part. Default: 5,000,000, which takes a few seconds and in the worst case
    * about 1 GB of memory.
    */
   readonly maxSteps?: number

@@ -36,11 +36,11 @@ export interface Model<State, Input, Output> {
 
   /**
    * Returns the state after an operation, or `undefined` if the operation cannot have this output in this state. Must
-   * be deterministic and change neither state nor input. With `Unknown` every output is possible.
+   * be deterministic and must not mutate the state or the input. With `Unknown` every output is possible.
    */
   readonly step: (state: State, input: Input, output: Output | Unknown) => State | undefined
 
-  /** Returns the same text for two states if, and only if, they are equal. */
+  /** Returns the same string for two states if and only if they are equal. */
   readonly key: (state: State) => string
 
   /** Splits a history into independent parts. Default: one part. */
@@ -73,7 +73,7 @@ export interface Model<State, Input, Output> {
   readonly canGrow?: (from: State, to: State) => boolean
   readonly canComplete?: (input: Input, to: State) => boolean
 
-  /** Inputs with the same text have the same effect. Default: all differ. */
+  /** Inputs that map to the same string have the same effect. Default: all differ. */
   readonly inputKey?: (input: Input) => string
 
   /** Text for error messages. Default: JSON. */

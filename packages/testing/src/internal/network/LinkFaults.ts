@@ -112,7 +112,7 @@ export class Rng {
     return least >= most ? least : least + this.below(most - least + 1)
   }
 
-  /** One item of a list that is not empty. */
+  /** A random item from a non-empty list. */
   oneOf<A>(list: ReadonlyArray<A>): A {
     return list[this.within([0, list.length - 1])]!
   }

@@ -34,7 +34,7 @@ export interface LinkSettings {
 export const reliable: LinkSettings = {}
 
 /**
- * The unreliable network of the MIT 6.5840 labs: requests are delayed by up to 26 ms, and a tenth of all messages is lost.
+ * The unreliable network of the MIT 6.5840 labs: requests are delayed by up to 26 ms, and a tenth of all messages are lost.
  *
  * @category functions
  * @since 0.1.0
@@ -42,7 +42,7 @@ export const reliable: LinkSettings = {}
 export const unreliable: LinkSettings = { requestDelay: [0, "26 millis"], requestLoss: 0.1, replyLoss: 0.1 }
 
 /**
- * The long reordering of the labs: their unreliable network, which also holds back two thirds of the replies.
+ * The labs' long reordering mode: their unreliable network, which also holds back two thirds of the replies.
  *
  * @category functions
  * @since 0.1.0

@@ -1,5 +1,5 @@
 /**
- * The calls of a service over the simulated network, from its clients and between its nodes: `labrpc` in the labs of MIT 6.824.
+ * The calls of a service over the simulated network, from its clients and between its nodes: `labrpc` in the MIT 6.824 labs.
  *
  * A request and its reply each cross one link, which may delay or lose them. Unlike a message of Raft, a request is never duplicated:
  * a caller who has sent it once may rely on that. It is delivered even if its caller has given up meanwhile.
@@ -31,7 +31,7 @@ export type Remote<Service> = {
 }
 
 /**
- * The simulated network, as one caller sees it: `labrpc` in the labs of MIT 6.824. Each node of `makeService` and `simulateService`
+ * The simulated network, as one caller sees it: `labrpc` in the MIT 6.824 labs. Each node of `makeService` and `simulateService`
  * provides it to its service. A test gets one from `cluster.client(name)`.
  *
  * @category services
@@ -41,12 +41,12 @@ export class Network extends Context.Service<
   Network,
   {
     /**
-     * The methods of a service in the node at `address`, which is `n1`, or `g1/n1` in a cluster with the `groupId` g1. A call takes at
-     * least a millisecond in each direction, and does not advance the time: pass it to `drive`.
+     * The methods of a service on the node at `address`, which is `n1`, or `g1/n1` in a cluster with the `groupId` g1. A call takes at
+     * least a millisecond in each direction, and does not advance the clock: pass it to `drive`.
      *
-     * The request and the reply are subject to the partitions and to the settings of the links. If either is lost, the call fails with
-     * `OutcomeUnknown` 100 ms later. It also does if the node stops before it answers. If the node is down, it fails with `Unreachable`.
-     * Arguments and results are copied, as far as they are arrays, plain objects, Maps, Sets and bytes.
+     * The request and the reply are subject to partitions and link settings. If either is lost, the call fails with
+     * `OutcomeUnknown` 100 ms later. It fails the same way if the node stops before it answers. If the node is down, it fails with `Unreachable`.
+     * Arrays, plain objects, Maps, Sets and bytes in arguments and results are copied.
      */
     readonly connect: <Id, Service>(service: Context.Key<Id, Service>, address: string) => Remote<Service>
   }

@@ -38,19 +38,19 @@ import * as SimulatedCluster from "./SimulatedCluster.ts"
  */
 export interface ServiceWorkload<State, Input, Output> {
   /**
-   * Makes the clerk of one client: a function that carries out a request, with whatever retries it needs. `client` counts from 0, and
-   * `addresses` are those of all nodes. A request that fails may have taken effect. `Random` has the run's seed.
+   * Creates one client's clerk: a function that carries out a request, with whatever retries it needs. `client` counts from 0, and
+   * `addresses` lists all nodes. A request that fails may have taken effect. `Random` uses the run's seed.
    */
   readonly makeClerk: (caller: {
     readonly client: number
     readonly addresses: ReadonlyArray<string>
   }) => Effect.Effect<(input: Input) => Effect.Effect<Output, unknown>, never, Network | Scope.Scope>
-  /** Returns a client's next request. `count` is the number of its earlier ones. The checker finds more if all written values differ. */
+  /** Returns a client's next request. `count` is the number of requests it has made so far. The checker finds more bugs if all written values differ. */
   readonly next: (turn: { readonly rng: Rng; readonly client: number; readonly count: number }) => Input
-  /** The history of all requests must be linearizable by this model, such as `Linearizability.KvModel`. */
+  /** The history of all requests must be linearizable with respect to this model, such as `Linearizability.KvModel`. */
   readonly model: Linearizability.Model<State, Input, Output>
   /**
-   * Runs beside the clients until the faults end, such as an administrator who moves shards. Its calls are not a part of the
+   * Runs alongside the clients until the faults end, such as an administrator who moves shards. Its calls are not part of the
    * history. If it fails, the run fails.
    */
   readonly background?: Effect.Effect<unknown, unknown, Network | Scope.Scope> | undefined

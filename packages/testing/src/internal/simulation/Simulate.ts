@@ -18,13 +18,13 @@ import { type Report, type Summary, sweep, toReport } from "./Sweep.ts"
 import type { Call, WorkloadFor } from "./Workload.ts"
 
 /**
- * Settings of a simulated run. One that is not set is drawn from the seed, unless it has a default.
+ * Settings of a simulated run. An omitted setting is drawn from the seed, unless it has a default.
  *
  * @category models
  * @since 0.1.0
  */
 export interface RunOptions<M extends Machines = never> {
-  /** The application that runs inside each node, as in `make`. It must wait for nothing but fibers and the `Clock`. */
+  /** The application that runs inside each node, as in `make`. It may wait only for fibers and the `Clock`. */
   readonly app?: Layer.Layer<never, unknown, Services<M>> | undefined
   /** The number of members. Default: 1 to 7, depending on the seed; 5 with `faults: "none"`. */
   readonly size?: number | undefined
@@ -43,7 +43,7 @@ export interface RunOptions<M extends Machines = never> {
    */
   readonly heartbeatInterval?: Duration.Input | undefined
   /**
-   * "swarm" selects a random set of faults for each seed. "overload" selects rushes, slow handlers, slow disks and pauses;
+   * "swarm" selects a random set of faults for each seed. "overload" selects load spikes, slow handlers, slow disks and pauses;
    * half of those runs have no other faults, and set their own clients and duration. "none" runs without faults.
    * Default: "swarm".
    */
@@ -51,11 +51,11 @@ export interface RunOptions<M extends Machines = never> {
   /** Makes the disks of a run, such as `SimulatedFiles.make`. Default: `Faults.makeMemoryDisk`. */
   readonly disks?: FaultyDisk.Make | undefined
   /**
-   * Whether the nodes keep a state in simulated files: that of the machine with `onDisk`, or else of the first. The files
+   * Whether the nodes keep one machine's state in simulated files: the machine with `onDisk`, or else the first one. The files
    * contain the machine's snapshots. Default: in a quarter of the runs with faults.
    */
   readonly stateOnDisk?: boolean | undefined
-  /** Whether the report has the trace. Default: false. */
+  /** Whether the report includes the trace. Default: false. */
   readonly trace?: boolean | undefined
 }
 
@@ -66,7 +66,7 @@ export interface RunOptions<M extends Machines = never> {
  * @since 0.1.0
  */
 export interface SimulateOptions<M extends Machines> extends RunOptions<M> {
-  /** The first seed; later runs use the following numbers. Default: 1. */
+  /** The first seed; later runs count up from it. Default: 1. */
   readonly seed?: number | undefined
   /** The number of runs. Default: 100. */
   readonly runs?: number | undefined
@@ -101,11 +101,7 @@ type ReportFor<M extends Machines> = Report<
 type Workloads<M extends Machines> = WorkloadFor<Each<M>> | ReadonlyArray<WorkloadFor<Each<M>>>
 
 /**
- * Runs one machine or a list in whole clusters under random faults, once for each seed, on virtual time. It checks Raft's safety
- * properties, the handlers as `make` does and that none of a machine in memory throws,
- * that all nodes have the same replies and states, that no acknowledged command is lost or applied twice, that a
- * scheduled command runs exactly once and never early, that a backup restores, and the workloads' own checks. Each call of a
- * client comes from one of the `workloads`, at random; a machine needs none. Dies with `SimulationFailed` at the first failure; the same seed fails on every machine.
+ * Runs one machine or a list of machines in complete clusters under random faults, once per seed, on virtual time. It checks Raft's safety properties, checks the handlers as `make` does, and runs the workloads' own checks. It also verifies that no handler of an in-memory machine throws, that all nodes have the same replies and states, that no acknowledged command is lost or applied twice, that a scheduled command runs exactly once and never early, and that a backup can be restored. Each client call comes from one of the `workloads`, chosen at random; not every machine needs a workload. Dies with `SimulationFailed` at the first failure; the same seed reproduces it on any computer.
  *
  * @example
  * ```ts
@@ -149,7 +145,7 @@ export const simulate = <const M extends Machines>(
   })
 
 /**
- * Runs one seed in one synchronous call, for example on a worker thread. A failure is reported, and not reduced.
+ * Runs one seed in one synchronous call, for example on a worker thread. A failure is reported, but not shrunk.
  *
  * @category functions
  * @since 0.1.0

@@ -31,7 +31,7 @@ export interface SimulateServiceOptions<A, Input, Output>
   readonly size?: number | undefined
   /** The number of clients. Default: 3 to 6, depending on the seed. */
   readonly clients?: number | undefined
-  /** The rate of requests that all clients together would reach if answers took no time. Default: 20 or 50, depending on the seed. */
+  /** The total request rate that the clients would reach if responses were instant. Default: 20 or 50, depending on the seed. */
   readonly operationsPerSecond?: number | undefined
   /** The `config` of every node. Default: `snapshotTrailingEntries` depends on the seed, like some of Raft's internal limits. */
   readonly config?: Raft.Config | undefined
@@ -44,13 +44,12 @@ export interface SimulateServiceOptions<A, Input, Output>
 }
 
 /**
- * Like `simulate`, for a service of your own on `Raft`. Its clerks call it through the simulated `Network`, while the nodes have
- * the same faults as there, apart from backups. A run fails if a safety property of Raft is violated, if the service fails on a node,
+ * Like `simulate`, for a service of your own on `Raft`. Its clerks call it through the simulated `Network`, while the nodes suffer the same faults as in `simulate`, apart from backups. A run fails if a safety property of Raft is violated, if the service fails on a node,
  * if the history is not linearizable, or if a client gets no answer after the faults have ended.
  *
  * For a service with several Raft groups, pass a layer for each `groupId`. Each group gets a cluster of the same size, and each fault
- * hits one of them. The layers and the clerks must wait for nothing but fibers and the `Clock`. Other requirements of the layers come from the
- * caller. All runs share those, so a seed repeats only if they have no state.
+ * hits one of them. The layers and the clerks may wait only for fibers and the `Clock`. Other requirements of the layers come from the
+ * caller. All runs share them, so a seed is reproducible only if they are stateless.
  *
  * @example
  * ```ts
@@ -131,7 +130,7 @@ const onDiskSchema = OptionSchema.struct<SimulateOnDiskOptions<never, never, nev
  *
  * The nodes compact their logs often, and also crash in the middle of `apply`, `flush`, `export` and `install`. The summary counts those
  * crashes in `counters.crashesInApply` and so on. A run also fails if two nodes return different results for a command, or if a node
- * refuses to start on what a crash has left.
+ * refuses to start on the data that a crash left behind.
  *
  * @example
  * ```ts

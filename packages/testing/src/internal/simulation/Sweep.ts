@@ -33,14 +33,14 @@ export interface Summary {
 export interface Report<Entry> extends Omit<Summary, "runs"> {
   /** `undefined` if all checks passed. `property` names the check, such as "Divergence" or "Liveness". */
   readonly failure: { readonly property: string; readonly message: string } | undefined
-  /** The calls of the clients. With machines, those of one workload come after the other, each with the name of its machine. */
+  /** The clients' calls. With state machines, they are grouped by workload, and each call carries its machine's name. */
   readonly history: ReadonlyArray<Entry>
-  /** The trace as text; empty without the option `trace`. */
+  /** The trace as text; empty unless the `trace` option is set. */
   readonly trace: ReadonlyArray<string>
 }
 
 /**
- * A run failed. The message has the seed, the shortest schedule of faults that still fails, and the last events.
+ * A run failed. The message includes the seed, the shortest fault schedule that still fails, and the last events.
  *
  * @category models
  * @since 0.1.0
@@ -109,7 +109,7 @@ export const toReport = <Entry>(
 })
 
 /**
- * A summary of no runs.
+ * An empty summary.
  *
  * @category functions
  * @since 0.1.0

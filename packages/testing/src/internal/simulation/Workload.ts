@@ -9,7 +9,7 @@ import type { Operation } from "../linearizability/History.ts"
 import type { Rng } from "../network/LinkFaults.ts"
 
 /**
- * A linearizable read of the state. `label` tells the `check` of a workload what was read.
+ * A linearizable read of the state. `label` tells a workload's `check` what was read.
  *
  * @category models
  * @since 0.1.0
@@ -26,7 +26,7 @@ export interface Read<State> {
  * @since 0.1.0
  */
 export interface Answer {
-  /** The success or the declared error of the command, or the result of the read. */
+  /** The command's result or declared error, or the result of the read. */
   readonly value: unknown
   readonly isError: boolean
   /** The command's index in the log; 0 for a read. */
@@ -34,7 +34,7 @@ export interface Answer {
 }
 
 /**
- * A command or a read of a simulated client, with its times and its outcome.
+ * A command or a read by a simulated client, with its times and its outcome.
  *
  * @category models
  * @since 0.1.0
@@ -51,9 +51,9 @@ export interface Turn<State, Command> {
   /** The only allowed source of random numbers. */
   readonly rng: Rng
   readonly client: number
-  /** The number of earlier requests of this client to this machine. */
+  /** The number of requests that this client has already sent to this machine. */
   readonly count: number
-  /** Its last request to this machine, and the outcome. */
+  /** The client's last request to this machine, and the outcome. */
   readonly last: Pick<Call<State, Command>, "input" | "outcome"> | undefined
 }
 
@@ -81,16 +81,14 @@ export type Streams<Methods> = {
  * @since 0.1.0
  */
 export interface Workload<State, Command, Methods = unknown> {
-  /** Returns the next command, or a function that reads the state. The checks find more if the commands differ. */
+  /** Returns the next command, or a function that reads the state. The checks find more bugs if the commands differ. */
   readonly next: (turn: Turn<State, Command>) => Command | Read<State>
   /** Checked on every node after every command. The run fails if it returns `false` or throws. */
   readonly invariant?: (state: State) => boolean | void
   /** Checks all calls to this machine at the end of a run. Returns a description of an error, or `undefined`. */
   readonly check?: (history: ReadonlyArray<Call<State, Command>>) => string | undefined
   /**
-   * Starts fibers that follow the machine's streams; a stream of `at(nodeId)` fails when that node stops. Returns their
-   * check, which runs after the recovery. The streams of `expected` have what a subscriber from the start of a run without
-   * faults would have received, and then end.
+   * Starts fibers that subscribe to the machine's streams; a stream of `at(nodeId)` fails when that node stops. Returns a check that runs after the cluster has recovered. The streams of `expected` emit what a subscriber would have received from the start of a fault-free run, and then end.
    */
   readonly subscribers?: (nodes: {
     readonly nodeIds: ReadonlyArray<string>
@@ -107,7 +105,7 @@ export interface Workload<State, Command, Methods = unknown> {
  */
 export interface WorkloadFor<M extends Any> {
   readonly machine: M
-  /** @internal Without its types, so that a list can have the workloads of several machines. */
+  /** @internal Type-erased, so that one list can hold the workloads of several machines. */
   readonly workload: Workload<never, never, never>
 }
 

@@ -40,8 +40,7 @@ const bySchedulers = new WeakMap<Scheduler.Scheduler, Time>()
  * `Effect.callback`, the clock stands still and no other held effect begins, so the run does not depend on how long the I/O takes. The
  * effect may also sleep, or wait for other fibers; time then passes as usual.
  *
- * `makeOnDisk` does this by itself for the state machine and for the queries of `read`. Outside of a test cluster the effect runs as it
- * is. So it does in a simulation, which cannot wait for a promise and fails with `Stuck`.
+ * `makeOnDisk` does this automatically for the state machine and for the queries of `read`. Outside of a test cluster the effect runs unchanged. The same goes for a simulation, which cannot wait for a promise and fails with `Stuck`.
  *
  * @example
  * ```ts
