@@ -1,4 +1,5 @@
 import { configDefaults, defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
+import { makeProgressReporter } from "./tools/vitest/ProgressReporter.ts"
 import { scale } from "./tools/vitest/Scale.ts"
 import { SummaryReporter } from "./tools/vitest/SummaryReporter.ts"
 
@@ -75,8 +76,11 @@ const byHand = [
   project("hunt", ["**/*.hunt.ts"])
 ]
 
-// `pnpm test` prints only failures, with the logs of their nodes. The other commands also print their tests' figures.
-const reporter = process.env["npm_lifecycle_event"] === "test" ? "minimal" : "default"
+// `pnpm test` prints its progress and its failures, with the logs of their nodes. The other commands also print their tests' figures.
+const reporters =
+  process.env["npm_lifecycle_event"] === "test"
+    ? ["minimal", makeProgressReporter({ listsSlowFiles: isShort })]
+    : ["default"]
 
 export default defineConfig({
   test: {
@@ -88,7 +92,7 @@ export default defineConfig({
     // Ends what hangs. No test takes so long, not even beside other work on a slow machine.
     testTimeout: 300_000 * Math.min(Math.max(1, scale), 1_000),
     hookTimeout: 300_000,
-    reporters: summaryFile === undefined ? [reporter] : [reporter, new SummaryReporter(summaryFile)],
+    reporters: summaryFile === undefined ? reporters : [...reporters, new SummaryReporter(summaryFile)],
     // The projects of one command run one after the other, so that none starves the clusters of another.
     projects: [...gate, ...longRun, ...byHand].map((each, groupOrder) => ({
       ...each,
