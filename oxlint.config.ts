@@ -100,7 +100,7 @@ export default defineConfig({
             patterns: [
               {
                 group: [
-                  "../**",
+                  "../../**",
                   "@effect-raft/*/internal/**",
                   "@effect-raft/*/unstable*",
                   "@effect-raft/cli/**"

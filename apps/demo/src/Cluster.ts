@@ -12,14 +12,14 @@ export interface RunningNode {
   /** The store. Reads are answered by this node, whether or not it is the leader. */
   readonly kv: Layer.Layer<Kv>
   readonly status: Effect.Effect<{ readonly role: string; readonly term: number }>
-  /** Ends the node without warning: it cannot hand over its leadership. */
+  /** Stops the node without warning, so it cannot transfer leadership. */
   readonly kill: Effect.Effect<void, ClusterError>
 }
 
 export class Cluster extends Context.Service<
   Cluster,
   {
-    /** Starts a node, which runs until the Scope closes. A node that has run before finds its old storage. */
+    /** Starts a node, which runs until the Scope closes. A restarted node reopens its old storage. */
     readonly start: (id: Node.Id) => Effect.Effect<RunningNode, ClusterError, Scope.Scope>
   }
 >()("demo/Cluster") {}

@@ -1,4 +1,4 @@
-/** All nodes in this process. A node is a Scope, and a crash is that Scope closing with a defect. */
+/** Runs all nodes in this process. A node is a Scope, and a crash is that Scope closing with a defect. */
 import { RaftNode } from "@effect-raft/core"
 import { Context, Effect, Exit, Layer, Scope } from "effect"
 import { Cluster, failedTo } from "./Cluster.ts"

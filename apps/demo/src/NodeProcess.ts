@@ -1,9 +1,10 @@
-/** The process of one node: `node NodeProcess.ts ID DIRECTORY ADDRESS_1 ADDRESS_2 ADDRESS_3`. */
+/** Runs one node as a process: `node NodeProcess.ts ID DIRECTORY ADDRESS_1 ADDRESS_2 ADDRESS_3`. */
 import { RaftNode } from "@effect-raft/core"
 import { TcpClientServer } from "@effect-raft/transport-tcp"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { Console, Effect, Layer, Logger, References, Schema, Stream } from "effect"
 import * as Node from "./Node.ts"
+import { exitWithParent } from "./terminal/Process.ts"
 
 const [id, directory, n1, n2, n3] = Schema.decodeUnknownSync(
   Schema.Tuple([Schema.Literals(Node.ids), Schema.String, Schema.String, Schema.String, Schema.String])
@@ -23,9 +24,7 @@ const printStatuses = Effect.gen(function* () {
   )
 })
 
-// Standard input and output are pipes to the demo. They close however the demo ends, even by `kill -9`.
-process.stdout.on("error", () => process.exit())
-process.stdin.on("close", () => process.exit()).resume()
+exitWithParent()
 
 printStatuses.pipe(
   Effect.provide(node),

@@ -1,8 +1,9 @@
-/** The story: a cluster loses its leader, and no write. It knows nothing of sockets, files or processes. */
+/** The story: a cluster loses its leader without losing a write. This file knows nothing about sockets, files or processes. */
 import { Kv } from "@effect-raft/kv/Kv"
 import { Bytes, Clock, Console, Data, Effect, Option, Schedule } from "effect"
 import { Cluster, type RunningNode } from "./Cluster.ts"
-import { type Entries, show } from "./Input.ts"
+
+export type Entries = ReadonlyMap<string, Uint8Array>
 
 class CheckFailed extends Data.TaggedError("CheckFailed")<{ readonly message: string }> {}
 
@@ -12,7 +13,7 @@ export const tell = Effect.fnUntraced(function* (entries: Entries) {
   yield* write(nodes[1], entries)
   yield* check(nodes[2], entries)
 
-  // Ask again, because there may have been an election meanwhile.
+  // Ask again, because there may have been another election since then.
   const leader = yield* awaitLeader(nodes)
   const survivors = nodes.filter((node) => node !== leader)
   yield* leader.kill
@@ -27,7 +28,7 @@ export const tell = Effect.fnUntraced(function* (entries: Entries) {
   yield* write(successor, news)
   yield* narrate("", `${(yield* Clock.currentTimeMillis) - killedMillis} ms after the kill`)
 
-  // The old leader reads its log, and gets the entries that it has missed from the new one.
+  // The old leader replays its log, and the new leader sends it the entries it missed.
   const restarted = yield* start(leader.id)
   for (const node of [...survivors, restarted]) yield* check(node, new Map([...entries, ...news]))
 }, Effect.scoped)
@@ -63,7 +64,7 @@ const write = (node: RunningNode, entries: Entries) =>
     }
   }).pipe(Effect.provide(node.kv))
 
-/** Reads are linearizable, so each must see every finished write at the first attempt, on any node. */
+/** Reads are linearizable, so each must see every acknowledged write on the first attempt, on any node. */
 const check = (node: RunningNode, entries: Entries) =>
   Effect.gen(function* () {
     const kv = yield* Kv
@@ -77,3 +78,8 @@ const check = (node: RunningNode, entries: Entries) =>
     }
     yield* narrate("read", `${node.id} has ${entries.size} of ${entries.size} keys as written`)
   }).pipe(Effect.provide(node.kv))
+
+/** Formats bytes as quoted text, truncated to fit on a line. */
+export const show = (bytes: Uint8Array) =>
+  JSON.stringify(new TextDecoder().decode(bytes.subarray(0, 60))) +
+  (bytes.length > 60 ? `… (${bytes.length} bytes)` : "")

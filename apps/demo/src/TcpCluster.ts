@@ -1,4 +1,4 @@
-/** Each node in a process of its own, which runs `NodeProcess.ts`. A crash is `kill -9`. */
+/** Runs each node in its own process (`NodeProcess.ts`). A crash is `kill -9`. */
 import { join } from "node:path"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -8,7 +8,7 @@ import { ChildProcess, ChildProcessSpawner } from "effect/process"
 import { Cluster, ClusterError, failedTo } from "./Cluster.ts"
 import * as Node from "./Node.ts"
 
-/** A node's process prints such a line when it has started, and whenever its status changes. */
+/** A node's process prints this line at startup, and whenever its status changes. */
 const StatusLine = Schema.fromJsonString(
   Schema.Struct({ clientAddress: Schema.String, role: Schema.String, term: Schema.Int })
 )
@@ -23,7 +23,7 @@ const remoteKv = (address: string) =>
 const clientTimeouts = { timeout: "1 minute", connectTimeout: "30 seconds" } as const
 
 /**
- * Three free addresses. They are below the ports of outgoing connections, so a killed node finds its port free again.
+ * Finds three free ports. They are below the ephemeral range, so no outgoing connection takes the port of a killed node.
  * They depend on the process id, so two demos that start together choose different ones.
  */
 const findAddresses = Effect.firstSuccessOf(
@@ -58,7 +58,7 @@ const make = Effect.gen(function* () {
     const status = yield* Ref.make(first)
     const watcher = yield* Effect.flatMap(nextStatus, (line) => Ref.set(status, line)).pipe(
       Effect.forever,
-      Effect.catchTag("Done", () => Console.error(`demo: The process of ${id} has ended unexpectedly`)),
+      Effect.catchTag("Done", () => Console.error(`demo: ${id} exited unexpectedly`)),
       Effect.forkScoped
     )
     const kill = Effect.andThen(Fiber.interrupt(watcher), child.kill({ killSignal: "SIGKILL" }))

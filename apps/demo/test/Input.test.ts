@@ -3,7 +3,7 @@ import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
 import { expect, it } from "@effect/vitest"
 import { Effect, Fiber, Stdio, Stream } from "effect"
 import { TestClock } from "effect/testing"
-import * as Input from "../src/Input.ts"
+import * as Input from "../src/terminal/Input.ts"
 
 /** One byte for each character, so that a test can also give bytes that are not UTF-8. */
 const chunk = (text: string) => Stream.make(Buffer.from(text, "latin1"))

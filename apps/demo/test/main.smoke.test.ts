@@ -77,7 +77,7 @@ scenario("a node that somebody else kills is named at once", () =>
     const demo = yield* startDemo([], manyKeys, 'exec "$@" 2>&1')
     const [, pid] = yield* demo.waitForOutput(/n3 runs in process (\d+)[^]*^write /m)
     process.kill(Number(pid), "SIGKILL")
-    yield* demo.waitForOutput(/The process of n3 has ended unexpectedly/)
+    yield* demo.waitForOutput(/n3 exited unexpectedly/)
   })
 )
 

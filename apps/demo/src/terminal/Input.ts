@@ -3,8 +3,7 @@ import { isUtf8 } from "node:buffer"
 import * as Key from "@effect-raft/kv/Key"
 import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
 import { Console, Data, Effect, Stdio, Stream } from "effect"
-
-export type Entries = ReadonlyMap<string, Uint8Array>
+import { show } from "../Story.ts"
 
 class InvalidInput extends Data.TaggedError("InvalidInput")<{ readonly message: string }> {}
 
@@ -20,7 +19,7 @@ export const read = Effect.gen(function* () {
   const stdio = yield* Stdio.Stdio
   const stdin = Stream.mapError(
     stdio.stdin,
-    () => new InvalidInput({ message: "Standard input cannot be read. Give it a pipe or a file" })
+    () => new InvalidInput({ message: "Cannot read standard input. Use a pipe or a file" })
   )
   const chunks: Array<Uint8Array> = []
   let bytes = 0
@@ -38,11 +37,11 @@ export const read = Effect.gen(function* () {
 
   const entries = yield* parse(Buffer.concat(chunks))
   if (entries.size > 0) return entries
-  yield* Console.log("No key=value lines came on standard input, so the demo writes a built-in list.\n")
+  yield* Console.log("No key=value lines arrived on standard input, so the demo writes a built-in list.\n")
   return yield* parse(Buffer.from(builtIn))
 })
 
-/** Skips blank lines. If a key occurs twice, its last value counts. */
+/** Skips blank lines. If a key occurs twice, the last value wins. */
 const parse = Effect.fnUntraced(function* (input: Buffer) {
   const entries = new Map<string, Uint8Array>()
   // Latin-1 has one character for each byte, so values that are not text stay as they are.
@@ -68,8 +67,3 @@ const validateSize = ({ length }: Uint8Array) =>
   length > defaultMaxValueBytes
     ? `the value takes ${length} bytes, at most ${defaultMaxValueBytes} are allowed`
     : undefined
-
-/** Bytes as quoted text, cut to fit on a line. */
-export const show = (bytes: Uint8Array) =>
-  JSON.stringify(new TextDecoder().decode(bytes.subarray(0, 60))) +
-  (bytes.length > 60 ? `… (${bytes.length} bytes)` : "")
