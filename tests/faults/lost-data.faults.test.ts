@@ -41,22 +41,29 @@ const kill = (node: Running) =>
     return node.ended
   })
 
-describe("a node whose disk fails, or is full,", () => {
+describe("a follower whose disk fails, or a leader whose disk is full,", () => {
   scenario("stops, reports why, and has every acknowledged write after a restart", () =>
     Effect.gen(function* () {
       const places = yield* Serving.placesWithDefaults(3)
       const [first, second, victim] = places as [Serving.Place, Serving.Place, Serving.Place]
       yield* Effect.forEach([first, second], Serving.serve, { concurrency: 2 })
-      for (const [code, words] of [
-        ["EIO", /the disk reports an error \(EIO\); check the disk. What to do: .*Start the node again/],
-        ["ENOSPC", /the disk is full \(ENOSPC\); free up space. What to do: .*Start the node again/]
+      for (const [code, leader, words] of [
+        [
+          "EIO",
+          first,
+          /the disk reports an error \(EIO\); check the disk. What to do: .*Start the node again/
+        ],
+        ["ENOSPC", victim, /the disk is full \(ENOSPC\); free up space. What to do: .*Start the node again/]
       ] as const) {
         const fault = NodePath.join(yield* temporaryDirectory, "fault")
-        const node = yield* Serving.serveWith(victim, [], {
+        const onFailingDisk = {
           preload: NodePath.join(import.meta.dirname, "FailingDisk.ts"),
           env: { FAILING_DISK: fault }
-        })
+        }
+        const node = yield* Serving.serveWith(victim, [], onFailingDisk)
         yield* putMany(first, `before-${code}`)
+        yield* Http.awaitReady(victim.url)
+        yield* InProcess.run(["transfer", "--to", leader.id, "--endpoint", first.url])
         NodeFs.writeFileSync(fault, code)
         yield* putMany(second, `while-${code}`)
         expect(yield* node.ended).toBe(1)
@@ -67,6 +74,10 @@ describe("a node whose disk fails, or is full,", () => {
         expect(logged).toHaveLength(1)
         expect(logged[0]).toMatch(/The node stopped because its storage failed: fsync failed on .*\.wal: /)
         expect(logged[0]).toMatch(words)
+
+        const tooEarly = yield* start(["serve", ...victim.flags], "", onFailingDisk)
+        expect(yield* tooEarly.ended).toBe(1)
+        expect(tooEarly.stderr()).toContain(`(${code})`)
       }
       yield* Serving.serve(victim)
       yield* until(hasItself(victim, "while-ENOSPC-5"))

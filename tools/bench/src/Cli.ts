@@ -17,7 +17,6 @@ import { BenchFailed } from "./Scenario.ts"
 import type { Bench, Finding, Scenario } from "./Scenario.ts"
 import * as Summary from "./Summary.ts"
 import { compare } from "./scenarios/Compare.ts"
-import { diskErrors, fullDisk } from "./scenarios/DiskFaults.ts"
 import { failover } from "./scenarios/Failover.ts"
 import { largeState } from "./scenarios/LargeState.ts"
 import { overload } from "./scenarios/Overload.ts"
@@ -36,8 +35,6 @@ const scenarios: ReadonlyArray<Scenario> = [
   largeState,
   sqliteLarge,
   startCheck,
-  diskErrors,
-  fullDisk,
   sqliteFaults
 ]
 
