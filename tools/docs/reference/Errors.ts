@@ -157,6 +157,7 @@ export const otherErrors = (): string => toTable("reason", otherAdvice)
 /** The list in the docstring of `Overloaded.kind`. */
 export const overloadKinds = (): string =>
   read(findFile("Overloaded"))
+    .replaceAll(/\n *\* {3}/g, " ")
     .match(/- `\w+`: .*/g)!
     .join("\n")
 

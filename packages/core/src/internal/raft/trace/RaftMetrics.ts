@@ -126,7 +126,7 @@ export const snapshotSeconds = Metric.histogram("raft_snapshot_duration_seconds"
   boundaries: [0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30, 100]
 })
 
-/** By `purpose`: `Take` for the node's own snapshots, `Receive` for those from a leader. */
+/** By `purpose`: `Take` for the node's own snapshots, `Receive` for those from a leader, `Send` for copies for a follower. */
 export const snapshotsFailed = Metric.counter("raft_snapshots_failed_total", {
   description:
     "Snapshots that could not be written to disk, by purpose: taken by the node, received, or copied for a follower",
@@ -144,7 +144,7 @@ export const appendsRejected = Metric.counter("raft_appends_rejected_total", {
 })
 
 /**
- * By `reason`: `QueueFull`, or the check that failed: `NotAMember`, `ReplyFromNonMember`, `TermTooFarAhead` or `Impossible`
+ * By `reason`: `QueueFull`, or the check that failed: `NotAMember`, `ReplyFromNonMember`, `TermTooFarAhead`, `Contradicted` or `Impossible`
  * (see `DropReason`).
  */
 export const messagesDropped = Metric.counter("raft_messages_dropped_total", {
