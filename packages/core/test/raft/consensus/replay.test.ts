@@ -70,13 +70,16 @@ describe("a leader", () => {
 it("a leader whose state machine is stalled hands over to a voter that has applied more, and waits longer each time", () => {
   const node = leader({ term: 1 })
   node.replicatesTo("n2")
-  node.receives("n2", { ...Build.accepted({ term: 1, match: 1 }), appliedIndex: index(1) })
+  // The last entry is a day old, which must not make n2's clock look far ahead.
+  const wallMillis = 86_400_000
+  node.receives("n2", { ...Build.accepted({ term: 1, match: 1 }), appliedIndex: index(1), wallMillis })
   const successor = (stalledMillis: number, handovers = 0, appliedIndex = 0) =>
     Replay.successorOfStalled(node.state, {
       stalledMillis,
       handovers,
       appliedIndex,
-      nowMillis: node.nowMillis
+      nowMillis: node.nowMillis,
+      wallMillis
     })
   expect([successor(399), successor(400), successor(400, 0, 1)]).toEqual([undefined, "n2", undefined])
   expect([successor(1599, 2), successor(1600, 2)]).toEqual([undefined, "n2"])

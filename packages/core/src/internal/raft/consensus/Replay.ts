@@ -36,16 +36,16 @@ export const successorOfStalled = (
     readonly handovers: number
     readonly appliedIndex: number
     readonly nowMillis: number
+    readonly wallMillis: number
   }
 ): NodeId | undefined => {
-  const { appliedIndex, handovers, nowMillis, stalledMillis } = stall
+  const { appliedIndex, handovers, nowMillis, stalledMillis, wallMillis } = stall
   const limitMillis = Math.max(
     stallInElectionTimeouts * state.config.electionTimeoutMillis,
     SlowDisk.stallTimeoutMillis(state, nowMillis)
   )
   if (!isLeader(state) || stalledMillis < limitMillis * 2 ** handovers || LeadershipTransfer.isBusy(state))
     return undefined
-  // The choice of a successor depends only on the monotonic clock.
-  const to = LeadershipTransfer.bestSuccessor(state, { nowMillis, wallMillis: 0, jitter: 0 })
+  const to = LeadershipTransfer.bestSuccessor(state, { nowMillis, wallMillis, jitter: 0 })
   return to !== undefined && state.role.progress.get(to)!.appliedIndex > appliedIndex ? to : undefined
 }

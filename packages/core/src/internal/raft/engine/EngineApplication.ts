@@ -135,7 +135,8 @@ const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
       stalledMillis,
       handovers,
       appliedIndex: applier.appliedIndex(),
-      nowMillis
+      nowMillis,
+      wallMillis: node.wallMillis()
     })
     // The transfer of an earlier turn may still be in the mailbox.
     if (to === undefined || nowMillis - lastMillis < after.config.electionTimeoutMillis) return

@@ -49,8 +49,7 @@ const nextStep = ({ calls, node, statusWatch }: Raft): Effect.Effect<unknown, un
   if (role.transfer !== undefined) return awaitChange()
   // A new leader learns from the first replies which voters could succeed it.
   if (state.commitIndex < role.termStartIndex) return calls.confirmRead({ mayUseLease: false })
-  // The choice of a successor depends only on the monotonic clock.
-  const readings = { nowMillis: node.nowMillis(), wallMillis: 0, jitter: 0 }
+  const readings = { nowMillis: node.nowMillis(), wallMillis: node.wallMillis(), jitter: 0 }
   return LeadershipTransfer.bestSuccessor(state, readings) === undefined
     ? undefined
     : calls.admin.transferLeadership(null)
