@@ -212,7 +212,7 @@ export default defineConfig({
     },
     {
       // What is run by hand talks on the console; what is imported does not.
-      files: ["tools/{build,check}/*.ts", "{examples,docs/snippets}/**/*.ts"],
+      files: ["tools/{build,check,check/format}/*.ts", "{examples,docs/snippets}/**/*.ts"],
       rules: { "no-console": "off" }
     }
   ]
