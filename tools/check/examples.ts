@@ -1,5 +1,5 @@
 /**
- * Compiles each `@example` in the docstrings of the packages as a file of its own. They are written below the root,
+ * Compiles each example in the docstrings of the packages as a file of its own. They are written below the root,
  * which depends on all packages.
  */
 import { spawnSync } from "node:child_process"
@@ -12,7 +12,7 @@ const directory = fs.mkdtempSync(path.join(root, ".examples-"))
 let count = 0
 for (const file of fs.globSync("packages/*/src/**/*.ts", { cwd: root })) {
   const text = fs.readFileSync(path.join(root, file), "utf8")
-  for (const { 1: code, index } of text.matchAll(/@example[^`]*```ts\n([^]*?)^ *\* ```/gm)) {
+  for (const { 1: code, index } of text.matchAll(/\*\*Example\*\*[^`]*```ts\n([^]*?)^ *\* ```/gm)) {
     const line = text.slice(0, index).split("\n").length
     const name = `${file.replaceAll("/", "-")}-line-${line}.ts`
     fs.writeFileSync(path.join(directory, name), code!.replaceAll(/^ *\* ?/gm, ""))

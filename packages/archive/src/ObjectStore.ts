@@ -65,7 +65,8 @@ export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValid
  * - `s3://BUCKET/PREFIX?endpoint=URL&region=NAME`, where all but the bucket is optional, needs the package
  *   `@aws-sdk/client-s3`, which finds the credentials. An object can be up to 78 GiB.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { ObjectStore } from "@effect-raft/archive"
  * import { Effect } from "effect"

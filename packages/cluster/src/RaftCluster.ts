@@ -87,7 +87,8 @@ export type Services = Sharding | WorkflowEngine | MessageStorage
  *
  * It fails with `InvalidOptions` if an option is invalid or the port is in use, and with `ConfigError` if one of Effect's settings in the environment is invalid.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Console, Layer } from "effect"
  * import { Singleton } from "effect/cluster"
@@ -120,7 +121,8 @@ export const layer = (
  * A runner for tests, which needs no port. Use it as part of `app` in `RaftTest.make`, or on `StateMachine.layerMemory`. The runners of
  * a test cluster share 12 shards and talk in memory, even across a partition. A killed node's work is reassigned immediately.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Console, Layer } from "effect"
  * import { Singleton } from "effect/cluster"

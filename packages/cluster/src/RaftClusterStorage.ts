@@ -32,7 +32,8 @@ export type { Options } from "./internal/storage/RaftMessageStorage.ts"
 /**
  * Provides a `Sharding` layer with message and runner storage, wakes it for messages and timers, and adds the workflow engine.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer } from "effect"
  * import { RunnerHealth, Runners, Sharding, ShardingConfig } from "effect/cluster"

@@ -8,7 +8,8 @@
  * application chose their ids, so run `PersistedQueue.layerCleanup`. `FailedElements` of `ClusterMachine` shows the failed ones.
  * The jobs of a `DurableQueue` are accepted even above the limit, as long as less than 32 MiB of them are waiting in that queue.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer } from "effect"
  * import { PersistedQueue } from "effect/persistence"

@@ -87,7 +87,8 @@ export type ActionError = WorkflowNotFound | ActionRefused | RaftError
  * The workflows of a cluster. `id` is an execution id. Reads are linearizable. Actions work even when the store is full, and
  * return once they are committed: a runner carries them out afterwards.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { RaftWorkflows } from "@effect-raft/cluster/RaftWorkflows"
  * import * as Effect from "effect/Effect"

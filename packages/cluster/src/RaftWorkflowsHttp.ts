@@ -21,7 +21,8 @@ export { WorkflowsApi as api } from "./internal/http/Api.ts"
  * Adds the routes of {@link api} to the node's server, and the `cluster_…` gauges to `/metrics`. `RaftCluster.layer`
  * on a node with `http` includes it; on a storage-only node, add it yourself.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer } from "effect"
  * import { ClusterMachine, RaftWorkflowsHttp } from "@effect-raft/cluster"

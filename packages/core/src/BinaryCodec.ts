@@ -27,7 +27,8 @@ export interface BinaryCodec<A> {
  * Effect's compact binary encoding of a Schema, which tolerates added optional fields. It is compiled on first use,
  * because most processes need only a few of their codecs.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Schema } from "effect"
  * import { BinaryCodec } from "@effect-raft/core"

@@ -64,7 +64,8 @@ export const anonymous: Caller = { kind: "client", id: null }
  * A user whom your application has authenticated; `null` for a visitor. Calls fail with `AccessDenied` if the id is empty, too
  * long or not well-formed Unicode.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Caller } from "@effect-raft/core"
  *

@@ -81,7 +81,8 @@ export type Failure<M> = Definition.Failure<Definition.At<M, "error">>
 /**
  * Merges contracts, or their implementations. Throws if a name occurs twice, which a spread would hide.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import * as Contract from "@effect-raft/core/Contract"
  * import { Schema } from "effect"

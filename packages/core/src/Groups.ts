@@ -26,7 +26,8 @@ const utf8 = new TextEncoder()
  * The index of a key's group, from 0 to `count - 1`: the unsigned CRC-32 (IEEE, as in zlib) of its bytes, modulo `count`. A
  * string is encoded as UTF-8. This never changes, and in Python it is `zlib.crc32(key.encode()) % count`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Groups } from "@effect-raft/core"
  *
@@ -118,7 +119,8 @@ const maxCount = 1024
  * Defines `count` groups of a `StateMachine` or `SqlMachine`. The count cannot change once they have data. Throws unless
  * it is an integer from 1 to 1024.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Schema } from "effect"
  * import { Groups, StateMachine } from "@effect-raft/core"

@@ -22,7 +22,8 @@ import { RaftNode } from "./RaftNode.ts"
  * minute. Each attempt has its own `Scope`, and begins when the node has caught up. A task that succeeds, or whose token is
  * stale, runs again only in this node's next term. Closing the layer interrupts the task, or its backoff, immediately.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Layer, Schedule, Schema } from "effect"
  * import { Leadership, StateMachine } from "@effect-raft/core"
@@ -107,7 +108,8 @@ const logFailure = <E>(message: string, cause: Cause.Cause<E>) =>
  * Never succeeds. Fails with the task's error, or when the node has stopped. For a background task, use
  * {@link layer}, which restarts it.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Schedule, Schema } from "effect"
  * import { Leadership, StateMachine } from "@effect-raft/core"

@@ -27,7 +27,8 @@ export { OnDiskStateMachine } from "./internal/raft/ports/OnDiskStateMachine.ts"
 /**
  * One Raft node, whose state is in an {@link OnDiskStateMachine}. All methods work on any node.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect } from "effect"
  * import { OnDiskRaft } from "@effect-raft/core/OnDiskRaft"
@@ -91,7 +92,8 @@ export class OnDiskRaft extends Context.Service<
  * The log and the engine's data belong together: keep, move and delete them together. If the engine's data is missing, too old,
  * ahead of the log or from another node, the layer fails with `InvalidOptions`, and changes neither.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer } from "effect"
  * import { OnDiskRaft, RaftStorage, RaftTransport } from "@effect-raft/core"

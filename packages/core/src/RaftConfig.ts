@@ -12,7 +12,8 @@ import * as Schema from "effect/Schema"
  * The timeouts and limits of one node. Each limit says what happens when it is reached. `heartbeatInterval` must be at
  * most half of `electionTimeout`, or a single lost heartbeat would cause an election.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import type { RaftConfig } from "@effect-raft/core"
  *

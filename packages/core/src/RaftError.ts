@@ -82,7 +82,8 @@ type OtherReason = MembershipRejected | TransferFailed | Compacted
  * The error that any call can fail with. `reason` says what happened, and `outcome` whether the command may have taken effect. By
  * default, `Reason` covers everything that a state machine's methods can fail with.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"

@@ -148,7 +148,8 @@ export interface Of<Self> {
 /**
  * One node of a group, with all its state machines. A method whose arguments do not match their types fails with `InvalidInput`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Console, Effect, Stream } from "effect"
  * import { RaftNode } from "@effect-raft/core/RaftNode"

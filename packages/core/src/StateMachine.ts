@@ -201,7 +201,8 @@ type WithNode<Self> = Self extends unknown ? Self | RaftNode.Of<Self> : never
  *
  * A machine added to a running cluster is created once every member lists it. A node refuses to start if it has data for a machine that is not in its list: remove that machine first, with `RaftNode.removeMachine`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer, Schema } from "effect"
  * import { RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
@@ -232,7 +233,8 @@ export const layer = <const M extends Machines>(
  * any clock. A call dies if an in-memory machine's handler reads a clock, generates a random number, mutates the state or returns one that the Schema
  * rejects.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"
@@ -259,7 +261,8 @@ export const layerMemory = <const M extends Machines>(machines: M): Layer.Layer<
 /**
  * Connects to the given machines of a cluster over the provided transport. `NodeRaft.layerClient` provides TCP.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer, Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"
@@ -315,7 +318,8 @@ export type CommandOf<Machine extends { readonly "~types": { readonly command: u
  * Once a cluster has data, change the state, the commands or their handlers only in a new version, which names this class
  * as `previous`. A node whose Schemas differ from the ones its data was written with fails to start with `IncompatibleSchema`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"
@@ -450,7 +454,8 @@ export const Service =
  * Each command needs `allow` and `apply`, and each query `allow` and `read`; otherwise this throws. A command that only timers
  * and operators run has `allow: () => false`. A job may have {@link JobOptions}. `options.state` is the machine's `state`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"

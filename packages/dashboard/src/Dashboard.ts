@@ -27,7 +27,8 @@ export { SentMessages } from "./internal/SentMessages.ts"
 /**
  * Serves the page at `/` on the node's HTTP server.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer, Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"

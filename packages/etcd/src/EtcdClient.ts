@@ -85,7 +85,8 @@ export interface EtcdClient {
 /**
  * Connects on the first call, and reconnects whenever the connection is lost, until the scope closes.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect } from "effect"
  * import { EtcdClient } from "@effect-raft/etcd"

@@ -64,7 +64,8 @@ const maxPageKeys = 10_000
 /**
  * Reads all keys, with their revisions, versions and leases, and returns the bytes of a backup. The backup does not include later writes, history, users or roles.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { EtcdClient, EtcdImport } from "@effect-raft/etcd"
  * import { Effect, FileSystem, Stream } from "effect"

@@ -90,7 +90,8 @@ export class EtcdServer extends Context.Service<
 /**
  * Listens until the layer is released. Then streams end with Unavailable, so that their clients fail over to another node, and other calls get two seconds to finish. To accept requests as large as etcd does, start the node with `config: { maxCommandBytes }`, using the value from `Kv`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer } from "effect"
  * import { EtcdServer } from "@effect-raft/etcd"

@@ -22,7 +22,8 @@ export { AuthError } from "./internal/auth/AuthError.ts"
  * Manages users and roles, and authenticates clients. A `KvError` with the reason `Denied` means that the caller may not do
  * this. All changes need the role root, and a certificate with the role `operator` if the client has one.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect } from "effect"
  * import { Auth } from "@effect-raft/kv/Auth"

@@ -3,7 +3,8 @@
  *
  * An election is a lock (`Lock`), with the same keys, that a process tries to reacquire after losing it.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Console, Effect } from "effect"
  * import { Election } from "@effect-raft/kv"

@@ -11,7 +11,8 @@ import * as KvKey from "./internal/store/KvKey.ts"
 /**
  * Converts a key, prefix or range bound to a string. It accepts any bytes, and `toBytes` returns them.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import * as Key from "@effect-raft/kv/Key"
  *

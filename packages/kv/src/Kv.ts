@@ -75,7 +75,8 @@ const schema = OptionSchema.struct<Options>()({
 /**
  * A linearizable key-value store.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect } from "effect"
  * import { Kv } from "@effect-raft/kv/Kv"

@@ -28,7 +28,8 @@ export { KvApi as api } from "./internal/http/KvApi.ts"
 /**
  * Adds the routes of {@link api} to the node's server, and the store's gauges to `/metrics`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer } from "effect"
  * import { Kv } from "@effect-raft/kv/Kv"

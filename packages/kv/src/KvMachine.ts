@@ -188,7 +188,8 @@ const mebibyte = 1024 * 1024
 /**
  * The commands, queries and streams of the store. `Kv` checks arguments and decodes records on top of them.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer } from "effect"
  * import { Kv } from "@effect-raft/kv/Kv"

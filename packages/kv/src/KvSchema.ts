@@ -1,7 +1,8 @@
 /**
  * Typed keys and values: the functions of `Kv` for the keys with a prefix. Values are stored as JSON, so other clients can read them.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Schema } from "effect"
  * import { KvSchema } from "@effect-raft/kv"

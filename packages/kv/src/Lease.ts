@@ -1,7 +1,8 @@
 /**
  * A lease held by a process. Its keys are deleted if the process crashes or loses its connection.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect } from "effect"
  * import { Lease } from "@effect-raft/kv"

@@ -8,7 +8,8 @@
  * transactions with `held.condition`, and give `held.fencingToken` to other systems, which should reject any token lower than the highest they have seen. See
  * docs/guides/store/locks.md.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Console } from "effect"
  * import { Lock } from "@effect-raft/kv"

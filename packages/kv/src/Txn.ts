@@ -7,7 +7,8 @@
  *
  * These functions do not return Effects, so they throw `InvalidOptions` if an option or a range has an unknown name or the wrong type.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Txn } from "@effect-raft/kv"
  * import { Kv } from "@effect-raft/kv/Kv"

@@ -182,7 +182,8 @@ export const checkSameCluster = (
 /**
  * A client of the admin API. For nodes with TLS, provide `NodeHttp.layerClient`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect } from "effect"
  * import { FetchHttpClient } from "effect/http"

@@ -38,7 +38,8 @@ export {
  *
  * Fails with `InvalidOptions` for an invalid option, or if the node already has an autopilot.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Layer } from "effect"
  * import { RaftNode } from "@effect-raft/core/RaftNode"
@@ -65,7 +66,8 @@ export const layer = <Node>(
  * Declares the pods of a StatefulSet as the members: `NAME-0` to `NAME-(replicas - 1)`, so each node's id must be the name of its
  * pod. It reads the StatefulSet's `scale` from the API server, with the pod's service account, which needs only permission to `get` that resource. Fails with `InvalidOptions` outside a pod, and if the pod has no token.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Autopilot } from "@effect-raft/node"
  *

@@ -47,7 +47,8 @@ export type NodeHttp = Server | RefuseBadRequests
  * Serves an `HttpApi` on the node's server, and adds it to `/docs`. The annotations {@link Role} and {@link CrossSite}
  * say who may call an endpoint; without them, anything but a read needs the role `operator`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Layer, Schema } from "effect"
  * import { HttpApi, HttpApiBuilder, HttpApiEndpoint, HttpApiGroup } from "effect/http-api"

@@ -24,7 +24,8 @@ export const logger: Logger.Logger<unknown, void> = Log.make()
  * Runs a whole program with {@link logger} in place of Effect's default logger. Other loggers are kept, as is a `Logger` that the
  * program provides to its own layers. The error that ends the program is logged here too, and `runMain` does not print it again.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"

@@ -36,7 +36,8 @@ export type { ClientOptions, DevOptions, Options, ServiceOptions } from "./inter
  * Runs a node of the cluster, with one state machine or a list of them (see `StateMachine.layer`). With `http`, it also provides the server to layers that add routes, such as
  * `Dashboard.layer` and `NodeHttp.layerApi`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"
@@ -75,7 +76,8 @@ export const layer = <const M extends StateMachine.Machines, Http extends string
  * service's routes. The node is ready when it is healthy and the service has taken every committed entry from `applyCh`.
  * The routes for backups, schedules, calls and machines respond with 409. See docs/guides/operate/service-on-raft.md.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Console, Effect, Queue } from "effect"
  * import { Raft } from "@effect-raft/core/Raft"
@@ -103,7 +105,8 @@ export const layerService = <Http extends string | NodeHttp.Options = never>(
  * Like {@link layerService}, for a storage engine of your own: provides `OnDiskRaft`, and needs your `OnDiskStateMachine`. `directory`
  * holds only Raft's files, so keep the engine's files next to it, not inside it. See docs/guides/machines/own-storage-engine.md.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Layer } from "effect"
  * import type { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
@@ -162,7 +165,8 @@ type WithHttp = { readonly http: string | NodeHttp.Options }
  *
  * Fails with `ConfigError` if a value is missing or malformed, and otherwise like {@link layer}.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"
@@ -228,7 +232,8 @@ export const layerOnDiskConfig = <Given extends Parameters<typeof layerOnDisk>[0
  *
  * Fails with `InvalidOptions` if `directory` belongs to a real cluster or has other files, and otherwise like {@link layer}.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"
@@ -301,7 +306,8 @@ interface Connectable<Self, Own> {
  * Connects to a cluster from a process that is not a node. Takes the class of a state machine or a list of them with {@link ClientOptions},
  * or the class of a `Groups.Service` with its options. `endpoints` are the nodes' addresses for `clients`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"
@@ -378,7 +384,8 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
  * `main` runs concurrently, with the services of `app`, and `launch` fails if it fails. Pass the apply loop of a service on `Raft`,
  * or an effect that fails when that loop has ended. It is interrupted only after the leadership transfer.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Layer, Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"

@@ -17,7 +17,8 @@ import * as Sqlite from "./internal/sql/Sqlite.ts"
  *
  * Fails with `DamagedStore`, or with `IoFailed` if the file cannot be read or this runtime has no suitable SQLite.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { SqlAdmin } from "@effect-raft/sqlite"
  * import { FileAdmin } from "@effect-raft/storage-file"

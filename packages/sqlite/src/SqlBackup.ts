@@ -42,7 +42,8 @@ export class NotADatabase extends Schema.TaggedError<NotADatabase>()("NotADataba
  * own tables. Memory use is bounded. The file appears only when it is complete, verified and durable. Fails with
  * `StorageError` if it already exists or cannot be written, and with `BackupError` if the backup is damaged.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Backup } from "@effect-raft/core"
  * import { SqlBackup } from "@effect-raft/sqlite"

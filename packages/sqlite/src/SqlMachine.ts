@@ -71,7 +71,8 @@ export type Errors<Out, E> = {
  *
  * `layer` fails with `InvalidOptions` on Bun, Deno or an unsuitable Node, or if a migration fails on an empty database.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Effect, Schema } from "effect"
  * import { SqlMachine } from "@effect-raft/sqlite"
@@ -182,7 +183,8 @@ export const Service =
  * Each command needs `allow` and `apply`, and each query `allow` and `read`; otherwise this throws. A job may have its
  * `JobOptions`. Jobs, and commands that only timers run, stay out of the page's contract: merge them in here.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import * as Contract from "@effect-raft/core/Contract"
  * import { SqlMachine } from "@effect-raft/sqlite"
@@ -230,7 +232,8 @@ type ApplyResults<All> = {
  * rows the test has. On a large table such a statement blocks the event loop, which causes elections. A scan that a
  * `LIMIT` ends early is reported too. Only the first 500 statements of each handler are examined.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { SqlMachine } from "@effect-raft/sqlite"
  * import { assert } from "@effect/vitest"
@@ -278,7 +281,8 @@ export const toDrizzleClient = (sql: ReadSql): object => Drizzle.makeClient(sql)
  * only clients run, the list is empty. Throws if the folder is missing or empty, disagrees with its journal, or has a
  * migration written in code or what looks like the down script of another tool.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { SqlMachine } from "@effect-raft/sqlite"
  *

@@ -49,7 +49,8 @@ const restoreSchema = OptionSchema.struct<Restore.RestoreOptions<unknown, unknow
  * damaged directory and while the node is running. Fails with `IoFailed` if it cannot read, and with `NotAStore` if the
  * directory contains other files.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { FileAdmin } from "@effect-raft/storage-file"
  * import { Effect } from "effect"
@@ -121,7 +122,8 @@ export const install = (directory: string, from: string): Effect.Effect<boolean,
  *
  * For development: a member of a real cluster must not restart without its votes and its log.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { FileAdmin } from "@effect-raft/storage-file"
  * import { Effect } from "effect"

@@ -36,7 +36,8 @@ const schema = OptionSchema.struct<Options>()({
 /**
  * The store of a node in `directory`. Opening it may fail with any reason of `StorageError`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { FileStorage } from "@effect-raft/storage-file"
  *

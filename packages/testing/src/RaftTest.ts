@@ -77,7 +77,8 @@ export { holdClock } from "./internal/time/TestClockMover.ts"
  * waits as long as they run. The trade-off is that it does not warn when a test forgets to advance the clock. A cluster's waiting methods, such as `advance`,
  * have no such limit on any `TestClock`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { RaftTest } from "@effect-raft/testing"
  * import { it } from "@effect/vitest"
@@ -166,7 +167,8 @@ type Versions<M extends Machines> = Version<M> | ReadonlyArray<Version<M>>
 /**
  * A condition that is checked on every node after every command of this machine. The test fails if it returns `false` or throws.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { StateMachine } from "@effect-raft/core"
  * import { RaftTest } from "@effect-raft/testing"
@@ -200,7 +202,8 @@ export const invariant = <M extends Any>(
  * an in-memory machine's handler reads a clock, draws a random number, mutates the state or returns one that its Schema rejects. When the scope
  * closes, the states of all nodes are compared.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { StateMachine } from "@effect-raft/core"
  * import { RaftTest } from "@effect-raft/testing"
@@ -309,7 +312,8 @@ export interface ServiceCluster<A, E = never> extends Control.ClusterControl<E> 
  * The safety properties of Raft are checked as in {@link make}. The test also fails if a fiber of the service dies unobserved, or if the
  * fiber that reads `applyCh` ends. The test kit cannot see your service's state, so check its answers, or set `compareSnapshots`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { RaftTest } from "@effect-raft/testing"
  * import { assert, it } from "@effect/vitest"
@@ -387,7 +391,8 @@ export interface OnDiskCluster<A, E = never> extends Omit<ServiceCluster<A, E>, 
  * that layer, for all calls to the port, and for the queries of `read`, so runs are deterministic. `kill` waits until the engine has
  * closed. It cannot make a real engine lose its unflushed writes, though.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import type { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
  * import { RaftTest } from "@effect-raft/testing"

@@ -102,7 +102,8 @@ const isEveryAddress = (address: PeerAddress): boolean => {
 /**
  * Listens on `options.listen` for the clients of every node that is provided with this layer.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { TcpClientServer } from "@effect-raft/transport-tcp"
  *

@@ -70,7 +70,8 @@ type Settings = Schema.Struct.Type<typeof fields> & { readonly security: Credent
 /**
  * The transport without encryption. Each connection belongs to the scope in which it was opened.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { TcpClientTransport } from "@effect-raft/transport-tcp"
  *
@@ -86,7 +87,8 @@ export const layer = (options: Options = {}): Layer.Layer<RaftClientTransport, I
 /**
  * The transport with certificates on both ends, as between nodes (docs/guides/operate/tls.md).
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { TcpClientTransport } from "@effect-raft/transport-tcp"
  *

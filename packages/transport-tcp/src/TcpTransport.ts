@@ -149,7 +149,8 @@ export const make: (
 /**
  * Listens on `options.listen`. Provides the transport and its address.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { TcpTransport } from "@effect-raft/transport-tcp"
  *

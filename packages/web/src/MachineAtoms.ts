@@ -187,7 +187,8 @@ export interface Options {
  * A page keeps working with a later release that adds methods, result fields, or payload fields that are optional or
  * have a constructor default. A removed method fails with the status 400, and a result that the page cannot decode with 500.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import * as MachineAtoms from "@effect-raft/web/MachineAtoms"
  * import * as Schema from "effect/Schema"

@@ -70,7 +70,8 @@ type Queries<Id extends string, All> = {
  * The response is the success value as JSON, or 204 if there is none. A declared error uses its `httpApiStatus` annotation as its
  * status; by default 409 for a command, and 404 for a query. Any other failure is an `ApiError`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { MachineHttp } from "@effect-raft/web"
  * import { Schema } from "effect"

@@ -215,7 +215,8 @@ type RouterServices = Layer.Services<ReturnType<typeof HttpApiBuilder.layer<stri
  *
  * Input is validated before it is proposed. A command is limited to `HttpIncomingMessage.MaxBodySize`, by default 1 MiB, and a query to 16 KiB. Unknown fields are ignored, except that a node responds with 503 while the members disagree on a SQL machine's API. A server that uses `layerClient` always ignores them, so deploy all such servers before the page that sends a new field.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Caller, StateMachine } from "@effect-raft/core"
  * import * as MachineWeb from "@effect-raft/web/MachineWeb"

@@ -91,7 +91,8 @@ const prepareFile = Effect.fnUntraced(function* (
  * `root`, so that the page's own router can handle the path. A navigation is a request whose `Accept` header names `text/html`.
  * Other requests for such a path get 404.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { StaticFiles, WebServer } from "@effect-raft/web"
  * import { Layer } from "effect"

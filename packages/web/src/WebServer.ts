@@ -242,7 +242,8 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
  * It is read at no more than about 1,000 frames a second. A request's headers must arrive within 20 seconds. Its body may pause for up to 20 seconds, must average 500 bytes a second, and may take up to five minutes.
  * Pipelined requests run one at a time, and the connection is closed if more than 16 are waiting.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { WebServer } from "@effect-raft/web"
  * import { Layer } from "effect"

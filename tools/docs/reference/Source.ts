@@ -15,12 +15,12 @@ const find = (file: string, pattern: RegExp): string => {
 
 const docstring = String.raw`/\*\*((?:(?!\*/)[^])*)\*/`
 
-/** The sentences of a docstring, without its tags. */
+/** The sentences of a docstring, without its examples and tags. */
 const sentencesOf = (comment: string): ReadonlyArray<string> =>
   comment
     .replaceAll(/^ *\* ?/gm, "")
-    .replace(/^@[^]*/m, "")
-    .replaceAll(/\{@link (?:D\.)?(.*?)\}/g, "`$1`")
+    .replace(/^(@|\*\*Example)[^]*/m, "")
+    .replaceAll(/\{@link\s+(?:D\.)?(.*?)\}/g, "`$1`")
     .replaceAll(/\s+/g, " ")
     .trim()
     .split(/(?<=\.) | (?=Default: )/)

@@ -62,7 +62,8 @@ const schema = OptionSchema.struct<Options>()({
  *
  * The node's layer fails with `InvalidOptions` if an option is malformed. Once the cluster exists, a failing store never blocks startup or writes, but delays shutdown by about five seconds. The log and `archive` in the node's status report it.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import * as Archive from "@effect-raft/archive/Archive"
  * import { KvMachine } from "@effect-raft/kv/KvMachine"

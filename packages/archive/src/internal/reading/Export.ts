@@ -72,7 +72,8 @@ export interface Exported {
  * an earlier backup takes its place, with a warning. If that exact state cannot be reached, it fails with an `ArchiveError` that
  * names the nearest times. A `StorageError` concerns `directory`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Archive, ObjectStore } from "@effect-raft/archive"
  * import { KvMachine } from "@effect-raft/kv/KvMachine"

@@ -26,7 +26,8 @@ export interface LogLine extends EntrySummary.EntrySummary {
  * The entries that are at most `within` (default: 1 minute) before or after `at`, without the nodes' housekeeping. A command
  * that was retried may be listed twice, although it took effect once. A gap among them is logged as a warning.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Archive, ObjectStore } from "@effect-raft/archive"
  * import { Console, Effect, Stream } from "effect"

@@ -67,7 +67,8 @@ const readHistories = Effect.fnUntraced(function* (store: ObjectStore.Service) {
  * The histories of an archive; the one with the newest entry comes last. Reads only the names, and the few segments
  * that overlap, so it does not check for damage.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Archive, ObjectStore } from "@effect-raft/archive"
  * import { Console, Effect } from "effect"

@@ -1,7 +1,7 @@
 /**
  * The statements that one command has written, as they are in the log. Numbers are little-endian.
  *
- * ```
+ * ```text
  * writes    = timestampMillis:f64 seed:f64 isOverQuota:u8 changedRows:u32 statement*
  * statement = textNumber:varint [text, at the first use of its number] draws:varint violation:varint changes:varint
  *             checksum:i32 valueCount:varint (type:u8 value)*

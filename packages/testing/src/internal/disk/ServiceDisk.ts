@@ -34,7 +34,8 @@ export interface DiskReader {
  * together with the node's log, and each cluster and each simulated run has new disks. In a simulation its calls take
  * time, so that crashes happen in the middle of your code. They fail only in a process that has been killed.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { RaftTest } from "@effect-raft/testing"
  * import { Effect } from "effect"

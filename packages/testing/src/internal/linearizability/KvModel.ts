@@ -215,7 +215,7 @@ const describe = (input: KvInput, output: KvOutput | Unknown): string => {
 /**
  * A history as text has one JSON object per line for each operation. `docs/concepts/linearizability.md` describes the fields.
  *
- * ```json
+ * ```text
  * {"client":1,"op":"cas","key":"k","value":"v","expected":"e","output":true,"call_ns":1,"return_ns":2,"status":"ok"}
  * ```
  */

@@ -67,7 +67,8 @@ const schema = OptionSchema.struct<Options>()({
  * time after their call, or never. `NotLinearizable` takes precedence over `TooHard`. Throws a `RangeError` if an
  * operation returns before its call.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Linearizability } from "@effect-raft/testing"
  *

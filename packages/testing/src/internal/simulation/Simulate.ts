@@ -103,7 +103,8 @@ type Workloads<M extends Machines> = WorkloadFor<Each<M>> | ReadonlyArray<Worklo
 /**
  * Runs one machine or a list of machines in complete clusters under random faults, once per seed, on virtual time. It checks Raft's safety properties, checks the handlers as `make` does, and runs the workloads' own checks. It also verifies that no handler of an in-memory machine throws, that all nodes have the same replies and states, that no acknowledged command is lost or applied twice, that a scheduled command runs exactly once and never early, and that a backup can be restored. Each client call comes from one of the `workloads`, chosen at random; not every machine needs a workload. Dies with `SimulationFailed` at the first failure; the same seed reproduces it on any computer.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { StateMachine } from "@effect-raft/core"
  * import { RaftTest } from "@effect-raft/testing"

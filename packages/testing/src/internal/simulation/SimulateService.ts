@@ -51,7 +51,8 @@ export interface SimulateServiceOptions<A, Input, Output>
  * hits one of them. The layers and the clerks may wait only for fibers and the `Clock`. Other requirements of the layers come from the
  * caller. All runs share them, so a seed is reproducible only if they are stateless.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import type { Raft } from "@effect-raft/core/Raft"
  * import { Linearizability, RaftTest } from "@effect-raft/testing"
@@ -132,7 +133,8 @@ const onDiskSchema = OptionSchema.struct<SimulateOnDiskOptions<never, never, nev
  * crashes in `counters.crashesInApply` and so on. A run also fails if two nodes return different results for a command, or if a node
  * refuses to start on the data that a crash left behind.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import type { OnDiskRaft, OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
  * import { type Linearizability, RaftTest } from "@effect-raft/testing"

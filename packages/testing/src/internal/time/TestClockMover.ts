@@ -42,7 +42,8 @@ const bySchedulers = new WeakMap<Scheduler.Scheduler, Time>()
  *
  * `makeOnDisk` does this automatically for the state machine and for the queries of `read`. Outside of a test cluster the effect runs unchanged. The same goes for a simulation, which cannot wait for a promise and fails with `Stuck`.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { RaftTest } from "@effect-raft/testing"
  * import { Effect } from "effect"

@@ -95,7 +95,8 @@ export interface Backup<E> {
 /**
  * Reads and verifies the header of a backup. The contents can be read afterwards.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Backup } from "@effect-raft/core"
  * import { Effect, FileSystem } from "effect"

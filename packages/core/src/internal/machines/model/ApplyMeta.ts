@@ -143,7 +143,8 @@ export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: 
  *
  * Remove an expired lease from the state, because at the start of a later term the result would be `false` again.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { Schema } from "effect"
  * import { StateMachine } from "@effect-raft/core"

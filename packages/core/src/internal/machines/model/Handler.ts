@@ -63,7 +63,7 @@ export interface CommandResult extends Exit {
   readonly encoded?: Uint8Array
 }
 
-/** The first four bytes of an evaluated command, "~ev~". No method has this hash. */
+/** The first four bytes of an evaluated command, `~ev~`. No method has this hash. */
 export const evaluatedMarker = 0x7e76657e
 
 /**

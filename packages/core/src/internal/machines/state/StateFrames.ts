@@ -1,7 +1,7 @@
 /**
  * The frames of an encoded state: a byte for the kind, four for the length of the payload, and the payload.
  *
- * ```
+ * ```text
  * value = Whole | Open (Items | value)* Close | Open (Field (Items | value))* Close
  * ```
  */

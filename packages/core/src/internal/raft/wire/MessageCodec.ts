@@ -129,7 +129,8 @@ const configurationBytes = ({ configuration }: WithConfiguration): number =>
  * Encodes a message into a new buffer and returns it. To avoid a copy, pass a `target` such as a send buffer, with room
  * for {@link encodedBytes} bytes at `offset`. Throws a `RangeError` if the message does not fit.
  *
- * @example
+ * **Example**
+ *
  * ```ts
  * import { RaftMessage } from "@effect-raft/core"
  *
