@@ -1,5 +1,5 @@
-/** Consecutive `//` lines of prose. Directives, indented lines and list items are left alone. */
-const prose = String.raw`// (?!oxlint-|oxfmt-|guide: |@|[-*] |\d\. )\S.*`
+/** Consecutive `//` lines of prose. Directives, indented lines, list items and table rows are left alone. */
+const prose = String.raw`// (?!oxlint-|oxfmt-|guide: |@|[-*|] |\d\. )\S.*`
 const paragraph = new RegExp(String.raw`^( *)${prose}(?:\n\1${prose})*`, "gm")
 
 const oneLineDocstring = /^( *)\/\*\* ((?:(?!\*\/).)*) \*\/$/gm

@@ -6,7 +6,7 @@
  * | 8 | "raft-seg" |
  * | 4 | format version |
  * | 32 | SHA-256 of the rest |
- * | … | compressed with deflate: the length of the header (4), the header in JSON, and the entries as the log has them |
+ * | … | deflated: the header's length (4), the header in JSON, and the entries as in the log |
  */
 import { decodeBlock, type EntryBlock, lastIndex, LogIndex, MalformedBlock } from "@effect-raft/core/LogEntry"
 import { LogEntry } from "@effect-raft/core/unstable"

@@ -1,21 +1,21 @@
 /**
  * A Raft node for any {@link Application}. `make` recovers the state and creates the queues (see Node), and `start` forks one fiber for each part. In between, the caller builds its application, which uses the node through a `RaftHandle`.
  *
- * | fiber | waits for |
- * | --- | --- |
- * | actor | events and requests in the mailbox |
- * | log writer | writes |
- * | applier | committed entries in `applyCh` |
- * | role fibers, until the role or term changes | timers, votes and snapshots to send (see RoleFibers) |
- * | inbox | forwarded commands, their replies, and the application's messages |
- * | admission | room in the log for queued commands, while this node leads |
- * | timeouts | the request timeout of the oldest call |
- * | status watch | a change of role, term or leader, for calls waiting for a leader |
- * | snapshotter, idle snapshots, snapshot receiver | a snapshot to write; a second without entries; a leader's chunks |
- * | peer directory, cluster | a change of members or addresses; the bootstrap members, and nodes that join |
- * | contradiction | a leader that lacks committed entries, to record that fact (see Contradiction) |
- * | pauses | its next tick, whose lateness shows that the process was paused |
- * | health | the next check of the lag and the disk |
+ * Each fiber, and what it waits for:
+ *
+ * - actor: events and requests in the mailbox
+ * - log writer: writes
+ * - applier: committed entries in `applyCh`
+ * - role fibers, until the role or term changes: timers, votes and snapshots to send (see RoleFibers)
+ * - inbox: forwarded commands, their replies, and the application's messages
+ * - admission: room in the log for queued commands, while this node leads
+ * - timeouts: the request timeout of the oldest call
+ * - status watch: a change of role, term or leader, for calls waiting for a leader
+ * - snapshotter, idle snapshots, snapshot receiver: a snapshot to write; a second without entries; a leader's chunks
+ * - peer directory, cluster: a change of members or addresses; the bootstrap members, and nodes that join
+ * - contradiction: a leader that lacks committed entries, to record that fact (see Contradiction)
+ * - pauses: its next tick, whose lateness shows that the process was paused
+ * - health: the next check of the lag and the disk
  *
  * If any of them fails, the node stops (see Supervisor).
  *

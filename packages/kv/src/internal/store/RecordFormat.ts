@@ -16,19 +16,17 @@ export const write = (bytes: Uint8Array, at: number, value: number): void => {
   for (let i = 0; i < 8; i++) bytes[at + i] = scratch[i]!
 }
 
-/*
- * A record is an `Entry` as bytes, which are the same in memory and in a snapshot. Little-endian; numbers of 8 bytes are float64:
- *
- * | offset | bytes | what |
- * | --- | --- | --- |
- * | 0 | 2 | length of the key |
- * | 2 | 4 | length of the value |
- * | 6 | 8 | revision |
- * | 14 | 8 | createRevision |
- * | 22 | 8 | version |
- * | 30 | 8 | lease (int64); 0 if there is none |
- * | 38 | … | the key, then the value |
- */
+// A record is an `Entry` as bytes, which are the same in memory and in a snapshot. Little-endian; numbers of 8 bytes are float64:
+//
+// | offset | bytes | what |
+// | --- | --- | --- |
+// | 0 | 2 | length of the key |
+// | 2 | 4 | length of the value |
+// | 6 | 8 | revision |
+// | 14 | 8 | createRevision |
+// | 22 | 8 | version |
+// | 30 | 8 | lease (int64); 0 if there is none |
+// | 38 | … | the key, then the value |
 
 export const headerBytes = 38
 

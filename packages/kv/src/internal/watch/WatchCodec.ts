@@ -3,13 +3,11 @@
  *
  * An item has one byte for its kind, a revision (float64) and records (`RecordFormat`):
  *
- * | kind | revision | records |
- * | --- | --- | --- |
- * | 0 changes | that of the changes | for each change the new record, a byte that is 1 if the previous record follows, and that one |
- * | 1 entries | that of the state | in the order of their keys. More items with entries follow |
- * | 2 last entries | that of the state | in the order of their keys |
- * | 3 compacted | the first one after which the node has all changes | none |
- * | 4 part of the changes | as 0 | as 0. More items with changes of this revision follow |
+ * - 0, changes: their revision. For each change, the new record, a byte that is 1 if the previous record follows, and that record.
+ * - 1, entries: the state's revision, and records in key order. More items with entries follow.
+ * - 2, last entries: like 1, but no more entries follow.
+ * - 3, compacted: the first revision after which the node has all changes, and no records.
+ * - 4, part of the changes: like 0, but more items with changes of this revision follow.
  */
 import { ByteSlab } from "@effect-raft/core/BinaryCodec"
 import * as Schema from "effect/Schema"

@@ -14,7 +14,7 @@
  * | 32 | 8 | index of the first entry (float64) |
  * | 40 | 4 | bytes of the body: the base, the name voted for, the entries |
  * | 44 | 4 | checksum of the body and the zeros after it |
- * | 48 | 2 | which of the fields count: 1 hard state, 2 truncation, 4 entries, 8 vote, 16 seal, 32 base, 64 opening |
+ * | 48 | 2 | flags: 1 hard state, 2 truncation, 4 entries, 8 vote, 16 seal, 32 base, 64 opening |
  * | 50 | 2 | bytes of the name voted for |
  * | 52 | 8 | commit index; 0 if unknown (float64) |
  * | 60 | 4 | mark of the header's end |

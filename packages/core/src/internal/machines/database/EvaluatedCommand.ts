@@ -9,7 +9,7 @@
  * | 16 | the name of the state that it was evaluated on (two float64) |
  * | 8 | the time of the evaluation (float64) |
  * | 16 | the name of the state after it |
- * | … | name, error tag, detail, reply, writes, and then each step of the schedule, all after their length (4) |
+ * | … | name, error tag, detail, reply, writes, and each schedule step, all after their length (4) |
  */
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { ByteSlab } from "../../util/ByteSlab.ts"

@@ -25,7 +25,7 @@
  * | bytes | what |
  * | --- | --- |
  * | 4 | `~as~`, in the place of the hash that names a method |
- * | 2 | the length of the id; 0 for an anonymous caller. The highest bit marks a web user, and the next `mayUseReserve` |
+ * | 2 | the id's length; 0 if anonymous. The top bit marks a web user, and the next `mayUseReserve` |
  * | … | the id in UTF-8 |
  *
  * A client forwards a web user by sending that user's header. The node puts the client's own before it, and the pair counts as

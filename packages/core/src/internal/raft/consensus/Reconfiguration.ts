@@ -202,11 +202,9 @@ const withoutRemovedPeers = (state: LeaderState, context: Readings): LeaderState
   return { ...state, role: { ...state.role, progress: staying, committedConfigurationIndex: committedIndex } }
 }
 
-/*
- * The membership that results from a change, or why the change is invalid. If at most one voter is added or removed,
- * every majority of the old voters overlaps with every majority of the new ones, and one step is enough (thesis,
- * section 4.1). Any other change of voters uses a joint membership, in which both sets must agree (paper, section 6).
- */
+// The membership that results from a change, or why the change is invalid. If at most one voter is added or removed,
+// every majority of the old voters overlaps with every majority of the new ones, and one step is enough (thesis,
+// section 4.1). Any other change of voters uses a joint membership, in which both sets must agree (paper, section 6).
 
 /** A membership that is not joint. */
 export type Simple = Extract<Membership.Membership, { readonly _tag: "Simple" }>

@@ -230,16 +230,14 @@ export const RaftClientListener = Context.Reference<ClientListener>("@effect-raf
   defaultValue: () => noListener
 })
 
-/*
- * The messages between a client and a node.
- *
- * A client numbers its requests and may have many pending ones. Each answer contains the id of its request; answers may
- * arrive in any order. Commands, replies, queries and their answers are encoded by the state machine's codecs. The
- * transport encodes the messages themselves.
- *
- * A stream is opened by `Subscribe`. The node sends its items until the client cancels it or the node ends it. Streams
- * have their own ids, so a call and a stream may have the same one.
- */
+// The messages between a client and a node.
+//
+// A client numbers its requests and may have many pending ones. Each answer contains the id of its request; answers may
+// arrive in any order. Commands, replies, queries and their answers are encoded by the state machine's codecs. The
+// transport encodes the messages themselves.
+//
+// A stream is opened by `Subscribe`. The node sends its items until the client cancels it or the node ends it. Streams
+// have their own ids, so a call and a stream may have the same one.
 
 /** How recent the state must be that a query sees; see `Raft.Consistency`. */
 export type QueryConsistency = "linearizable" | "stale"
