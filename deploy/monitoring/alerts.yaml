@@ -9,7 +9,7 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: No node of {{ $labels.job }} knows a leader. The cluster answers neither reads nor writes
+          summary: No node of {{ $labels.job }} has a leader. The cluster cannot serve reads or writes
           runbook: docs/guides/operate/runbook.md
 
       - alert: ClusterDown
@@ -20,7 +20,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No node of {{ $labels.job }} answers
+          summary: No node of {{ $labels.job }} is responding
           runbook: docs/guides/operate/runbook.md
 
       - alert: WritesWait
@@ -38,7 +38,7 @@ groups:
         expr: raft_running_migration and raft_running_migration_seconds > 30
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.node }} of {{ $labels.job }} has been running migration {{ $value }} for over 30 s, and writes wait for the leader's. Do not restart it: that begins the migration again"
+          summary: "{{ $labels.node }} of {{ $labels.job }} has been running migration {{ $value }} for over 30 s. Writes wait while the leader runs it. Do not restart the node, or the migration starts over"
 
       - alert: StateDiffers
         # The series appears with the first difference, so `increase` would miss it. The alert ends when the node restarts.
@@ -68,7 +68,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: The node at {{ $labels.instance }} of {{ $labels.job }} does not answer
+          summary: The node at {{ $labels.instance }} of {{ $labels.job }} is not responding
           runbook: docs/guides/operate/runbook.md
 
       - alert: NodeWithoutLeader
@@ -76,7 +76,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} of {{ $labels.job }} knows no leader"
+          summary: "{{ $labels.node }} of {{ $labels.job }} has no leader"
 
       - alert: MemberNotConnected
         expr: raft_connected_peers < raft_peers
@@ -113,7 +113,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }} is meant to have only {{ $value }} members, so it survives no failure"
+          summary: "{{ $labels.job }} has only {{ $value }} declared members, so it cannot tolerate a failure"
 
       - alert: MemberSourceDown
         expr: raft_autopilot_source_up == 0
@@ -133,35 +133,35 @@ groups:
         for: 15s
         labels: { severity: critical }
         annotations:
-          summary: A write of {{ $labels.node }} of {{ $labels.job }} has waited for fsync for {{ $value | humanizeDuration }}
+          summary: A write on {{ $labels.node }} of {{ $labels.job }} has been waiting {{ $value | humanizeDuration }} for fsync
 
       - alert: FsyncSlow
         expr: histogram_quantile(0.99, rate(raft_fsync_duration_seconds_bucket[5m])) > 0.2
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: The p99 fsync latency of {{ $labels.node }} of {{ $labels.job }} is {{ $value | humanizeDuration }}
+          summary: The p99 fsync latency on {{ $labels.node }} of {{ $labels.job }} is {{ $value | humanizeDuration }}
 
       - alert: CallsRefused
         expr: rate(raft_refused_calls_total[2m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} of {{ $labels.job }} is overloaded, and refuses calls at the limit {{ $labels.bound }}"
+          summary: "{{ $labels.node }} of {{ $labels.job }} is overloaded and is refusing calls at the limit {{ $labels.bound }}"
 
       - alert: RequestsShed
         expr: rate(shed_requests_total[2m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} is overloaded, and refuses {{ $labels.kind }} at its {{ $labels.port }} port"
+          summary: "{{ $labels.instance }} of {{ $labels.job }} is overloaded and is refusing {{ $labels.kind }} on its {{ $labels.port }} port"
 
       - alert: NodePauses
         expr: rate(raft_paused_seconds_total[5m]) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} of {{ $labels.job }} is blocked or without CPU for {{ $value | humanizePercentage }} of the time"
+          summary: "{{ $labels.node }} of {{ $labels.job }} is blocked or starved of CPU {{ $value | humanizePercentage }} of the time"
 
       - alert: LeaderChangesOften
         expr: max by (job, group) (increase(raft_leader_changes_total[1h])) > 5
@@ -174,14 +174,14 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The store of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota
+          summary: The store of {{ $labels.job }} is using {{ $value | humanizePercentage }} of its quota
           runbook: docs/guides/operate/runbook.md#the-volumes-are-full
 
       - alert: StoreFull
         expr: max by (job) (kv_size_bytes / kv_quota_bytes) > 0.95
         labels: { severity: critical }
         annotations:
-          summary: The store of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota, at which it refuses new keys and locks
+          summary: The store of {{ $labels.job }} is using {{ $value | humanizePercentage }} of its quota. Once full, it refuses new keys and locks
           runbook: docs/guides/operate/runbook.md#the-volumes-are-full
 
       - alert: MachineAlmostFull
@@ -189,14 +189,14 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.machine }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota"
+          summary: "{{ $labels.machine }} of {{ $labels.job }} is using {{ $value | humanizePercentage }} of its quota"
           runbook: docs/guides/operate/runbook.md#the-volumes-are-full
 
       - alert: MachineFull
         expr: max by (job, machine) (raft_quota_used_bytes / raft_quota_bytes) > 0.95
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.machine }} of {{ $labels.job }} uses {{ $value | humanizePercentage }} of its quota, at which it refuses commands that need space"
+          summary: "{{ $labels.machine }} of {{ $labels.job }} is using {{ $value | humanizePercentage }} of its quota. Once full, it refuses commands that need space"
           runbook: docs/guides/operate/runbook.md#the-volumes-are-full
 
       - alert: MessagesAlmostFull
@@ -204,13 +204,13 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The messages of {{ $labels.job }} take {{ $value | humanizePercentage }} of their limit
+          summary: The messages of {{ $labels.job }} are using {{ $value | humanizePercentage }} of their limit
 
       - alert: MessagesFull
         expr: max by (job) (cluster_messages_bytes / cluster_messages_limit_bytes) > 0.95
         labels: { severity: critical }
         annotations:
-          summary: The messages of {{ $labels.job }} take {{ $value | humanizePercentage }} of their limit, at which new workflows are refused
+          summary: The messages of {{ $labels.job }} are using {{ $value | humanizePercentage }} of their limit. At the limit, new workflows are refused
 
       - alert: MessageUnprocessed
         # A node that is cut off sees no replies, so its value grows. A long activity counts too: raise the limit above the longest one.
@@ -232,7 +232,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: The clock of {{ $labels.node }} in {{ $labels.job }} differs from its peers' by {{ $value | humanizeDuration }}
+          summary: The clock on {{ $labels.node }} in {{ $labels.job }} differs from its peers' by {{ $value | humanizeDuration }}
 
       - alert: LogTimeAhead
         expr: max by (job, group) (raft_log_ahead_seconds and on (job, group, node) raft_healthy == 1) > 10
@@ -246,7 +246,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: The oldest write in {{ $labels.job }} that is not archived is {{ $value | humanizeDuration }} old
+          summary: The oldest unarchived write in {{ $labels.job }} is {{ $value | humanizeDuration }} old
 
       - alert: ArchiveFailing
         expr: raft_archive_failing == 1
@@ -281,27 +281,27 @@ groups:
         expr: raft_backup_damaged == 1
         labels: { severity: warning }
         annotations:
-          summary: The database of {{ $labels.node }} of {{ $labels.job }} and its last backup are damaged; its log has the steps
+          summary: The database on {{ $labels.node }} of {{ $labels.job }} and its last backup are damaged; see the node's log for repair steps
 
       - alert: SnapshotsFail
         # A node tries again after at most 5 minutes.
         expr: sum by (job, node, purpose) (increase(raft_snapshots_failed_total[15m])) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.node }} of {{ $labels.job }} cannot write snapshots. Its log grows until the disk is full"
+          summary: "{{ $labels.node }} of {{ $labels.job }} cannot write snapshots. Its log will grow until the disk is full"
           runbook: docs/guides/operate/runbook.md#the-volumes-are-full
 
       - alert: CommandsFail
         expr: raft_command_failures_total > (raft_command_failures_total offset 1h or raft_command_failures_total * 0)
         labels: { severity: warning }
         annotations:
-          summary: The state machine of {{ $labels.job }} threw on a command; the log of {{ $labels.node }} has the reason
+          summary: The state machine of {{ $labels.job }} threw on a command; see {{ $labels.node }}'s log for the reason
 
       - alert: CallNearLimit
         expr: raft_limit_warnings_total > (raft_limit_warnings_total offset 1h or raft_limit_warnings_total * 0)
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.method }} of {{ $labels.machine }} has used 80 % or more of its limit {{ $labels.limit }}; see the log of {{ $labels.node }}"
+          summary: "{{ $labels.method }} of {{ $labels.machine }} has used 80 % or more of its limit {{ $labels.limit }}; see {{ $labels.node }}'s log"
 
       - alert: CertificateExpires
         expr: tls_certificate_expiry_seconds < 14 * 24 * 3600

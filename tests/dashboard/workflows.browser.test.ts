@@ -161,7 +161,7 @@ it("the list is filtered by name and age, and has pages", async ({ open }) => {
   await page.goBack()
   await rows(page).first().filter({ hasText: refunds[0]!.id }).waitFor()
   await page.getByLabel("Started").selectOption("Over a day ago")
-  await page.getByText("No workflow matches.").waitFor()
+  await page.getByText("No workflows match.").waitFor()
 })
 
 // Not with `open`: the browser reports each refused request on the console.
@@ -193,7 +193,7 @@ it("hostile texts stay texts; a workflow is found by its id, interrupted and del
   await headline(page, `${hostile} was interrupted.`)
   await page.getByRole("button", { name: "Delete" }).click()
   await answer(page, "Delete")
-  await page.getByText("No workflow matches.").waitFor()
+  await page.getByText("No workflows match.").waitFor()
   await page.getByLabel("Execution id").fill(hostileId)
   await page.keyboard.press("Enter")
   await page.getByRole("alert").filter({ hasText: "No workflow has the execution id" }).waitFor()

@@ -116,7 +116,7 @@ const hintOf = (value: store.Value): string => {
   const { length } = value.value
   return length <= maxLength
     ? ""
-    : `This value has ${length.toLocaleString("en")} characters. Only its beginning is shown, so it cannot be changed here.`
+    : `This value has ${length.toLocaleString("en")} characters. Only the beginning is shown, so it cannot be changed here.`
 }
 
 const Editor = ({ name, obstacle }: Permissions & { readonly name: string }) => {
@@ -161,7 +161,7 @@ const Save = () => {
             store.isCareful.value = currentTarget.checked
           }}
         />
-        Only if it has not changed meanwhile
+        Only if it has not changed since it was read
       </label>
       <button disabled={!isReady || current === undefined} onClick={() => void store.remove()}>
         Delete

@@ -64,17 +64,17 @@ export const Migration = ({ nodes }: Nodes) =>
           const running = describeMigration(node)
           return running !== undefined && <li key={node.id} class="bad">{`${node.id} ${running}.`}</li>
         })}
-        <li>Let it finish. A restart begins it again, and a rollback does not stop it.</li>
+        <li>Let it finish. A restart starts it over, and a rollback does not stop it.</li>
       </ul>
     </section>
   )
 
 const describeLag = (lagMillis: number | undefined, isEstimated = false): string => {
-  if (lagMillis === undefined) return "No leader reports on it."
+  if (lagMillis === undefined) return "There is no report from a leader."
   if (isEstimated) return "The new leader has not read it yet, so recent writes may be missing."
   return lagMillis === 0
     ? "All writes are archived."
-    : `The oldest write that is not archived is ${(lagMillis / 1000).toFixed(1)} s old.`
+    : `The oldest unarchived write is ${(lagMillis / 1000).toFixed(1)} s old.`
 }
 
 const Archive = ({ nodes }: Nodes) => {
@@ -88,11 +88,11 @@ const Archive = ({ nodes }: Nodes) => {
         {running.map(
           ({ archive, id }) =>
             archive?.problem !== null && (
-              <li key={id} class="bad">{`${id}: ${archive?.problem ?? "it runs without an archive"}`}</li>
+              <li key={id} class="bad">{`${id}: ${archive?.problem ?? "it is running without an archive"}`}</li>
             )
         )}
         {running.some(({ archive }) => archive?.continuedMarker !== undefined) && (
-          <li class="bad">Another cluster has restored the history of this one. Stop one of the two.</li>
+          <li class="bad">Another cluster has restored this cluster's history. Stop one of the two.</li>
         )}
       </ul>
     </section>
@@ -105,7 +105,7 @@ const describeSchema = ({ migrations, version }: MachineActivity["status"]): str
   return `${counted(applied, "migration")} applied${lastName === null ? "" : `, up to ${lastName}`}`
 }
 
-const inactive = { Waiting: "waits until every member has it", Removed: "was removed" }
+const inactive = { Waiting: "is waiting until every member has it", Removed: "was removed" }
 
 const Machine = (props: Props) => {
   const { commands, itemNames, size, status, tables } = props.machine
@@ -126,7 +126,7 @@ const Machine = (props: Props) => {
       {isActive && (
         <div class="parts">
           {commands.length === 0 ? (
-            <p class="soft">{`No command since ${props.answer.nodeId} started.`}</p>
+            <p class="soft">{`No commands since ${props.answer.nodeId} started.`}</p>
           ) : (
             <>
               <Calls {...props} kind="commands" />
@@ -171,7 +171,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
   const alarm = (text: string, error?: string | null) => (
     <p class="alarm">
       <span class="bad">{`${text} `}</span>
-      {error !== undefined && (answer.isRedacted ? "An operator sees its error." : <code>{error}</code>)}
+      {error !== undefined && (answer.isRedacted ? "Only operators can see the error." : <code>{error}</code>)}
     </p>
   )
   const failedMigration = migrations?.failed.at(-1)
@@ -180,12 +180,12 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
     <>
       {failedUpgrade &&
         alarm(
-          `The upgrade to version ${failedUpgrade.version} has failed, and has changed nothing.`,
+          `The upgrade to version ${failedUpgrade.version} failed and changed nothing.`,
           failedUpgrade.error
         )}
       {failedMigration &&
         alarm(
-          `Migration ${failedMigration.name ?? failedMigration.position} has failed, and has changed nothing.`,
+          `Migration ${failedMigration.name ?? failedMigration.position} failed and changed nothing.`,
           failedMigration.error
         )}
       {schedule.paused !== undefined &&
@@ -194,7 +194,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
             ? "Its schedule is paused."
             : `Paused in its schedule: ${schedule.paused.join(", ")}.`
         )}
-      {schedule.failed > 0 && alarm(`${counted(schedule.failed, "scheduled item")} failed for good.`)}
+      {schedule.failed > 0 && alarm(`${counted(schedule.failed, "scheduled item")} failed permanently.`)}
       {isFull &&
         alarm("It has reached its quota. Commands that need space fail: delete data, or raise the quota.")}
       {job !== null &&
@@ -208,7 +208,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
 
 const Last = ({ answer, machine: { last } }: Props) => (
   <div class="last">
-    <h3>Last commands {answer.isRedacted && <span class="soft">an operator sees their payloads</span>}</h3>
+    <h3>Last commands {answer.isRedacted && <span class="soft">only operators can see the payloads</span>}</h3>
     <ol>
       {last.map(({ atMillis, error, index, name, payload }) => (
         <li key={index}>

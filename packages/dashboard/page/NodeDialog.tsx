@@ -74,7 +74,7 @@ export const NodeDialog = ({ frame, hello }: { readonly frame: Frame; readonly h
             </p>
             {isWaiting && (
               <p class="soft" role="status">
-                The leader was asked. It may still make the change after you close this.
+                The request was sent to the leader, which may still make the change after you close this dialog.
               </p>
             )}
             <div class="answers">
@@ -154,25 +154,25 @@ const questionsOf = (id: string, member: Member | undefined, frame: Frame): Read
     leaderOf(frame)?.id !== id && frame.nodes.some((node) => node.id === id && node.state === "up")
   const lead: Question = {
     name: `Let ${id} lead`,
-    consequence: `The leader stops taking writes until ${id} has its log, and hands over. Writes wait for some milliseconds.`,
+    consequence: `The leader stops accepting writes until ${id} has caught up, then hands over. Writes pause for a few milliseconds.`,
     isHarm: false,
     act: () => Actions.transferLeadership(id)
   }
   const promote: Question = {
     name: `Make ${id} a voter`,
-    consequence: `${id} counts for the majority as soon as the leader has written this.`,
+    consequence: `${id} counts toward the majority as soon as the leader has written this change.`,
     isHarm: false,
     act: () => Actions.changeMembers({ _tag: "Promote", nodeId: id })
   }
   const demote: Question = {
     name: `Make ${id} a learner`,
-    consequence: `${id} keeps receiving the log, but does not count for the majority any more.`,
+    consequence: `${id} keeps receiving the log, but no longer counts toward the majority.`,
     isHarm: true,
     act: () => Actions.changeMembers({ _tag: "Demote", nodeId: id })
   }
   const remove: Question = {
     name: `Remove ${id}`,
-    consequence: `${id} does not belong to the cluster any more. Its process and its data remain until you delete them.`,
+    consequence: `${id} will no longer belong to the cluster. Its process and its data remain until you delete them.`,
     isHarm: true,
     act: () => Actions.changeMembers({ _tag: "Remove", nodeId: id })
   }

@@ -78,7 +78,7 @@ const Lost = ({ hello: { members, servedBy } }: { readonly hello: Hello }) => {
   const others = servedBy === null ? [] : members.filter(({ id, url }) => url !== null && id !== servedBy)
   return (
     <p class="lost" role="alert">
-      {`${servedBy ?? "The process that serves this page"} does not answer any more. This is what it said last. `}
+      {`${servedBy ?? "The process that serves this page"} has stopped responding. This is its last report. `}
       {others.length > 0 && "Continue at "}
       {others.map(({ id, url }) => (
         <a key={id} href={url!}>

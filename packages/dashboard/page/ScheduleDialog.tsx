@@ -59,7 +59,7 @@ export const ScheduleDialog = (props: {
       if ("problem" in reply) return setOutcome({ text: asSentence(reply.problem), isBad: true })
       const isLate = (reply.result.retried ?? reply.result.cancelled) === false
       return setOutcome({
-        text: isLate ? "The item has changed meanwhile, so nothing was done." : done,
+        text: isLate ? "The item has changed in the meantime, so nothing was done." : done,
         isBad: isLate
       })
     })
@@ -103,8 +103,8 @@ export const ScheduleDialog = (props: {
           <Row key={item.id} item={item} change={change} />
         ))}
       </div>
-      {items?.length === 0 && <p class="soft none">No item matches.</p>}
-      {items?.length === limit && <p class="soft">{`These are the first ${limit}.`}</p>}
+      {items?.length === 0 && <p class="soft none">No items match.</p>}
+      {items?.length === limit && <p class="soft">{`Showing the first ${limit}.`}</p>}
       <div class="answers">
         <button onClick={() => dialog.current?.close()}>Close</button>
       </div>

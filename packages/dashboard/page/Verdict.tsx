@@ -9,7 +9,7 @@ export const Verdict = () => {
   if (hello === undefined || frame === undefined)
     return (
       <div class="verdict">
-        <h1 aria-live="polite">{state.isLost.value ? "The server does not answer." : "Connecting"}</h1>
+        <h1 aria-live="polite">{state.isLost.value ? "The server is not responding." : "Connecting"}</h1>
       </div>
     )
   const { p50Millis, p99Millis, writesPerSecond } = state.figures.value

@@ -23,7 +23,7 @@ const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> =
     const response = await fetch(relative(path), init)
     const parsed = parse(response.status, await response.text())
     if (parsed === undefined)
-      return { problem: `The answer has the status ${response.status} and is not JSON${consequence}` }
+      return { problem: `The response has status ${response.status} and is not JSON${consequence}` }
     const { body } = parsed
     if (response.ok) return { result: body as A }
     const { message, outcome } = body as { readonly message: string; readonly outcome?: string }
@@ -32,7 +32,7 @@ const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> =
     const isUnknown = outcome === undefined ? response.status >= 500 : outcome === "unknown"
     return { problem: isUnknown ? message + consequence : message }
   } catch {
-    return { problem: `The server has not answered${consequence}` }
+    return { problem: `The server did not respond${consequence}` }
   }
 }
 

@@ -74,12 +74,12 @@ const isUp = ({ state }: NodeFrame): boolean => state === "up"
 
 const healthProblems: Readonly<Record<string, string>> = {
   DiskStalled: "has a stalled disk",
-  Lagging: "lags behind",
+  Lagging: "is lagging",
   Diverged: "has a state that no majority shares",
-  MigrationPending: "waits for its migrations",
-  Migrating: "runs a migration",
+  MigrationPending: "is waiting for its migrations",
+  Migrating: "is running a migration",
   Checking: "is checking its state",
-  WrongStore: "has a different directory than its vote, and counts for no majority",
+  WrongStore: "has a different directory than before and does not count toward a majority",
   Joining: "is not a voter yet",
   Contradicted: "has writes that the others have lost"
 }
@@ -99,7 +99,7 @@ export const describeMigration = ({ health, state }: NodeFrame): string | undefi
   const { machine, name, runningMillis } = health.migration
   const seconds = Math.floor(runningMillis / 1000)
   const time = seconds < 60 ? `${seconds} s` : `${Math.floor(seconds / 60)} min ${seconds % 60} s`
-  const unchecked = health.isUnchecked === true ? ", and checks its state afterwards" : ""
+  const unchecked = health.isUnchecked === true ? ", and will check its state afterwards" : ""
   return `has been running ${name} of ${machine} for ${time}${unchecked}`
 }
 
@@ -228,7 +228,7 @@ export const ofNote = (note: Note): string => {
         ? `The members became ${listed(note.voters)}`
         : `The members became ${listed(note.voters)}, with ${listed(note.learners)} as ${note.learners.length === 1 ? "a learner" : "learners"}`
     case "Snapshot":
-      return `${note.node} was far behind, and got a snapshot`
+      return `${note.node} was far behind and received a snapshot`
     case "Fault":
       return ofFault(note.fault)
   }

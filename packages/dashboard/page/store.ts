@@ -268,7 +268,7 @@ const change = async (put: Put | undefined, done: string): Promise<void> => {
   if (entry !== undefined && key.value === name) add({ revision: entry.revision, entry })
   const now = entry === undefined ? "was deleted" : `is now “${beginningOf(valueOf(entry))}”`
   // The value is last, because it may change the direction of the text after it.
-  tell(`Nothing was changed yet. Press the button again to continue, although the value ${now}`)
+  tell(`Nothing has been changed yet. Press the button again to continue, although the value ${now}`)
 }
 
 const entryOf = (name: string, put: Put, revision: number): JsonEntry => {

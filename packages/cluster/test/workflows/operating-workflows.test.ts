@@ -143,7 +143,7 @@ describe("RaftWorkflows", () => {
         assert.deepStrictEqual(ran, ["reserve", "pay", "pay", "pay"])
         assert.deepStrictEqual(yield* workflows.counts, [{ name: "Order", state: "completed", count: 1 }])
         assert.include(yield* refusal(workflows.retry(id)), "it is completed")
-        assert.include(yield* refusal(workflows.interrupt(id)), "it has ended already")
+        assert.include(yield* refusal(workflows.interrupt(id)), "it has already ended")
       })
     )
   )

@@ -72,7 +72,7 @@ export const Ring = (props: {
 const describe = (nodes: ReadonlyArray<NodeLook>): string => {
   const leaders = nodes.filter(({ isUp, role }) => isUp && role === "Leader")
   return leaders.length === 0
-    ? "No node is seen to lead."
+    ? "No leader is known."
     : leaders.map(({ nodeId, term }) => `${nodeId} leads term ${term}.`).join(" ")
 }
 

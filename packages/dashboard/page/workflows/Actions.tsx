@@ -7,7 +7,7 @@ import { capitalized } from "./texts.ts"
 
 const questions = {
   retry: {
-    consequence: "The steps at which it has failed get one more attempt. Completed steps are not repeated.",
+    consequence: "The failed steps get one more attempt. Completed steps are not repeated.",
     option: { name: "fromStart", label: "Discard all steps and children, and run it from the start" }
   },
   interrupt: {
@@ -17,7 +17,7 @@ const questions = {
   delete: {
     consequence:
       "Its steps, timers, jobs and children are deleted too, and its idempotency key can run again. This cannot be undone.",
-    option: { name: "force", label: "Also if it has not completed, without compensations" }
+    option: { name: "force", label: "Even if it has not completed (skips compensations)" }
   }
 } satisfies Record<data.Action, object>
 

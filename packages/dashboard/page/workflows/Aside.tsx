@@ -41,7 +41,7 @@ export const Runners = ({ runners }: { readonly runners: ReadonlyArray<Runner> }
   return (
     <section>
       <h2>Runners</h2>
-      {runners.length === 0 && <p class="bad">No runner is registered, so no workflow makes progress.</p>}
+      {runners.length === 0 && <p class="bad">No runner is registered, so workflows cannot make progress.</p>}
       <ul class="runners">
         {runners.map(({ address, isHealthy, node, shards }) => (
           <li key={address}>

@@ -135,7 +135,7 @@ const Rows = ({ filter }: { readonly filter: Filter }) => {
           <Row key={workflow.id} workflow={workflow} />
         ))}
       </ol>
-      {page?.workflows.length === 0 && <p class="soft none">No workflow matches.</p>}
+      {page?.workflows.length === 0 && <p class="soft none">No workflows match.</p>}
       {(filter.cursor !== "" || next !== null) && (
         <div class="answers">
           <button disabled={filter.cursor === ""} onClick={() => go("")}>

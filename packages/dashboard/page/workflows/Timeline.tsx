@@ -19,7 +19,7 @@ export const Timeline = ({ workflow }: { readonly workflow: Details }) => {
     <section class="timeline">
       <h2>Steps</h2>
       {bars.length === 0 ? (
-        <p class="soft">No step is stored.</p>
+        <p class="soft">No steps are stored.</p>
       ) : (
         <div class="step axis soft" aria-hidden="true">
           <span class="track">

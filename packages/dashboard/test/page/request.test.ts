@@ -9,7 +9,7 @@ const answer = (respond: () => Promise<Response>) => vi.stubGlobal("fetch", resp
 describe("an answer that is not JSON", () => {
   it("has the status in its sentence, and says only of a change that it may have been made", async () => {
     answer(async () => new Response("<html>", { status: 502 }))
-    const problem = "The answer has the status 502 and is not JSON"
+    const problem = "The response has status 502 and is not JSON"
     assert.deepStrictEqual(await Request.get("/kv", {}), { problem })
     assert.deepStrictEqual(await Request.writeValue("/kv/a", undefined), {
       problem: `${problem}. The change may have been made`
@@ -21,15 +21,15 @@ describe("a missing answer", () => {
   it("is not taken for a result if the server has only sent its beginning", async () => {
     answer(async () => new Response(""))
     assert.deepStrictEqual(await Request.get("/kv", {}), {
-      problem: "The answer has the status 200 and is not JSON"
+      problem: "The response has status 200 and is not JSON"
     })
   })
 
   it("leaves open only whether a change was made", async () => {
     answer(() => Promise.reject(new TypeError("fetch failed")))
-    assert.deepStrictEqual(await Request.get("/kv", {}), { problem: "The server has not answered" })
+    assert.deepStrictEqual(await Request.get("/kv", {}), { problem: "The server did not respond" })
     assert.deepStrictEqual(await Request.post("/faults", {}), {
-      problem: "The server has not answered. The change may have been made"
+      problem: "The server did not respond. The change may have been made"
     })
   })
 })

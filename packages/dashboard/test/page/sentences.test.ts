@@ -53,7 +53,7 @@ describe("the headline", () => {
     )
     assert.strictEqual(
       headline(frameOf(leads, {}, {}, {}, sick("Lagging"))),
-      "n1 leads, but n5 lags behind. One more node may fail."
+      "n1 leads, but n5 is lagging. One more node may fail."
     )
     assert.include(headline(frameOf(leads, {}, sick("Checking"))), "n3 is checking its state")
   })
@@ -73,7 +73,7 @@ describe("the headline", () => {
       "n1 leads, but writes wait for a migration."
     )
     const frame = frameOf(leads, {}, running("Lagging"))
-    assert.include(headline(frame), "n3 lags behind and runs a migration")
+    assert.include(headline(frame), "n3 is lagging and is running a migration")
     assert.deepStrictEqual(frame.nodes.map(Sentences.describeMigration), [
       undefined,
       undefined,

@@ -55,7 +55,7 @@ const checkState = (messages: Messages, run: Request): Refusal | undefined => {
 const checkCache = (run: Request, discarded: ReadonlyArray<Request>, nowMillis: number) => {
   const waitMillis = run.endedMillis! + cachedMillis - nowMillis
   return waitMillis > 0 && discarded.some(({ tag }) => tag === "deferred")
-    ? `its runner may still cache the results of its deferreds and jobs. Try again in ${Math.ceil(waitMillis / 1000)} s`
+    ? `its runner may still be caching the results of its deferreds and jobs. Try again in ${Math.ceil(waitMillis / 1000)} s`
     : undefined
 }
 
@@ -122,7 +122,7 @@ export const restart = (state: ClusterState, run: Request, meta: ApplyMeta): Ref
 
 /** Saves the request that `Workflow.interrupt` would send. */
 export const interrupt = ({ messages }: ClusterState, run: Request, meta: ApplyMeta): Refusal | undefined => {
-  if (isSettled(run)) return `it has ended already, and is ${stateOf(run)}`
+  if (isSettled(run)) return `it has already ended (${stateOf(run)})`
   if (isInterrupting(messages, run)) return undefined
   // Effect's ids begin with the time, and are far larger. Another client may have chosen any.
   const id = String(meta.index)
@@ -160,7 +160,7 @@ const checkUnused = (messages: Messages, run: Request): Refusal | undefined => {
 
 const checkChildren = (family: ReadonlyArray<Request>): Refusal | undefined => {
   const child = family.slice(1).find(isActive)
-  return child && `its child ${describe(child)}. Interrupt that first`
+  return child && `its child ${describe(child)}. Interrupt the child first`
 }
 
 /** The run, then the descendants that belong to it alone: not detached ones, nor those that have another parent too. */

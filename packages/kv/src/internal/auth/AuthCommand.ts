@@ -47,7 +47,7 @@ export const apply = (auth: AuthState, change: Change): AuthState | AuthError =>
   const isAddition = /^(Add|Grant)/.test(change._tag)
   // The bytes of the command are a view of a block of the log, so the state is made from a copy.
   return isAddition && bytes.byteLength > maxBytes
-    ? refuse("LimitReached", `All users, roles and permissions can take ${maxBytes} bytes. Delete some`)
+    ? refuse("LimitReached", `Users, roles and permissions are limited to ${maxBytes} bytes in total. Delete some`)
     : decode(bytes)
 }
 
@@ -88,7 +88,7 @@ const changedBy = (auth: AuthState, change: Change): Partial<Data> | AuthError |
       return isEnabled ? { secret: null } : undefined
     case "AddUser":
       return users.has(change.user)
-        ? refuse("UserExists", `The user ${JSON.stringify(change.user)} exists already`)
+        ? refuse("UserExists", `The user ${JSON.stringify(change.user)} already exists`)
         : {
             users: sorted([...data.users, { name: change.user, password: change.password, epoch, roles: [] }])
           }
@@ -115,7 +115,7 @@ const changedBy = (auth: AuthState, change: Change): Partial<Data> | AuthError |
       )
     case "AddRole":
       return roles.has(change.role)
-        ? refuse("RoleExists", `The role ${JSON.stringify(change.role)} exists already`)
+        ? refuse("RoleExists", `The role ${JSON.stringify(change.role)} already exists`)
         : { roles: sorted([...data.roles, { name: change.role, permissions: [] }]) }
     case "DeleteRole":
       if (isEnabled && change.role === root) return rootRequired()
@@ -127,7 +127,7 @@ const changedBy = (auth: AuthState, change: Change): Partial<Data> | AuthError |
     case "GrantPermission": {
       const { from, to } = change.permission.range
       if (to !== null && KeyText.compare(from, to) >= 0)
-        return refuse("RangeInvalid", "The range of a permission must end after its first key")
+        return refuse("RangeInvalid", "A permission's range must end after its first key")
       return withRole(change.role, (role) =>
         [...withoutRange(role, { from, to }), change.permission].toSorted((one, other) =>
           KeyText.compare(one.range.from, other.range.from)

@@ -41,7 +41,7 @@ export interface Options {
   readonly refusal: { readonly status: number; readonly json: object }
   /** Sees each request as soon as its headers have arrived. */
   readonly onArrival?: (request: IncomingMessage, response: ServerResponse) => void
-  /** Tells the operator about a closed connection. `what` is a sentence without its subject: "has closed a connection …". */
+  /** Tells the operator about a closed connection. `what` is a sentence without its subject: "closed a connection …". */
   readonly report: (limit: "pipelining" | "slowBody", what: string) => Effect.Effect<void>
 }
 
@@ -137,7 +137,7 @@ export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
 
   const close = (socket: Socket, limit: Parameters<typeof report>[0], reason: string): void => {
     if (socket.destroyed) return
-    runFork(report(limit, `has closed a connection from ${socket.remoteAddress}, because ${reason}`))
+    runFork(report(limit, `closed a connection from ${socket.remoteAddress} because ${reason}`))
     socket.destroy()
   }
 

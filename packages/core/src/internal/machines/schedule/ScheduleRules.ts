@@ -23,7 +23,7 @@ const maxExpiredPerEntry = 256
 const timerRetryMillis = 1_000
 
 export const crashError = "its leader crashed, hung or was cut off during the attempt"
-export const deposedError = "its node lost the leadership during the attempt"
+export const deposedError = "its node lost leadership during the attempt"
 
 /** UTF-8 cannot store a lone surrogate, so a restored node would have another text. */
 export const toLastError = (message: string): string =>
@@ -164,10 +164,10 @@ const endAttempt = (item: Item, { attempt, error }: Entry<"AttemptFailed" | "Fai
 const findThrown = (result: CommandResult | CommandFailed, isEvaluated: boolean): string | undefined => {
   if (result instanceof CommandFailed) {
     if (result.isApplied) return undefined
-    return isEvaluated ? toLastError(result.detail) : `its handler has thrown at index ${result.index}`
+    return isEvaluated ? toLastError(result.detail) : `its handler threw at index ${result.index}`
   }
   return result.isError && Predicate.isTagged(result.value, "RaftError")
-    ? "its handler has exceeded a quota"
+    ? "its handler exceeded a quota"
     : undefined
 }
 

@@ -184,6 +184,6 @@ const encodeMissingReply = (index: LogClock["index"], answer: Uint8Array | Comma
           index,
           isApplied: answer.isApplied,
           ...(answer.isOverLimit && { isOverLimit: true }),
-          detail: "the log of the node has the reason"
+          detail: "see the node's log for the reason"
         })
   )

@@ -122,7 +122,7 @@ export class SessionTable {
         return { _tag: "Applied", index, term, reply: answer, isRepeated: true }
       const detail = answer.isApplied
         ? "it was too large to be kept for a retry, or does not match the schema"
-        : "see the log of the node that applied it for the reason"
+        : "the reason is in the log of the node that applied it"
       return { _tag: "Failed", reason: new CommandFailed({ index, ...answer, detail }), isRepeated: true }
     }
     if (sequence < session.acknowledgedBelow) {

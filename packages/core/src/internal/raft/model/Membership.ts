@@ -306,7 +306,7 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
       : `${nodeId} has the log, but is not responding or has not passed its state check; try again when it is ready`
   },
   LearnerRejected: ({ nodeId, detail }) =>
-    `${nodeId} cannot become a voter, because it gets no data: ${detail}`,
+    `${nodeId} cannot become a voter, because it is not receiving data: ${detail}`,
   QuorumUnreachable: ({ voters, reachable }) =>
     `of the voters ${voters.join(", ")}, the leader can reach ${reachable.length === 0 ? "none" : `only ${reachable.join(", ")}`}: nothing could be committed`,
   Vetoed: ({ detail }) => detail
