@@ -88,7 +88,10 @@ const Archive = ({ nodes }: Nodes) => {
         {running.map(
           ({ archive, id }) =>
             archive?.problem !== null && (
-              <li key={id} class="bad">{`${id}: ${archive?.problem ?? "it is running without an archive"}`}</li>
+              <li
+                key={id}
+                class="bad"
+              >{`${id}: ${archive?.problem ?? "it is running without an archive"}`}</li>
             )
         )}
         {running.some(({ archive }) => archive?.continuedMarker !== undefined) && (
@@ -171,7 +174,8 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
   const alarm = (text: string, error?: string | null) => (
     <p class="alarm">
       <span class="bad">{`${text} `}</span>
-      {error !== undefined && (answer.isRedacted ? "Only operators can see the error." : <code>{error}</code>)}
+      {error !== undefined &&
+        (answer.isRedacted ? "Only operators can see the error." : <code>{error}</code>)}
     </p>
   )
   const failedMigration = migrations?.failed.at(-1)
@@ -208,7 +212,9 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
 
 const Last = ({ answer, machine: { last } }: Props) => (
   <div class="last">
-    <h3>Last commands {answer.isRedacted && <span class="soft">only operators can see the payloads</span>}</h3>
+    <h3>
+      Last commands {answer.isRedacted && <span class="soft">only operators can see the payloads</span>}
+    </h3>
     <ol>
       {last.map(({ atMillis, error, index, name, payload }) => (
         <li key={index}>

@@ -74,7 +74,8 @@ export const NodeDialog = ({ frame, hello }: { readonly frame: Frame; readonly h
             </p>
             {isWaiting && (
               <p class="soft" role="status">
-                The request was sent to the leader, which may still make the change after you close this dialog.
+                The request was sent to the leader, which may still make the change after you close this
+                dialog.
               </p>
             )}
             <div class="answers">

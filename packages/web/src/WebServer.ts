@@ -115,7 +115,7 @@ const toInvalidAddress = ({ cause }: ServeError) => {
 }
 
 const classify = (request: IncomingMessage) => {
-  // An overloaded server is still ready. Otherwise the proxy would send the whole rush to the next one.
+  // An overloaded server is still ready. Otherwise the proxy would send the whole load spike to the next one.
   if (request.url === "/readyz") return undefined
   // Event streams open in time slices of their own.
   if (SlicedEvents.asksForEvents(request)) return undefined

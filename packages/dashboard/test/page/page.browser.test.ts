@@ -222,7 +222,7 @@ it("a question stays open when a change is answered whose dialog was closed", as
   await press("More about n4")
   await press("Remove n4")
   await press("Remove n4")
-  await page.getByText("It may still make the change after you close this.").waitFor()
+  await page.getByText("may still make the change after you close this dialog.").waitFor()
   await press("Close")
   await press("More about n5")
   await press("Make n5 a learner")

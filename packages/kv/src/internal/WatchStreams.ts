@@ -75,7 +75,7 @@ export const follow = (
           return Effect.succeed(reported(item, progress))
         }
         const { entries, isLast, revision } = item
-        // Another revision means that the node has begun anew.
+        // Another revision means that the node has started over.
         if (revision !== partial.revision) partial = { revision, entries: [] }
         for (const entry of entries) partial.entries.push(entry)
         if (!isLast) return nothing
@@ -105,7 +105,7 @@ export const entries = (
         previous: false
       }),
       (item) => {
-        // Another revision means that the node has begun anew, because it does not have the records of the first one any more.
+        // Another revision means that the node has started over, because it does not have the records of the first one any more.
         if (item._tag !== "Entries" || item.revision !== (begun ?? item.revision)) return compacted(item)
         begun = item.revision
         const last = item.entries.at(-1)

@@ -23,7 +23,7 @@ export interface Result<Label, A> {
 
 /** See `Transition`. */
 export interface State<Label, A> extends Omit<QuerySet.Transition, "results"> {
-  /** The set was opened anew, so earlier results no longer belong to the state. Each query gets a new one, now or later. */
+  /** The set was reopened, so earlier results no longer belong to the state. Each query gets a new one, now or later. */
   readonly isFirst: boolean
   readonly results: ReadonlyArray<Result<Label, A>>
 }

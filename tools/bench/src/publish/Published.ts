@@ -26,7 +26,7 @@ const minGoodputPercent = 60
 const formatOverload = (all: Recorded) =>
   Runs.markdown(
     [
-      "door",
+      "API",
       "capacity per second",
       "goodput, %",
       "floor",
@@ -57,7 +57,7 @@ const formatOverload = (all: Recorded) =>
 
 const formatMixedRush = ({ overload }: Recorded) =>
   Runs.markdown(
-    ["door", "goodput, %", "errors of the patient callers", "elections"],
+    ["API", "goodput, %", "errors of callers without a deadline", "elections"],
     Object.keys(doors).map((door) => {
       const rushes = overload.filter((one) => one.case["door"] === door && "patient" in one.case)
       return [
@@ -202,8 +202,8 @@ export const toCharts = (all: Recorded): Readonly<Record<string, Chart>> => {
     overload: {
       title: "Calls answered within 2 s, by the offered load (higher is better)",
       subtitle:
-        "Medians of the runs; 3 servers with a CPU limit. A door's capacity is what it gives patient callers",
-      categoryTitle: "door",
+        "Medians of the runs; 3 servers with a CPU limit. Capacity is measured by callers without a deadline",
+      categoryTitle: "API",
       valueTitle: "% of the capacity",
       points: Object.entries(doors).flatMap(([door, category]) =>
         loads.map((load) => ({

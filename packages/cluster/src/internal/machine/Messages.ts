@@ -173,7 +173,7 @@ export class Messages {
    */
   private continuesWork({ caller, entityId, entityType, parent }: NewRequest): boolean {
     if (entityType === clockType || isCronType(entityType)) return true
-    // Also if the workflow has ended: a worker retries the result of its job for ever, and takes no other job meanwhile.
+    // Also if the workflow has ended: a worker retries the result of its job forever, and takes no other job meanwhile.
     const own = this.withKey(runKey(entityType, entityId))
     if (own !== undefined && isWorkflowRun(own)) return true
     const waiting = this.withKey(caller ?? parent)

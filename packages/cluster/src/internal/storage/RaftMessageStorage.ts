@@ -90,7 +90,7 @@ export const makeEncoded = Effect.fnUntraced(function* (options: Options) {
 
   /**
    * Effect saves a reply again after an error, with another id. If the first one was saved and only the answer is late, a chunk would
-   * be refused, so that its stream never ends. And a workflow that was woken meanwhile would sleep again, for ever. So this waits for
+   * be refused, so that its stream never ends. And a workflow that was woken meanwhile would sleep again, forever. So this waits for
    * the answer. If there is none until the runner has lost its locks, another one continues the work. A defect ends the call then, because
    * Effect would repeat it after an error, and the process would take minutes to stop.
    */

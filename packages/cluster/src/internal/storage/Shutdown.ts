@@ -1,7 +1,7 @@
 /**
  * The calls of a runner, which must not keep its process from exiting.
  *
- * While Effect's cluster shuts down it saves replies and releases locks, and retries many of these calls for minutes or for ever. If
+ * While Effect's cluster shuts down it saves replies and releases locks, and retries many of these calls for minutes or forever. If
  * the whole cluster is stopped, there is no quorum for them. So a runner that is shutting down and gets no answer **gives up**: it
  * makes no further call. For the others that is a crash: its locks expire, and its work is replayed.
  */

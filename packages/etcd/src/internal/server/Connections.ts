@@ -48,7 +48,7 @@ const detectProtocol = (socket: Net.Socket) =>
   Effect.callback<"grpc" | "json" | undefined>((resume) => {
     const end = () => resume(Effect.undefined)
     const read = () => {
-      // Fewer bytes must stay unread: putting them back would emit "readable" again, for ever.
+      // Fewer bytes must stay unread: putting them back would emit "readable" again, forever.
       const first = socket.read(http2Preface.byteLength) as Buffer | null
       if (first === null) return
       if (first.byteLength < http2Preface.byteLength) return end()

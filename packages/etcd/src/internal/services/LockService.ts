@@ -30,7 +30,7 @@ const below = (name: string) => ({ prefix: `${name}/` })
 const isOverloaded = (error: KvError | EtcdError.EtcdError): boolean =>
   error._tag === "KvError" && error.reason._tag === "Overloaded"
 
-/** For the steps after the caller's key is written. A rush must neither cost the caller its place, nor leave its key behind. */
+/** For the steps after the caller's key is written. A load spike must neither cost the caller its place, nor leave its key behind. */
 const retryOverloaded = <A>(step: Effect.Effect<A, KvError | EtcdError.EtcdError>) =>
   Effect.retry(step, { while: isOverloaded, schedule: Schedule.jittered(Schedule.spaced("250 millis")) })
 

@@ -47,7 +47,10 @@ export const apply = (auth: AuthState, change: Change): AuthState | AuthError =>
   const isAddition = /^(Add|Grant)/.test(change._tag)
   // The bytes of the command are a view of a block of the log, so the state is made from a copy.
   return isAddition && bytes.byteLength > maxBytes
-    ? refuse("LimitReached", `Users, roles and permissions are limited to ${maxBytes} bytes in total. Delete some`)
+    ? refuse(
+        "LimitReached",
+        `Users, roles and permissions are limited to ${maxBytes} bytes in total. Delete some`
+      )
     : decode(bytes)
 }
 

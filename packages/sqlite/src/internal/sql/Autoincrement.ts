@@ -31,7 +31,7 @@ export const check = (db: DatabaseSync): void => {
  * Refuses larger ids until `Catalog.dropGuards`. A check afterwards would be too late, because one statement can both insert the
  * largest id and ask for the next. The triggers run before the write, because AUTOINCREMENT also counts a row that is then ignored.
  *
- * SQLite evaluates an inserted id anew after those triggers, and `random()` may then make it a different one. So another trigger sees
+ * SQLite evaluates an inserted id again after those triggers, and `random()` may then make it a different one. So another trigger sees
  * the written row, and the returned function, to be called after each statement, finds an ignored one.
  */
 export const guard = (db: DatabaseSync): (() => void) => {

@@ -16,7 +16,7 @@ export class NodeObserver {
   /** The last entry that any node applied at an index. */
   private readonly everApplied: Array<LogEntry | undefined> = []
 
-  /** Records the events of a node, from each start anew. */
+  /** Records the events of a node, starting over at each restart. */
   makeTracer(nodeId: NodeId): RaftTrace.RaftTracer {
     let record: NodeRecord
     return {

@@ -35,7 +35,7 @@ export const membershipSafety = (): Invariant => {
   ): void => {
     const known = committed.get(first.index)
     if (!hasCluster || known === undefined || !namesStores(first.membership)) return
-    // Not the stores: a test may wipe the only member, which then creates a cluster anew.
+    // Not the stores: a test may wipe the only member, which then creates a new cluster.
     if (Membership.sortedVoterIds(known).join() !== Membership.sortedVoterIds(first.membership).join())
       throw new Violation(
         property,

@@ -73,7 +73,7 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   slowHandlers: number
   /** Acknowledgements in which a follower asked for no more entries. */
   fullFollowers: number
-  /** Calls in a rush that were answered in time and whose callers gave up, and the renewals of holders. */
+  /** Calls in a load spike that were answered in time and whose callers gave up, and the renewals of holders. */
   rushCallsAnswered: number
   rushCallsAbandoned: number
   renewals: number

@@ -76,7 +76,7 @@ const rush =
 const withHandlers = (untilMillis: number, handlerMillis: number): ScheduledFault =>
   during(0, untilMillis, { _tag: "SlowHandler", node: "all", handlerMillis })
 
-/** Patient callers at every door, who wait for longer than the request timeout, and a few others who keep giving up. */
+/** Callers without a deadline at every entry point, who wait for longer than the request timeout, and a few others who keep giving up. */
 const mixedCallers = (rng: Rng): Script => {
   const untilMillis = startMillis + 8_000
   const workers = (
@@ -103,7 +103,7 @@ const mixedCallers = (rng: Rng): Script => {
   }
 }
 
-/** During a long rush, a follower is cut off for a while. It must catch up if it is as fast as the others, and else be left behind. */
+/** During a long load spike, a follower is cut off for a while. It must catch up if it is as fast as the others, and else be left behind. */
 const followerInRush =
   (isSlow: boolean) =>
   (rng: Rng): Script => {
@@ -257,7 +257,7 @@ export const withScenario = (healthy: Plan, scenario: Scenario): Plan => {
   }
 }
 
-/** Adds rushes, slow handlers, slow disks and common pauses to a plan with other faults. */
+/** Adds load spikes, slow handlers, slow disks and common pauses to a plan with other faults. */
 export const amongFaults = (plan: Plan): Plan => {
   const rng = makeRng(`${plan.seed}/overload`)
   const node = () =>

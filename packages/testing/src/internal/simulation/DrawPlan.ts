@@ -14,7 +14,7 @@ export interface Bounds {
   readonly operationsPerSecond?: number | undefined
   /** Interval of heartbeats. The election timeout becomes at least five times as long. */
   readonly heartbeatIntervalMillis?: number | undefined
-  /** "swarm", the default, selects random faults; "overload" rushes, pauses and slowness; "none" a cluster without faults. */
+  /** "swarm", the default, selects random faults; "overload" load spikes, pauses and slowness; "none" a cluster without faults. */
   readonly faults?: "swarm" | "overload" | "none" | undefined
   /** Whether the nodes keep their states in simulated files. Default: in a quarter of the runs with faults. */
   readonly stateOnDisk?: boolean | undefined

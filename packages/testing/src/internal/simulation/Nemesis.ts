@@ -34,7 +34,7 @@ export interface Target {
   readonly stores: Stores
   /** Whether somebody makes a node a voter again when it has a different disk. Otherwise the nodes have the autopilot. */
   readonly hasOperator: boolean
-  /** Takes a backup at a node, as soon as that is possible. Only state machines have backups and rushes. */
+  /** Takes a backup at a node, as soon as that is possible. Only state machines have backups and load spikes. */
   readonly backUp?: (nodeId: NodeId) => Effect.Effect<void>
   readonly rush?: (rush: Rush, millis: number) => Effect.Effect<void>
   /** Waits until a node begins this call of its storage engine, if the nodes have one. */

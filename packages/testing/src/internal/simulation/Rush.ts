@@ -1,5 +1,5 @@
 /**
- * Further callers beside the clients of a plan: a rush, which arrives at a fixed rate however slowly the cluster answers, workers,
+ * Further callers beside the clients of a plan: a load spike, which arrives at a fixed rate however slowly the cluster answers, workers,
  * which wait for each answer, and holders of leases. Each command is recorded in the history of a workload like any other.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -41,7 +41,7 @@ export interface Options {
   readonly cluster: Pick<Nodes, "appliedAt" | "appliedIndex" | "hosted" | "leaders" | "local" | "nodeIds">
   readonly plan: Plan
   readonly counters: Coverage.Counters
-  /** A promise to patient callers or to holders was broken. */
+  /** A promise to callers without a deadline or to holders was broken. */
   readonly onUnmet: (what: string) => void
 }
 

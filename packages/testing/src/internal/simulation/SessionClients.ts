@@ -174,7 +174,7 @@ export const makeClient = (
     })
   )
 
-  // The callers of a rush share a client, and so its session.
+  // The callers of a load spike share a client, and so its session.
   const openOnce = Semaphore.makeUnsafe(1).withPermit(
     Effect.suspend(() => (current === undefined ? open : Effect.succeed(current.session)))
   )

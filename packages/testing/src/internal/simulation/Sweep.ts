@@ -75,7 +75,7 @@ export const sweep = Effect.fnUntraced(function* <Entry extends Operation<unknow
     const { failure, plan } = result
     if (failure !== undefined) {
       const stillFails = (smaller: Plan.Plan) => run(smaller, false).failure?.property === failure.property
-      // Expectations fit only their own plan: without its rush, any cluster would miss the goodput.
+      // Expectations fit only their own plan: without its load spike, any cluster would miss the goodput.
       const shrunk = failure.property === Expectations.property ? plan : shrink(plan, stillFails)
       const again = run(shrunk, true)
       // Code that is not deterministic may pass this time.

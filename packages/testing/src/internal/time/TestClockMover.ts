@@ -195,7 +195,7 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
       let timer = nextTimer()
       const isMomentOver = timer === undefined || timer[0] > endOfMoment()
       if (waits.size === 0 || (isMomentOver && endWaits(waits, endOfMoment()))) continue
-      // A condition may have started work. Examining it again after that work could go on for ever.
+      // A condition may have started work. Examining it again after that work could go on forever.
       if (tasks.scheduled > tasks.done) timer = yield* Effect.map(settle, nextTimer)
       yield* step(timer)
       quietUntilMillis = undefined

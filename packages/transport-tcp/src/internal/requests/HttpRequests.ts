@@ -52,7 +52,7 @@ let stackTraceLimit = Error.stackTraceLimit
 
 /**
  * When a caller hangs up, Node's listener for the socket's `close` makes an error for the open request, and formats its stack.
- * That is a fifth of what such a connection costs, and in a rush most callers hang up. The stack has only frames of Node. So
+ * That is a fifth of what such a connection costs, and in a load spike most callers hang up. The stack has only frames of Node. So
  * these two listeners go before and after that of Node, and leave the error without one.
  */
 const stackTraces = {

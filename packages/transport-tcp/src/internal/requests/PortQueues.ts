@@ -20,7 +20,7 @@ export interface PortQueues {
 
 /**
  * The utilization of the event loop from which the running requests are limited. A write costs the leader several times what it
- * costs the follower that has received it, so a follower must hold back a rush long before it is saturated itself.
+ * costs the follower that has received it, so a follower must hold back a load spike long before it is saturated itself.
  */
 const busyUtilization = { reads: 3 / 4, writes: 1 / 4 }
 

@@ -3,7 +3,7 @@
  *
  * A request waits here for one of two reasons, and both mean that the process is short of CPU time:
  *
- * - In each turn of the event loop, requests start for only a short time. So heartbeats are on time in any rush.
+ * - In each turn of the event loop, requests start for only a short time. So heartbeats are on time in any load spike.
  * - While the event loop is busy, only so many requests run as can be answered soon, see `ConcurrencyLimit`. While it is mostly
  *   idle, the running requests wait for something else, such as a leader, and must not keep others out. Then there is no limit.
  *

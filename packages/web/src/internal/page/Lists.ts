@@ -126,7 +126,7 @@ export const open = (
   }
 
   const loadMore = (): void => {
-    // A range that has grown beyond a limit would fail for ever, so a list that has failed begins anew.
+    // A range that has grown beyond a limit would fail forever, so a list that has failed starts over.
     if (AsyncResult.isFailure(read())) close()
     if (done || probe !== undefined) return
     probe = follow({ limit: pageSize })

@@ -1,4 +1,4 @@
-/** Keeps the objects of an answer that have not changed, although each answer is decoded anew. */
+/** Keeps the objects of an answer that have not changed, although each answer is decoded from scratch. */
 import * as Equal from "effect/Equal"
 import * as Option from "effect/Option"
 import * as Record from "effect/Record"

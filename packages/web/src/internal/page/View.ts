@@ -211,7 +211,7 @@ export const make = ({ batch, isRenewing, onSlowState }: Options) => {
 
     /**
      * Returns the request for a new stream, and the function that takes each of its states. Its answers are linearizable, so they
-     * include all commands that have run by now. The same holds if the server begins the stream anew.
+     * include all commands that have run by now. The same holds if the server restarts the stream.
      */
     beginStream: () => {
       included = new Set(listRun())

@@ -29,7 +29,7 @@ export const captureCallers = (limit: number): ReadonlyArray<CallSite> => {
   Reflect.set(errors, "stackTraceLimit", stackTraceLimit)
   const sites = stack.split("\n").flatMap((line): ReadonlyArray<CallSite> => {
     const match = formats.map((format) => format.exec(line)).find((found) => found !== null)
-    // Test runners add a query to the URL of a module, to load it anew.
+    // Test runners add a query to the URL of a module, to reload it.
     return match === undefined
       ? []
       : [{ name: match[1]!, location: match[2]!.replace(/\?[^:/\\]*(?=:\d)/, "") }]

@@ -3,7 +3,7 @@ import { Overloaded } from "../../../RaftError.ts"
 
 /**
  * On one core that the event loop keeps busy, the child process of slow queries gets a little less than half of the time. An endless query must be called
- * too expensive there too, or its callers would repeat it for ever. So the threshold is well below a half.
+ * too expensive there too, or its callers would repeat it forever. So the threshold is well below a half.
  */
 const minCpuShare = 0.25
 

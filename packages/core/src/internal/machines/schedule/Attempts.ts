@@ -126,7 +126,7 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
 
   type ItemEntry = Extract<ScheduleEntry, { readonly id: string }>
 
-  /** The item may be gone, also with its machine, whose proposals then fail for ever. */
+  /** The item may be gone, also with its machine, whose proposals then fail forever. */
   const proposeAsLeader = (term: number, entry: ItemEntry) =>
     persist(
       () => leads(term) && table.get(entry.id) !== undefined,

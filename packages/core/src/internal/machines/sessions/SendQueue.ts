@@ -1,7 +1,7 @@
 /**
  * Limits how many commands a process has on their way to the leader. The others wait here.
  *
- * A leader pays for each command that it receives, also for one that it drops. With cheap handlers, a rush would use up all its
+ * A leader pays for each command that it receives, also for one that it drops. With cheap handlers, a load spike would use up all its
  * time like that. So most of the queue stands where it costs least, at the caller. A command keeps its place while it backs off,
  * so retries replace new commands instead of adding to them.
  */
