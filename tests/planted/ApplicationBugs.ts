@@ -33,7 +33,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 1,
     claim: oneCut,
     file: "machines/database/DiskState.ts",
-    find: "this.files.export(onPinned),\n          ({ position }) => Position.codec.decode(position).meta.lastIndex === index,",
+    find: "this.files.export(onPinned),\n          ({ position }) => DiskPosition.codec.decode(position).meta.lastIndex === index,",
     replace: "Effect.andThen(onPinned, this.files.export(Effect.void)),\n          () => true,",
     aim: Aims.all(Aims.backingUp, Aims.compacting, Aims.slowDisks, Aims.busy)
   },

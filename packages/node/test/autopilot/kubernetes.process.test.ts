@@ -79,7 +79,7 @@ it.live("fails the start outside a pod, without a token, and for a name that Kub
     const env = { KUBERNETES_SERVICE_HOST: "127.0.0.1", KUBERNETES_SERVICE_PORT: "1" }
     const options = { statefulSet: "shop", port: 7001, accountDirectory: yield* temporaryDirectory }
     const problemOf = (...given: Parameters<typeof build>) => Effect.map(Effect.flip(build(...given)), String)
-    assert.include(yield* problemOf(options, {}), "expected to run in a pod")
+    assert.include(yield* problemOf(options, {}), "expected to run in a Kubernetes pod")
     assert.include(yield* problemOf(options, env), "automountServiceAccountToken")
     assert.include(yield* problemOf({ ...options, statefulSet: "../pods" }, env), "lowercase letters")
   })
