@@ -236,7 +236,7 @@ describe("clusters beside each other", () => {
       const failToMake = (options: RaftTest.ServiceOptions) =>
         Effect.map(Effect.flip(RaftTest.makeService(Layer.empty, options)), ({ message }) => message)
       for (const options of [{ beside: a }, { beside: a, groupId: "b" }, { beside: nameless, groupId: "c" }])
-        assert.match(yield* failToMake(options), /^groupId: give each/)
+        assert.match(yield* failToMake(options), /^groupId: .* each need their own/)
       assert.match(yield* failToMake({ beside: a, groupId: "c", seed: "2" }), /^seed: .*"both"; leave it out/)
     })
   )
