@@ -232,7 +232,7 @@ describe("the setting restore", () => {
         yield* observe(store, { setting: { history: first, at }, run: () => Effect.fail(error) })
       ).toMatchObject({
         mayCreate: false,
-        reason: expect.stringContaining("The nearest time that works is 1970-01-01T00:00:01.000Z") as string
+        reason: expect.stringContaining("The nearest restorable time is 1970-01-01T00:00:01.000Z") as string
       })
     })
   )

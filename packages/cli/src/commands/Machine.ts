@@ -63,7 +63,7 @@ const preview = Effect.fnUntraced(function* (nodes: Operator.Nodes, name: string
     return yield* misuse(
       `The cluster has no active state machine ${name}; expected one of: ${kept.join(", ")}`
     )
-  if (kept.length === 0) return yield* misuse(`${name} is the cluster's only state machine`)
+  if (kept.length === 0) return yield* misuse(`${name} is the only state machine in the cluster`)
   yield* Console.log(
     json
       ? JSON.stringify(found)

@@ -50,7 +50,7 @@ it("status names the members for which a version waits, until the leader has swi
       { nodeId: "n2", machines: [{ ...machine, pendingUpgrade }] }
     ])
   expect(withLeaderAt(2)).toContain("app/Bank: version 3 is waiting for n1, n3")
-  expect(withLeaderAt(3)).not.toContain("waits")
+  expect(withLeaderAt(3)).not.toContain("waiting")
 })
 
 it("the preview of a removal shows the migrations of a SQL machine, and the version of any other", () => {
