@@ -34,7 +34,7 @@ export const computeDigests = Effect.fnUntraced(
     const replicas = makeReplicas(
       [App.Shop.internals.machine, App.Venue.internals.machine],
       undefined,
-      (machine, open) => (machine.kind === "Disk" ? App.Shop : App.Venue).internals.makeReplica(machine, open)
+      (machine, open) => (machine.isDatabase ? App.Shop : App.Venue).internals.makeReplica(machine, open)
     )
     const restoration = replicas.restore(header.snapshot)
     for (const chunk of yield* Stream.runCollect(contents)) restoration.add(chunk)

@@ -139,3 +139,7 @@ export const decode = (encoded: Uint8Array): Segment => {
   if (block instanceof MalformedBlock) throw block
   return { ...header, blocks: [block] }
 }
+
+/** How a segment lists a machine. */
+export const describeMachine = (machine: { readonly name: string; readonly isDatabase: boolean }) =>
+  ({ name: machine.name, kind: machine.isDatabase ? "Disk" : "Memory" }) as const

@@ -53,10 +53,9 @@ const Tally = defineTally(1)
 const describeState = (replicas: ReadonlyArray<Replica.Replica>): string =>
   JSON.stringify(
     replicas.map(({ machine, schedule, view }) => ({
-      state:
-        machine.kind === "Disk"
-          ? (view().state as Database).db.prepare("SELECT * FROM notes").all()
-          : view().state,
+      state: machine.isDatabase
+        ? (view().state as Database).db.prepare("SELECT * FROM notes").all()
+        : view().state,
       timers: Array.from(schedule.iterate({ state: "Pending" }), ({ dueMillis, id }) => [id, dueMillis])
     }))
   )

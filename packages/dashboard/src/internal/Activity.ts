@@ -31,11 +31,11 @@ const maxEncodedBytes = 16 * 1024 * 1024
 const measure = Effect.fnUntraced(function* ({ machine, node, replica }: MachineService) {
   const tables = new Map<string, Measured["tables"][number]>()
   let size: Measured["size"] = null
-  if (machine.usedBytes !== undefined) {
+  if (machine.isDatabase) {
     const quotaBytes = node.quotaOf(replica)?.quotaBytes() ?? Infinity
-    const bytes = machine.usedBytes(replica.view().state)
+    const bytes = machine.usedBytes!(replica.view().state)
     size = { bytes, isPartial: false, quotaBytes: Number.isFinite(quotaBytes) ? quotaBytes : null }
-  } else if (machine.onDisk === undefined) {
+  } else {
     let bytes = 0
     for (const chunk of replica.encodeState()) {
       if ((bytes += chunk.byteLength) >= maxEncodedBytes) break
@@ -90,7 +90,7 @@ const readPayload = ({ machine, node }: MachineService, index: number): string |
     if (command === undefined) return null
     const { _tag, "~caller": caller, ...rest } = command
     // The log has no payload of an evaluated command.
-    const payload = machine.kind === "Disk" ? { caller: caller?.id } : rest
+    const payload = machine.isDatabase ? { caller: caller?.id } : rest
     const fields = Object.entries(toReadableJson(payload))
     // Sorted, because a decoder returns the fields in any order.
     const text = fields

@@ -46,7 +46,7 @@ export type Uploader = Effect.Success<ReturnType<typeof resume>>
 export const resume = Effect.fnUntraced(function* (parts: Parts) {
   const { history, node, problems, requests, settings, tail } = parts
   const { lastChangeIndex, logMillis } = node["~archive"]
-  const machines = node["~machines"].map(({ machine: { kind, name } }) => ({ name, kind }))
+  const machines = node["~machines"].map(({ machine }) => Segment.describeMachine(machine))
 
   const describeTailEnd = (): Keys.BackupName => ({
     lastIndex: tail.lastIndex,

@@ -179,7 +179,7 @@ export const findCode = (
     ? internalsOf(makeDatabase(name))
     : machines
         .map(internalsOf)
-        .filter(({ machine }) => machine.name === name && machine.kind === kind)
+        .filter(({ machine }) => machine.name === name && Segment.describeMachine(machine).kind === kind)
         .toSorted(
           (a, b) =>
             Number(a.machine.firstVersion > version) - Number(b.machine.firstVersion > version) ||
@@ -187,4 +187,5 @@ export const findCode = (
         )
         .at(0)
 
-export const toMachineName = (machine: { readonly key: string }): MachineName => internalsOf(machine).machine
+export const toMachineName = (machine: { readonly key: string }): MachineName =>
+  Segment.describeMachine(internalsOf(machine).machine)

@@ -110,6 +110,7 @@ const start = Effect.fnUntraced(function* (options: Partial<ConsistencyCheck.Opt
     onOutvoted: () => {},
     setDiverged: () => {},
     requestCheck: () => {},
+    isDatabase: () => false,
     compareV8: () => undefined,
     replayedIndex: 0,
     voters: () => three,

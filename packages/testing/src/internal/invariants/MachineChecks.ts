@@ -95,7 +95,7 @@ const makeForMachine = (
   >()
 
   const after = (command: Tagged, index: number) =>
-    `after ${internals.machine.kind === "Disk" ? command._tag : Difference.show(command)} at index ${index}`
+    `after ${internals.machine.isDatabase ? command._tag : Difference.show(command)} at index ${index}`
 
   const diverged = (nodeId: string, where: string, what: string) =>
     violate(
@@ -230,9 +230,7 @@ const makeForMachine = (
     atEnd: () => {
       // A database also changes without a command: by migrations, and in the rows of its schedule.
       const byPosition = Map.groupBy(latest, ([, { index, backend }]) =>
-        internals.machine.kind === "Disk"
-          ? backend.applied.appliedIndex
-          : `${index}/${backend.applied.version}`
+        internals.machine.isDatabase ? backend.applied.appliedIndex : `${index}/${backend.applied.version}`
       )
       for (const [head, ...others] of byPosition.values()) {
         const [firstId, { command, index, backend }] = head!

@@ -159,13 +159,13 @@ interface Process {
 
 const findProcesses = Effect.fnUntraced(function* (
   { cluster }: Options,
-  { kind, name }: Machine,
+  { isDatabase, name }: Machine,
   at: Rush["at"]
 ): Effect.fn.Return<ReadonlyArray<Process>, never, Scope.Scope> {
   if (at === "client") {
     const channel = yield* connectRemotely(cluster, name)
     // The log of a SQL machine has results and not commands, so only a session can tell the index there.
-    return [{ channel: () => channel, send: kind === "Disk" ? undefined : withIndex(cluster, channel) }]
+    return [{ channel: () => channel, send: isDatabase ? undefined : withIndex(cluster, channel) }]
   }
   const [leader = cluster.nodeIds[0]!] = cluster.leaders()
   const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)

@@ -60,10 +60,9 @@ export class ScheduleCheck {
     intercept(machine, ({ execute }) => ({
       execute: (command, meta) => {
         if (meta.index <= this.last.index) return execute(command, meta)
-        const steps =
-          machine.kind === "Disk"
-            ? readSteps(machine, command as EvaluatedCommand.EvaluatedCommand, meta)
-            : []
+        const steps = machine.isDatabase
+          ? readSteps(machine, command as EvaluatedCommand.EvaluatedCommand, meta)
+          : []
         try {
           const result = execute(command, record(machine, meta as CommandMeta, steps))
           if (!result.isError) this.steps = steps

@@ -200,14 +200,14 @@ const simulate = Effect.fnUntraced(function* (
   for (const { internals, recorder, workload } of loads) {
     const { machine } = internals
     const history = yield* recorder.operations
-    const isEvaluated = machine.kind === "Disk"
-    const attempts = Oracle.attemptsOf(history, isEvaluated ? Oracle.encodeName : machine.command.encode)
+    const { isDatabase } = machine
+    const attempts = Oracle.attemptsOf(history, isDatabase ? Oracle.encodeName : machine.command.encode)
     const { unwrap } = sessions.get(machine.name)!
     const applied: Oracle.AppliedAt = (index) => {
       const entry = unwrap(cluster.appliedAt(index))
-      return hasRush && !isEvaluated && entry !== undefined ? Rush.withoutCaller(entry) : entry
+      return hasRush && !isDatabase && entry !== undefined ? Rush.withoutCaller(entry) : entry
     }
-    const wrong = Oracle.check(attempts, isEvaluated ? Oracle.withNames(applied) : applied, hasOtherClients)
+    const wrong = Oracle.check(attempts, isDatabase ? Oracle.withNames(applied) : applied, hasOtherClients)
     yield* Run.failIf(run, wrong, "Oracle")
     yield* Run.failIf(run, workload.check?.(history), "History")
   }

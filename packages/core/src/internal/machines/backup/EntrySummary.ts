@@ -31,7 +31,7 @@ export const summarize = (entry: LogEntry, machine: Machine | undefined): EntryS
   const { id, kind } =
     entry.kind === Kind.Schedule ? Sender.timer : (envelope.caller ?? Sender.anonymousOperator)
   const caller = { kind, id }
-  if (machine?.evaluation === undefined) {
+  if (machine?.isDatabase !== true) {
     return { command: machine?.nameItem(false, envelope.body) ?? "(command)", caller }
   }
   const evaluated = EvaluatedCommand.decode(envelope)
@@ -42,7 +42,7 @@ export const summarize = (entry: LogEntry, machine: Machine | undefined): EntryS
     ...(isBuiltIn(_tag)
       ? { command: "(sql --write)", caller: { kind: "operator", id } }
       : { command: _tag, caller }),
-    changedRows: writes.byteLength === 0 ? 0 : machine.evaluation.countChanges(writes),
+    changedRows: writes.byteLength === 0 ? 0 : machine.evaluation!.countChanges(writes),
     ...(outcome !== "Success" && { error: errorTag || outcome })
   }
 }

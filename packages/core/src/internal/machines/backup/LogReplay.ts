@@ -71,7 +71,7 @@ const describeFailure = (cause: unknown): string => {
 export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   const { directory, meta } = options
   const machines = options.machines.map(({ machine }) => machine)
-  const onDisk = machines.find((machine) => machine.onDisk !== undefined)?.onDisk
+  const onDisk = machines.find((machine) => machine.isDatabase)?.onDisk
   const files = onDisk === undefined || directory === undefined ? undefined : yield* onDisk.open(directory)
   const makeReplica: typeof DatabaseReplica.make = (machine, open) =>
     options.machines[machines.indexOf(machine)]!.makeReplica(machine, open)

@@ -63,8 +63,8 @@ export interface Options {
   readonly setDiverged: (isDiverged: boolean) => void
   /** Asks the leader for a `Check` entry. The request may be lost. */
   readonly requestCheck: () => void
-  /** The name of the machine whose state is on disk. Handlers cannot make its copies differ. */
-  readonly database?: string | undefined
+  /** Handlers cannot make the copies of a database differ, so a difference there has other causes. */
+  readonly isDatabase: (machine: string) => boolean
   readonly compareV8: (peers: ReadonlyArray<NodeId>) => V8Difference | undefined
 }
 
@@ -164,7 +164,7 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     const unlogged = differing.filter((peer) => (logged.get(peer) ?? 0) < index)
     for (const peer of unlogged) logged.set(peer, index)
     yield* Metric.update(MachineMetrics.stateDifferences, unlogged.length)
-    const isDatabase = machine === options.database
+    const isDatabase = options.isDatabase(machine)
     if (outvotedBy !== undefined)
       return yield* new StateDiverged({
         machine,

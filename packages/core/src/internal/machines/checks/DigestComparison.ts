@@ -58,7 +58,7 @@ export const onlyChecked = (reports: ReadonlyMap<NodeId, Report>): ReadonlyMap<N
 
 /**
  * Whether an unchecked node has the cluster's state; `undefined` if that is not known yet. `isOver` says that the voters that
- * have not answered are not waited for. `database` is the name of the machine on disk.
+ * have not answered are not waited for.
  */
 export const judgeStart = (
   self: NodeId,
@@ -66,7 +66,7 @@ export const judgeStart = (
   all: ReadonlyMap<NodeId, Report>,
   voters: Voters,
   isOver: boolean,
-  database?: string
+  isDatabase: (machine: string) => boolean = () => false
 ) => {
   const witnesses = Membership.sortedVoterIds(voters.membership).filter((id) => countsAsVoter(voters, id))
   const reports = new Map(Array.from(all).filter(([peer]) => witnesses.includes(peer)))
@@ -79,7 +79,7 @@ export const judgeStart = (
   if (isConfirmed && hasChecked(agreeing)) return verdict(true)
   // A majority of unchecked nodes must first hear the others, of which one may be checked.
   if (!isOver && witnesses.some((voter) => voter !== self && !reports.has(voter))) return undefined
-  const inMemory = own.filter(({ machine }) => machine !== database)
+  const inMemory = own.filter(({ machine }) => !isDatabase(machine))
   const objecting = isConfirmed
     ? differing.filter((peer) => findDifference(inMemory, reports.get(peer)!.digests))
     : differing

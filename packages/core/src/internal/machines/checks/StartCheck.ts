@@ -39,7 +39,7 @@ import type { WithHealth } from "../model/MachineHealth.ts"
 export interface Peers
   extends
     Pick<ConsistencyCheck.ConsistencyCheck, "isComputing" | "rounds">,
-    Pick<ConsistencyCheck.Options, "compareV8" | "database" | "requestCheck"> {
+    Pick<ConsistencyCheck.Options, "compareV8" | "isDatabase" | "requestCheck"> {
   /** A linearizable read: succeeds if this node applies everything that is committed within the request timeout. */
   readonly catchUp: Effect.Effect<void, SpecificReason>
   readonly restoredIndex: () => number
@@ -110,7 +110,7 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
   const isOver = (round: ConsistencyCheck.Round) =>
     ConsistencyCheck.isOver(round, nowMillis(), config.electionTimeoutMillis)
 
-  const judge = (round: ConsistencyCheck.Round, database: string | undefined) => {
+  const judge = (round: ConsistencyCheck.Round, { isDatabase }: Peers) => {
     const { digests, index, reports } = round
     const verdict = DigestComparison.judgeStart(
       owner.nodeId,
@@ -118,7 +118,7 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
       reports,
       node.state(),
       isOver(round),
-      database
+      isDatabase
     )
     return verdict === undefined ? [] : [{ ...verdict, index }]
   }
@@ -140,7 +140,7 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
     missedIndex = Math.max(replicas.clock.index, node.reads.lastReadIndex ?? 0)
     const findVerdict = () =>
       rounds()
-        .flatMap((round) => judge(round, peers.database))
+        .flatMap((round) => judge(round, peers))
         .at(0)
     // Each request costs every member a digest. The last one is not lost while its entry may be in this node's backlog.
     let backlogIndex = 0
@@ -156,7 +156,7 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
     if (verdict === undefined || verdict.isSame) return
     const machine = verdict.machine!
     const others = verdict.outvotedBy ?? verdict.differing
-    if (machine === peers.database)
+    if (peers.isDatabase(machine))
       return yield* new StateDiverged({ machine, index: verdict.index, others, database: { isOutvoted } })
     if (recovered.history === "Accept" && !isOutvoted) return
     const sameIndex = Math.max(savedIndex(machine), peers.restoredIndex())

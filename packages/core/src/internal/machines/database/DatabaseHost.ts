@@ -20,6 +20,7 @@ import { snapshotWithoutFiles } from "./DatabaseReplicas.ts"
 import * as DiskSnapshots from "./DiskSnapshots.ts"
 import type { DiskState } from "./DiskState.ts"
 import * as EngineCheck from "./EngineCheck.ts"
+import { fireEvaluated } from "./EvaluatedTimers.ts"
 import * as Evaluator from "./Evaluator.ts"
 import * as Handover from "./Handover.ts"
 import * as MigrationGate from "./MigrationGate.ts"
@@ -36,8 +37,7 @@ export const make = Effect.fnUntraced(function* (node: Host, disk: DiskState | u
   const snapshots = disk && DiskSnapshots.make(node, disk)
   if (snapshots !== undefined) yield* node.supervisor.fork("committer", snapshots.run)
 
-  const checkOptions = { database: replica?.machine.name, commit: snapshots?.commit }
-  const inner = yield* Machines.make(node, evaluation?.steps, checkOptions)
+  const inner = yield* Machines.make(node, evaluation?.steps, snapshots?.commit)
   const applier = DatabaseApplier.wrap(node, inner, snapshots, evaluation?.expireWrites ?? constVoid)
   let machines: Machines.Machines = {
     ...inner,
@@ -179,6 +179,7 @@ const withEvaluation = Effect.fnUntraced(function* (
       }
     },
     gate,
+    timerLoopOf: (each) => (each === replica ? fireEvaluated : inner.timerLoopOf(each)),
     archive: {
       ...archive,
       lastChangeIndex: () => Math.max(archive.lastChangeIndex(), replica.migrationIndex() ?? 0)

@@ -41,7 +41,7 @@ type Complete = (inner?: StateBackend) => StateBackend
 
 /** A node has at most one. */
 export const find = ({ all }: Replicas): DatabaseReplica | undefined =>
-  all.find((replica): replica is DatabaseReplica => replica.machine.kind === "Disk")
+  all.find((replica): replica is DatabaseReplica => replica.machine.isDatabase)
 
 /** Makes the replica of any machine: with its initial state, or with the one in its `open` files. */
 export const make = (
@@ -55,10 +55,9 @@ export const make = (
     const backend = Replica.makeBackend(machine, inner)
     return files === undefined ? backend : DiskBackend.inFiles(backend, files.state)
   }
-  const replica =
-    machine.kind === "Disk"
-      ? makeEvaluated(machine, options, complete)
-      : Replica.make(machine, { ...options, initial: () => complete() })
+  const replica = machine.isDatabase
+    ? makeEvaluated(machine, options, complete)
+    : Replica.make(machine, { ...options, initial: () => complete() })
   if (position === undefined) return replica
   const restoration = replica.restore(position.meta.machines![0]!, position.meta.lastIndex)
   restoration.add(position.tables)

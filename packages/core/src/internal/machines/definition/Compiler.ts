@@ -22,6 +22,7 @@ import {
   type AnySchemas,
   type Api,
   isBuiltIn,
+  isDatabase,
   isSchema,
   type Machine,
   type MethodKind,
@@ -51,8 +52,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     stream: Variants.next("stream", previous?.variants.stream, version, streams)
   }
   const versions = { first: firstVersion, last: version }
-  const format =
-    isSchema(definition.state) || definition.state.onDisk === undefined ? Codecs.binary : JsonFormat.lenient
+  const format = isDatabase(definition) ? JsonFormat.lenient : Codecs.binary
   const makeCodecs = (each: Codecs.Format) =>
     Record.map(variants, (methods, kind) => Codecs.ofMethods(name, kind, versions, methods, each))
   const codecs = makeCodecs(format)
@@ -217,9 +217,9 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     signatures: () =>
       (signatures ??= [
         ...(previous?.signatures() ?? Array.from({ length: version }, () => null)),
-        onDisk?.evaluation === undefined ? toSignature(definition) : diskSignature
+        machine.isDatabase ? diskSignature : toSignature(definition)
       ]),
-    kind: onDisk?.evaluation === undefined ? "Memory" : "Disk",
+    isDatabase: isDatabase(definition),
     hasSchema: structure === undefined,
     hasMemoryQuota: hasMemoryQuota(definition),
     onDisk,
@@ -227,8 +227,8 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     evaluation: onDisk?.evaluation,
     usedBytes: onDisk?.usedBytes,
     scrub: onDisk?.scrub,
-    scheduleRows: onDisk?.evaluation && onDisk.schedule,
-    keyRows: onDisk?.evaluation && onDisk.keys,
+    scheduleRows: onDisk?.schedule,
+    keyRows: onDisk?.keys,
     validate: () => {
       structure?.validate?.()
       if (format === Codecs.binary) checkEncodable(definition)
@@ -238,8 +238,8 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   return machine
 }
 
-const hasMemoryQuota = ({ state }: AnyDefinition): boolean =>
-  isSchema(state) || (state.onDisk === undefined && state.hasOwnQuota !== true)
+const hasMemoryQuota = (definition: AnyDefinition): boolean =>
+  isSchema(definition.state) || (!isDatabase(definition) && definition.state.hasOwnQuota !== true)
 
 /** Returns the `meta` for a command while the alarm is raised, or throws. Only a state on disk can tell whether it has grown. */
 const admitOverQuota = (definition: AnyDefinition, command: string, meta: HandlerMeta): HandlerMeta => {

@@ -5,10 +5,11 @@ import * as AST from "effect/SchemaAST"
 import * as SchemaIssue from "effect/SchemaIssue"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import { suggest } from "../../util/OptionErrors.ts"
+import type { Structure } from "./Definition.ts"
 import * as JobPolicy from "./JobPolicy.ts"
 import { hasFields } from "./Classes.ts"
 import * as Codecs from "./Codecs.ts"
-import { type AnyDefinition, type AnySchemas, isSchema } from "./Machine.ts"
+import { type AnyDefinition, type AnySchemas, isDatabase, isSchema } from "./Machine.ts"
 import { checkMigrations } from "./MigrationList.ts"
 import { describe } from "./Results.ts"
 import * as Variants from "./Variants.ts"
@@ -161,25 +162,19 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
     checkKeys(`${name}: allow`, definition.allow, ["operate", "session"])
     if (definition.allow.session !== undefined) checkFunction(`${name}: allow`, definition.allow, "session")
   }
-  const isOnDisk = !isSchema(state) && state.onDisk !== undefined
-  if (previous?.internals.machine.onDisk !== undefined || (isOnDisk && (previous ?? version) !== undefined))
+  if (
+    previous?.internals.machine.isDatabase === true ||
+    (isDatabase(definition) && (previous ?? version) !== undefined)
+  )
     throw new Error(
       `${name}: a state on disk has migrations instead of versions. To move a state to or from disk, copy it to a new machine`
     )
-  if (isOnDisk && state.onDisk.migrations !== undefined) {
-    if (state.onDisk.evaluation === undefined)
-      throw new Error(`${name}: migrations need an evaluation, because several releases run at once`)
-    checkMigrations(name, state.onDisk.migrations.list)
-  }
-  if (isOnDisk && state.digest === undefined)
-    throw new Error(
-      `${name}: a Structure with onDisk needs a digest, because its snapshot may not fit in memory`
-    )
+  if (!isSchema(state)) checkOnDisk(name, state)
   const methods = [commands, jobs, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
   for (const [tag, schemas] of methods) {
     // `checkJobs` checks the other fields of a job.
     checkMethod(`${name}: "${tag}"`, schemas === jobs?.[tag] ? { payload: schemas?.payload ?? {} } : schemas)
-    if (isOnDisk && schemas.codecs !== undefined)
+    if (isDatabase(definition) && schemas.codecs !== undefined)
       throw new Error(
         `${name}: "${tag}" has codecs, but a machine on disk sends the JSON of its Schemas; remove them`
       )
@@ -255,4 +250,17 @@ export const checkEncodable = ({ commands, jobs, queries, state, streams }: AnyD
     if (codecs?.success === undefined) checkSchema(`the success of "${tag}"`, success)
     checkSchema(`the error of "${tag}"`, error)
   }
+}
+
+const checkOnDisk = (name: string, { digest, onDisk }: Structure<unknown>): void => {
+  if (onDisk === undefined) return
+  if (onDisk.evaluation === undefined)
+    throw new Error(
+      `${name}: a Structure with onDisk needs an evaluation, because several releases run at once`
+    )
+  if (onDisk.migrations !== undefined) checkMigrations(name, onDisk.migrations.list)
+  if (digest === undefined)
+    throw new Error(
+      `${name}: a Structure with onDisk needs a digest, because its snapshot may not fit in memory`
+    )
 }

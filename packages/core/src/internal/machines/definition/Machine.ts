@@ -65,7 +65,6 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
 
   // --- encoding ---
 
-  /** Only a machine on disk has one. */
   readonly api: Api | undefined
   /** The codecs for the log and the schedule. They know only this version, because another node may lack the earlier ones. */
   readonly replicated: Readonly<Record<"command" | "job", CallCodec>>
@@ -102,18 +101,17 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
 
   // --- the state ---
 
-  /** Selects the {@link StateBackend}. "Disk" also in a node without a directory, which has no files for it. */
-  readonly kind: "Memory" | "Disk"
+  /** Whether this is a SQL machine, with or without files. Only a database has an `api`, an `evaluation` and `migrations`. */
+  readonly isDatabase: boolean
   /** Whether the state of this version is an immutable value with a Schema. Otherwise it is a mutable `Structure`. */
   readonly hasSchema: boolean
   /** Whether the alarm of the heap applies to this machine. */
   readonly hasMemoryQuota: boolean
-  /** Opens the files in which a node with a directory keeps the state. The simulator replaces them, for either `kind`. */
+  /** Opens the files in which a node with a directory keeps the state. The simulator replaces them, for any machine. */
   readonly onDisk: OnDisk<unknown> | undefined
   readonly scheduleRows: OnDisk<unknown>["schedule"]
   readonly keyRows: OnDisk<unknown>["keys"]
   readonly migrations: Migrations<unknown> | undefined
-  /** Present if the `kind` is "Disk". */
   readonly evaluation: OnDisk<unknown>["evaluation"]
   readonly usedBytes: OnDisk<unknown>["usedBytes"] | undefined
   readonly scrub: OnDisk<unknown>["scrub"] | undefined
@@ -219,6 +217,10 @@ export interface AnyStream extends Omit<AnySchemas, "error"> {
 }
 
 export const isSchema = (state: AnyDefinition["state"]): state is PlainSchema => Schema.isSchema(state)
+
+/** {@link Machine.isDatabase}, for a definition that is not compiled yet. */
+export const isDatabase = ({ state }: AnyDefinition): boolean =>
+  !isSchema(state) && state.onDisk !== undefined
 
 /** The codec of all methods of one kind. */
 export interface CallCodec extends BinaryCodec<Tagged> {

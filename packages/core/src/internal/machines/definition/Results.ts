@@ -14,7 +14,14 @@ import { AccessDenied, messageOf } from "../../../RaftError.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { CommandDefect, isShortage, MissingReply } from "../model/Handler.ts"
 import type { PlainSchema, Structure } from "./Definition.ts"
-import { type AnyCommand, type AnyDefinition, type AnyQuery, type AnyStream, isSchema } from "./Machine.ts"
+import {
+  type AnyCommand,
+  type AnyDefinition,
+  type AnyQuery,
+  type AnyStream,
+  isDatabase,
+  isSchema
+} from "./Machine.ts"
 
 type Outcome = ReturnType<AnyCommand["apply"]>
 
@@ -23,15 +30,16 @@ export const checked = (name: string, definition: AnyDefinition): AnyDefinition 
   const { allow, commands, initial, migrate, queries = {}, state, streams = {} } = definition
   const schema = Schema.isSchema(state) ? (state as PlainSchema) : undefined
   const structure = schema === undefined ? (state as Structure<unknown>) : undefined
-  const isOnDisk = structure?.onDisk !== undefined
   const checkedAllow = (tag: string, method: Pick<AnyCommand, "allow">) =>
-    method.allow && { allow: failingClosed(`the allow rule of ${tag}`, method.allow, isOnDisk) }
+    method.allow && { allow: failingClosed(`the allow rule of ${tag}`, method.allow, definition) }
   return {
     ...definition,
     ...(allow && {
       allow: {
-        operate: failingClosed(`allow.operate of ${name}`, allow.operate, isOnDisk),
-        ...(allow.session && { session: failingClosed(`allow.session of ${name}`, allow.session, isOnDisk) })
+        operate: failingClosed(`allow.operate of ${name}`, allow.operate, definition),
+        ...(allow.session && {
+          session: failingClosed(`allow.session of ${name}`, allow.session, definition)
+        })
       }
     }),
     commands: Record.map(commands, (command, tag) => ({ ...command, ...checkedAllow(tag, command) })),
@@ -215,7 +223,7 @@ type Rule<Args extends Array<unknown>> = (...args: Args) => boolean | AccessDeni
 const failingClosed = <Args extends Array<unknown>>(
   where: string,
   rule: Rule<Args>,
-  isOnDisk: boolean
+  definition: AnyDefinition
 ): Rule<Args> => {
   const decide = synchronous(where, rule)
   const deny = (detail: string) => new AccessDenied({ kind: "PermissionDenied", detail, isDefect: true })
@@ -227,7 +235,7 @@ const failingClosed = <Args extends Array<unknown>>(
         : deny(explain(`${where} returned`, verdict, "Return true, false or an AccessDenied"))
     } catch (cause) {
       if (cause instanceof AccessDenied) return cause
-      if (isShortage(cause) || (isOnDisk && !(cause instanceof CommandDefect))) throw cause
+      if (isShortage(cause) || (isDatabase(definition) && !(cause instanceof CommandDefect))) throw cause
       return LocalCause.attach(
         deny(`${where} failed: ${messageOf(cause)}`),
         cause instanceof CommandDefect ? cause.cause : cause

@@ -18,6 +18,7 @@ import type { Replica } from "../replica/Replica.ts"
 import { completeMeta, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import { describeHealth } from "../model/MachineHealth.ts"
 import * as PeerMessage from "../model/PeerMessage.ts"
+import * as Scheduler from "../schedule/Scheduler.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import * as ArchiveSource from "./ArchiveSource.ts"
 import type { Host } from "./Host.ts"
@@ -37,6 +38,7 @@ export interface Machines {
   readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
   /** The size of the newest snapshot, with the current size of a state on disk. */
   readonly sizeBytes: () => number
+  readonly timerLoopOf: (replica: Replica) => Scheduler.TimerLoop
   readonly makeSlowQueries: (readApplied: ReadingNode<SpecificReason>["readApplied"]) => FinishSlowQuery
   /** Forks the fibers that need a running Raft node. */
   readonly start: StateChecks.StateChecks["start"]
@@ -70,11 +72,11 @@ export const describeSnapshot = (node: Host, taken: Omit<ReplicasSnapshot, "chun
 export const make = Effect.fnUntraced(function* (
   node: Host,
   steps: MachineCalls.Steps = MachineCalls.makeSteps(node),
-  checkOptions: StateChecks.Options = {}
+  commit: Effect.Effect<void, StorageError> = Effect.void
 ) {
   const { replicas } = node
   const calls = yield* MachineCalls.make(node, steps)
-  const checks = yield* StateChecks.make(node, checkOptions)
+  const checks = yield* StateChecks.make(node, commit)
   const applier = MachineApplier.make(node, checks)
   const memory = Quotas.findMemory(
     node,
@@ -115,6 +117,7 @@ export const make = Effect.fnUntraced(function* (
       return Snapshotter.toStream({ meta: describeSnapshot(node, taken), chunks: taken.chunks })
     }),
     sizeBytes: node.snapshotBytes,
+    timerLoopOf: () => Scheduler.fireInMemory,
     // Only files can finish a query beside the event loop, so no other state throws `SlowQuery`.
     makeSlowQueries: () => Effect.die,
     start: checks.start

@@ -17,12 +17,8 @@ import { Kind } from "../model/EntryKinds.ts"
 
 export type StateChecks = Effect.Success<ReturnType<typeof make>>
 
-export interface Options extends Pick<ConsistencyCheck.Options, "database"> {
-  /** Saves the states that are in files, when the node stops. */
-  readonly commit?: Effect.Effect<void, StorageError> | undefined
-}
-
-export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.void, database }: Options) {
+/** `commit` saves the states that are in files when the node stops. */
+export const make = Effect.fnUntraced(function* (node: Host, commit: Effect.Effect<void, StorageError>) {
   const { applier, calls, lastScope, peers, replicas } = node
   const { fork } = node.supervisor
   const self = node.owner.nodeId
@@ -36,6 +32,8 @@ export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.v
     if (leader === self) Queue.offerUnsafe(requests, undefined)
     else if (leader !== null) peers.send(leader, encode({ _tag: "RequestCheck" }))
   }
+  const isDatabase = (name: string) =>
+    replicas.all.some(({ machine }) => machine.name === name && machine.isDatabase)
   const compareV8 = (others: ReadonlyArray<NodeId>) =>
     V8Version.findDifference(
       node.v8,
@@ -61,7 +59,7 @@ export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.v
     onOutvoted: (index) => node.archive.current?.onOutvoted(index),
     setDiverged: node.setDiverged,
     requestCheck,
-    database,
+    isDatabase,
     compareV8
   })
   yield* fork("consistencyCheck", consistencyCheck.run)
@@ -91,7 +89,7 @@ export const make = Effect.fnUntraced(function* (node: Host, { commit = Effect.v
         ...consistencyCheck,
         catchUp,
         compareV8,
-        database,
+        isDatabase,
         requestCheck,
         restoredIndex: applier.restoredIndex
       })

@@ -60,7 +60,8 @@ export const withLiveQueries =
   (bytes, onReady, maxItemBytes = Infinity) => {
     const { body, caller } = Envelope.parse(bytes)
     const request = RemoteStreams.request.decode(body)
-    const checkExact = (query: Uint8Array) => machine.api && host.checkExact(machine, "query", query)
+    const checkExact = (query: Uint8Array) =>
+      machine.isDatabase ? host.checkExact(machine, "query", query) : undefined
     if (request._tag === "QuerySet") {
       const set = openQuerySet(request.after, caller, onReady)
       return RemoteQuerySet.serve(set, { checkExact, maxItemBytes, onReady })

@@ -22,7 +22,7 @@ export interface OnDisk<State> {
    * before any migration. The node has locked `directory`; the names in it that begin with `state` belong to the state machine.
    */
   readonly open: (directory: string) => Effect.Effect<Files<State>, StorageError, Scope.Scope>
-  /** A state on disk has these instead of versions. Needs `evaluation`. Also used by a node that keeps the state in memory. */
+  /** A state on disk has these instead of versions. Also used by a node that keeps the state in memory. */
   readonly migrations?: Migrations<State> | undefined
   /**
    * The bytes that the data takes, which may differ between nodes. Must be fast. With it the state has a quota (see
@@ -49,15 +49,15 @@ export interface OnDisk<State> {
     readonly nowMillis: () => number
     observe(state: State, observer: Observer): void
   }
-  /** With it only the leader runs handlers, and the log gets what they wrote. */
+  /** Only the leader runs handlers, and the log gets what they wrote. A definition must have it; simulated files don't. */
   readonly evaluation?: Evaluation<State> | undefined
   /**
-   * The table for the node's timers, jobs and crons. Must be fast. Needs `evaluation`. Without it
+   * The table for the node's timers, jobs and crons. Must be fast. Without it
    * the schedule is part of each position, and is limited to 8 MiB.
    */
   schedule?(this: void, state: State): Table
   /**
-   * The idempotency keys of callers, as rows that handlers cannot see. Must be fast. Needs `evaluation`. Without it the keys are
+   * The idempotency keys of callers, as rows that handlers cannot see. Must be fast. Without it the keys are
    * part of each position, and have the small allowance of a machine in memory.
    */
   keys?(this: void, state: State): KeyStore

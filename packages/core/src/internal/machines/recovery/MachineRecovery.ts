@@ -125,8 +125,11 @@ export const recover = Effect.fnUntraced(function* (
       archive: MutableRef.make<ArchiveObserver | undefined>(undefined),
       lastScope
     }
-    const hasDatabase = machines.some(({ onDisk }) => onDisk !== undefined)
-    return { node, machines: hasDatabase ? yield* DatabaseHost.make(node, disk) : yield* Machines.make(node) }
+    const needsWrapper = machines.some(({ onDisk }) => onDisk !== undefined)
+    return {
+      node,
+      machines: needsWrapper ? yield* DatabaseHost.make(node, disk) : yield* Machines.make(node)
+    }
   })
   return { raftOptions, attach }
 })
@@ -184,7 +187,7 @@ const describeMachines = (
 
 /** Recorded digests guard against edited handlers, and no handler runs when the entries of a database are replayed. */
 const withoutDatabase = (recorded: RecordedDigests, machines: ReadonlyArray<Machine>): RecordedDigests => {
-  const database = machines.find(({ kind }) => kind === "Disk")?.name
+  const database = machines.find(({ isDatabase }) => isDatabase)?.name
   return { ...recorded, digests: recorded.digests.filter(({ machine }) => machine !== database) }
 }
 

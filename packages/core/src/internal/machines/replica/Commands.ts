@@ -106,7 +106,7 @@ export const make = (replica: CommandTarget, backend: StateBackend, planner: Pla
       timerId === undefined
         ? applyCommand(command, meta, decoded, "Refuse")
         : ScheduleRules.fire(schedule, timerId, meta, {
-            isEvaluated: machine.kind === "Disk",
+            isDatabase: machine.isDatabase,
             run: () => applyCommand(command, meta, decoded, "Allow")
           })
     if (key !== undefined || session !== undefined) {

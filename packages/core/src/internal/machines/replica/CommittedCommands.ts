@@ -66,7 +66,7 @@ export const from = (
           if (
             entry.index <= restored &&
             (entry.kind !== "Command" ||
-              machine.kind === "Disk" ||
+              machine.isDatabase ||
               Envelope.parse(entry.payload).key !== undefined)
           ) {
             if (commands.length > 0) return [commands, entry.index] as const

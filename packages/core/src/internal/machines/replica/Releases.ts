@@ -18,7 +18,7 @@ const labelAttribute = "releaseLabel"
 
 /** At most one machine of a node is on disk, so a node has at most one hash. */
 export const toAttributes = (machines: ReadonlyArray<Machine>, label: string | undefined): Attributes => {
-  const hash = machines.find(({ api }) => api !== undefined)?.api?.hash()
+  const hash = machines.find(({ isDatabase }) => isDatabase)?.api?.hash()
   return {
     ...(hash !== undefined && { [hashAttribute]: hash }),
     ...(label !== undefined && { [labelAttribute]: label })

@@ -65,7 +65,7 @@ export const make = (
 
 /** Times the migrations, snapshots and digests of a machine's replicas. The applier times the commands. */
 export const timed = (machine: Machine, timeAny: Timer): Machine => {
-  const cure = machine.kind === "Disk" ? moreCpuTime : smallerValues
+  const cure = machine.isDatabase ? moreCpuTime : smallerValues
   const time: Timer = (name, step) => timeAny(`${machine.name}: ${name}`, step, cure)
   return intercept(machine, ({ digest, restore, snapshot, upgrade }) => ({
     upgrade: (to, clock) =>

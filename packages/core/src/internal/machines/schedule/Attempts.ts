@@ -200,9 +200,9 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
   /** A failed timer is not checked before an upgrade, and may be retried after it. */
   const decode = ({ kind, payload }: Item): unknown => {
     if (kind === "Job") return Versions.decodeJob(machine, payload)
-    return machine.api === undefined
-      ? Versions.checkItem(machine, version(), false, payload)
-      : machine.command.decode(payload)
+    return machine.isDatabase
+      ? machine.command.decode(payload)
+      : Versions.checkItem(machine, version(), false, payload)
   }
 
   /**

@@ -146,7 +146,7 @@ export class Planner {
   private add(item: Item): void {
     const { key } = item
     const addedBytes = this.addedBytes + sizeOf(item) - (key === undefined ? 0 : this.bytesOfKey(key))
-    const hasQuota = this.machine.hasMemoryQuota || this.machine.scheduleRows !== undefined
+    const hasQuota = this.machine.hasMemoryQuota || this.machine.isDatabase
     if (!hasQuota && this.table.bytes + addedBytes > maxTableBytes)
       throw new QuotaExceeded({ resource: "schedule" })
     this.addedBytes = addedBytes

@@ -55,17 +55,17 @@ export const apply = (
   return item !== undefined && change(table, item, entry, meta)
 }
 
-/** Runs the command of a timer that is due. If it `isEvaluated`, what its handler has thrown is the same text on every node. */
+/** Runs the command of a timer that is due. In a database, what its handler has thrown is the same text on every node. */
 export const fire = (
   table: ScheduleTable,
   id: string,
   meta: ApplyMeta,
-  command: { readonly isEvaluated: boolean; readonly run: () => CommandResult | CommandFailed }
+  command: { readonly isDatabase: boolean; readonly run: () => CommandResult | CommandFailed }
 ): CommandResult | CommandFailed => {
   const item = table.get(id)!
   table.remove(item)
   const result = command.run()
-  const error = findThrown(result, command.isEvaluated)
+  const error = findThrown(result, command.isDatabase)
   if (error !== undefined)
     onTimerThrown(table, { ...item, attempts: item.attempts + 1, lastError: error }, meta)
   return result
@@ -161,10 +161,10 @@ const endAttempt = (item: Item, { attempt, error }: Entry<"AttemptFailed" | "Fai
  * An error that the command declares is an outcome like a success. The message of an exception in memory may depend on the
  * node's JavaScript engine, so it must not get into the table here: the leader sends its own in an `ErrorReported`.
  */
-const findThrown = (result: CommandResult | CommandFailed, isEvaluated: boolean): string | undefined => {
+const findThrown = (result: CommandResult | CommandFailed, isDatabase: boolean): string | undefined => {
   if (result instanceof CommandFailed) {
     if (result.isApplied) return undefined
-    return isEvaluated ? toLastError(result.detail) : `its handler threw at index ${result.index}`
+    return isDatabase ? toLastError(result.detail) : `its handler threw at index ${result.index}`
   }
   return result.isError && Predicate.isTagged(result.value, "RaftError")
     ? "its handler exceeded a quota"

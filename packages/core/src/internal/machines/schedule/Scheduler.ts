@@ -13,6 +13,7 @@ import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { CommandCost } from "../../raft/calls/CommandCost.ts"
@@ -25,7 +26,7 @@ import * as DueQueue from "./DueQueue.ts"
 import type { Group, Item } from "./Item.ts"
 import * as JobRunner from "./JobRunner.ts"
 import { toProposal } from "./ScheduleEntry.ts"
-import { countCrash, toLastError } from "./ScheduleRules.ts"
+import { toLastError } from "./ScheduleRules.ts"
 import { type Filter, matches, type ScheduleTable } from "./ScheduleTable.ts"
 import { CommandFailed } from "../../../RaftError.ts"
 
@@ -46,12 +47,37 @@ const batchSize = 128
 const handlerGraceMillis = 10_000
 const keepFailedMillis = 14 * 86_400_000
 
-const allAtOnce = { concurrency: "unbounded", discard: true } as const
+export const allAtOnce = { concurrency: "unbounded", discard: true } as const
+
+type ReportError = (item: Item, reason: CommandFailed) => Effect.Effect<void>
+
+/** Fires a machine's timers during one term. A database has its own loop (see `database/EvaluatedTimers.ts`). */
+export type TimerLoop = (timers: {
+  readonly leadership: Attempts.Leadership
+  readonly table: ScheduleTable
+  readonly queue: DueQueue.DueQueue
+  readonly attempts: Attempts.Attempts
+  readonly isolation: Attempts.Isolation
+  readonly runFork: SchedulingNode["runFork"]
+  readonly takeDue: Effect.Effect<ReadonlyArray<Item>>
+  readonly fire: (items: ReadonlyArray<Item>, reportError?: ReportError) => Effect.Effect<void>
+}) => Effect.Effect<void, never, Scope.Scope>
+
+/** Timers in memory run on every node when their entry is applied, so there is no attempt to record. */
+export const fireInMemory: TimerLoop = ({ attempts, fire, leadership, takeDue }) => {
+  const reportError: ReportError = ({ id }, { detail }) =>
+    attempts.proposeAsLeader(leadership.term, { _tag: "ErrorReported", id, error: toLastError(detail) })
+  return Effect.forever(
+    Effect.flatMap(takeDue, (items) => fire(items, reportError)),
+    { disableYield: true }
+  )
+}
 
 export const make = (
   node: SchedulingNode,
   replica: Attempts.ScheduledReplica,
-  isolation: Attempts.Isolation
+  isolation: Attempts.Isolation,
+  timerLoop: TimerLoop
 ) => {
   const { machine, schedule: table } = replica
   const attempts = Attempts.make(node, replica)
@@ -80,13 +106,13 @@ export const make = (
   }
 
   /** No handler takes such a job, so it waits among the commands until it is failed. */
-  const isUnknownJob = ({ name }: Group) => machine.api !== undefined && !machine.variants.job.has(name)
+  const isUnknownJob = ({ name }: Group) => machine.isDatabase && !machine.variants.job.has(name)
 
   /** Proposes the timers, and returns those that have not run to the queue. */
   const fire = Effect.fnUntraced(function* (
     queue: DueQueue.DueQueue,
     items: ReadonlyArray<Item>,
-    term: number
+    reportError?: ReportError
   ) {
     const entries = items.map(({ id, name, payload }) => {
       if (!costs.has(name)) costs.set(name, new CommandCost(`the timer ${name}`, true))
@@ -98,75 +124,11 @@ export const make = (
       if (Exit.isSuccess(outcome)) return
       const reason = Option.getOrUndefined(Exit.findErrorOption(outcome))
       if (!(reason instanceof CommandFailed)) isRefused = true
-      else if (machine.kind !== "Disk") {
-        const report = { id: items[position]!.id, error: toLastError(reason.detail) }
-        errorReports.push(attempts.proposeAsLeader(term, { _tag: "ErrorReported", ...report }))
-      }
+      else if (reportError !== undefined) errorReports.push(reportError(items[position]!, reason))
     })
     if (errorReports.length > 0) yield* Effect.all(errorReports, allAtOnce)
     if (isRefused) yield* Effect.sleep(Attempts.retryMillis)
     for (const item of items) queue.retry(item, 1)
-  })
-
-  /** Timers in memory run on every node when their entry is applied, so there is no attempt to record. */
-  const fireInMemory = (queue: DueQueue.DueQueue, { term }: Attempts.Leadership) =>
-    Effect.forever(
-      Effect.flatMap(attempts.takeFitting(queue, batchSize, term), (items) => fire(queue, items, term)),
-      { disableYield: true }
-    )
-
-  /** The timers of a state on disk run on the leader alone, and may crash it like a job. */
-  const fireEvaluated = Effect.fnUntraced(function* (
-    queue: DueQueue.DueQueue,
-    leadership: Attempts.Leadership
-  ) {
-    const { term } = leadership
-    /** The timers whose start was recorded in this term. */
-    const started = new Set<string>()
-    const waiting = new Set<string>()
-    // A handler is synchronous, so if this node lives to see its term end, no timer has crashed it.
-    const reportInterruption = (id: string) => attempts.report({ _tag: "AttemptInterrupted", id, term })
-    yield* Effect.addFinalizer(() =>
-      Effect.sync(() => node.runFork(Effect.forEach(started, reportInterruption, allAtOnce)))
-    )
-    const keepDue = (items: ReadonlyArray<Item>) =>
-      items.flatMap((item) => attempts.findDue(item, term) ?? [])
-    const start = (item: Item) => {
-      started.add(item.id)
-      return attempts.start(item, term)
-    }
-    /** Timers that may have crashed a leader wait for jobs, in a fiber of their own so that the other timers go on. */
-    const forkSuspects = (items: ReadonlyArray<Item>, isolate: Attempts.Isolation["together"]) => {
-      for (const { id } of items) waiting.add(id)
-      return Effect.gen(function* () {
-        yield* Effect.forEach(items, start, allAtOnce)
-        yield* fire(queue, keepDue(items), term)
-        for (const item of items) {
-          waiting.delete(item.id)
-          queue.retry(item, 1)
-        }
-      }).pipe(isolate, Effect.forkScoped)
-    }
-
-    let isFirst = true
-    const needsRecord = (item: Item) => Attempts.needsRecord(item, leadership, isFirst)
-    while (true) {
-      let items = yield* attempts.takeFitting(queue, batchSize, term)
-      if (items.some(needsRecord)) {
-        yield* attempts.awaitReports(items, leadership)
-        items = keepDue(items).filter(({ id }) => !waiting.has(id))
-        const unsuspected = items.filter((item) => countCrash(item, term).crashes === 0)
-        const alone = items.filter((item) => Attempts.mustRunAlone(item, term))
-        const together = items.filter((item) => !unsuspected.includes(item) && !alone.includes(item))
-        yield* Effect.forEach(unsuspected.filter(needsRecord), start, allAtOnce)
-        yield* fire(queue, keepDue(unsuspected), term)
-        // A job that runs alone would be failed for their next crash.
-        if (together.length > 0) yield* forkSuspects(together, isolation.together)
-        for (const item of alone)
-          yield* forkSuspects([item], (run) => isolation.alone(run, awaitRemoval(table, item)))
-      } else yield* fire(queue, items, term)
-      isFirst = false
-    }
   })
 
   const warnWithoutHandlers = Effect.gen(function* () {
@@ -199,7 +161,16 @@ export const make = (
       logMillis,
       (group) => group.kind === "Command" || isUnknownJob(group)
     )
-    return yield* (machine.kind === "Disk" ? fireEvaluated : fireInMemory)(queue, leadership)
+    return yield* timerLoop({
+      leadership,
+      table,
+      queue,
+      attempts,
+      isolation,
+      runFork: node.runFork,
+      takeDue: attempts.takeFitting(queue, batchSize, leadership.term),
+      fire: (items, reportError) => fire(queue, items, reportError)
+    })
   }, Effect.scoped)
 
   return {
@@ -233,14 +204,6 @@ const awaitItem = (table: ScheduleTable, filter: Filter) =>
     const added = Deferred.makeUnsafe<void>()
     const stop = table.onPut((item) => matches(item, filter) && Deferred.doneUnsafe(added, Effect.void))
     return Deferred.await(added).pipe(Effect.ensuring(Effect.sync(stop)), Effect.andThen(Effect.yieldNow))
-  })
-
-const awaitRemoval = (table: ScheduleTable, { id }: Item) =>
-  Effect.suspend(() => {
-    if (table.get(id) === undefined) return Effect.void
-    const removed = Deferred.makeUnsafe<void>()
-    const stop = table.onRemove((item) => item.id === id && Deferred.doneUnsafe(removed, Effect.void))
-    return Effect.ensuring(Deferred.await(removed), Effect.sync(stop))
   })
 
 /** Logs what is paused at the start of a term, and each change. */

@@ -57,7 +57,7 @@ const nameOf = ({ machine }: MachineService) => machine.name
 
 /** Another member's release may understand a call that this node does not. */
 const apisDiffer = ({ machine, node }: MachineService): boolean =>
-  machine.api !== undefined && node.releases.apisDiffer()
+  machine.isDatabase && node.releases.apisDiffer()
 
 const toMismatch = ({ machine, node }: MachineService, detail: string) =>
   fromReason(new ApiMismatch({ machine: machine.name, nodeId: node.owner.nodeId, detail }))

@@ -44,7 +44,7 @@ export const make = (machine: Machine, channel: Channel): Record<string, unknown
   for (const tag of Object.keys(withoutBuiltIns(commands))) methods[tag] = makeCommand(machine, channel, tag)
   for (const tag of Object.keys(withoutBuiltIns(queries))) methods[tag] = makeQuery(machine, channel, tag)
   for (const tag of Object.keys(streams)) methods[tag] = makeStream(machine, channel, tag)
-  if (machine.api !== undefined) methods[apisDifferKey] = () => channel.local?.().apisDiffer() === true
+  if (machine.isDatabase) methods[apisDifferKey] = () => channel.local?.().apisDiffer() === true
   return methods
 }
 

@@ -151,7 +151,7 @@ export const toRaftNode = (
     retryMigration: Effect.fnUntraced(function* (given) {
       const valid = yield* validate("retryMigration", { machine: given })
       const { machine, stateStatus } = yield* findReplica("retryMigration", valid.machine)
-      if (machine.migrations === undefined)
+      if (!machine.isDatabase)
         return yield* invalid("retryMigration", `${machine.name} has no migrations; expected a SQL machine`)
       yield* confirmLeadership
       if (stateStatus().migrations!.failed.length === 0) return false

@@ -60,10 +60,10 @@ export const checkMachines = Effect.fnUntraced(function* (machines: ReadonlyArra
         Object.assign(new InvalidOptions({ option: name, detail: messageOf(cause) }), { stack: "" })
     })
   }
-  const onDisk = machines.filter((machine) => machine.onDisk !== undefined).map(({ name }) => name)
-  if (onDisk.length > 1)
+  const databases = machines.filter((machine) => machine.isDatabase).map(({ name }) => name)
+  if (databases.length > 1)
     return yield* invalid(
-      `${onDisk.join(" and ")} keep their states on disk, but only one machine per node can. Put their tables into one machine`
+      `${databases.join(" and ")} keep their states on disk, but only one machine per node can. Put their tables into one machine`
     )
 })
 

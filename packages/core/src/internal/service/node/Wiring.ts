@@ -144,7 +144,10 @@ const start = Effect.fnUntraced(function* (
   }
   const isolation = Attempts.makeIsolation()
   const schedulers = new Map(
-    replicas.listed.map((replica) => [replica, Scheduler.make(running, replica, isolation)])
+    replicas.listed.map((replica) => [
+      replica,
+      Scheduler.make(running, replica, isolation, machines.timerLoopOf(replica))
+    ])
   )
 
   const forkFibers = Effect.gen(function* () {

@@ -47,7 +47,7 @@ export const make = (served: ServedClient, shared: SharedByQueries) => {
     const { body: query, caller: named } = Envelope.parse(bytes)
     const sender = ClientGuard.findSender(identity, named)
     if (sender === undefined) throw withoutStack(new Error(ClientGuard.onlyWebUsers))
-    const mismatch = machine.api && node.releases.checkExact(machine, "query", query)
+    const mismatch = machine.isDatabase ? node.releases.checkExact(machine, "query", query) : undefined
     if (mismatch !== undefined) throw mismatch
     return Requests.ask(machine, view, query, sender === identity ? caller : sender)
   }
