@@ -87,7 +87,8 @@ const start = Effect.fnUntraced(function* (
   const { replicas } = node
   const { applier, peers } = raft
   const { calls, checks, quotas } = machines
-  const { serve, ...reads } = yield* makeReads(node, machines, () => running)
+  const reads = yield* makeReads(node, machines, () => running)
+  const subscriptions = makeSubscriptions(node, () => running)
   const untilOutdated = Effect.mapError(
     Effect.raceFirst(node.supervisor.ended, raft.node.health.untilOutdated),
     fromReason
@@ -99,43 +100,71 @@ const start = Effect.fnUntraced(function* (
     isServing: () => isServing(node.health.current())
   }
   const running: RunningNode = {
-    ...node,
-    ...node.supervisor,
-    ...calls,
-    ...reads,
-    ...makeSubscriptions(node, () => running),
-    reachability: peers.reachability,
-    administration: Administration.make(raft, metrics, options.attributes, yield* Effect.context()),
-    transferOnShutdown: (exit) => TransferOnShutdown.run(raft, exit),
-    isVolatile: raft.node.store.isVolatile === true,
-    migrationGate: machines.gate,
-    quotaOf: (replica) => quotas.find((quota) => quota.replicas.includes(replica)),
-    schedulerOf: (replica) => schedulers.get(replica)!,
-    countRefusals: raft.calls.countRefusals,
-    appendedMillis: (index) => raft.node.proposals.appendedMillis(index),
-    status: raft.node.status,
+    owner: node.owner,
+    config: node.config,
+    state: node.state,
+    nextStatus: node.nextStatus,
+    nowMillis: node.nowMillis,
+    wallMillis: node.wallMillis,
+    health: node.health,
+    admission: node.admission,
+    releases: node.releases,
+    replicas: node.replicas,
+    confirmRead: node.calls.confirmRead,
+
+    fork: node.supervisor.fork,
+    runFork: node.supervisor.runFork,
+    stopped: node.supervisor.stopped,
+    ended: node.supervisor.ended,
+    failure: node.supervisor.failure,
     untilOutdated,
+
+    status: raft.node.status,
+    isVolatile: raft.node.store.isVolatile === true,
+    appendedMillis: (index) => raft.node.proposals.appendedMillis(index),
+    countRefusals: raft.calls.countRefusals,
+    hasHandedOver: raft.calls.hasHandedOver,
+    reachability: peers.reachability,
     clusterId: peers.handshakes.clusterId,
     attributesOf: peers.endpoint.attributesOf,
-    hasHandedOver: raft.calls.hasHandedOver,
-    confirmRead: node.calls.confirmRead,
+    administration: Administration.make(raft, metrics, options.attributes, yield* Effect.context()),
+    transferOnShutdown: (exit) => TransferOnShutdown.run(raft, exit),
     waiting: () => NodeMetrics.countWaiting(raft, calls.queued()),
-    backup: Effect.suspend(() =>
-      node.checked.isOpen()
-        ? machines.backup
-        : Effect.andThen(Effect.raceFirst(node.checked.await, untilOutdated), machines.backup)
-    ),
-    archive: machines.archive,
-    estimateStateBytes: machines.sizeBytes,
     appliedIndex: applier.appliedIndex,
+    restoredIndex: applier.restoredIndex,
     appliedBeyond: (index) =>
       Effect.suspend(() =>
         applier.appliedIndex() > index
           ? Effect.void
           : Effect.raceFirst(applier.appliedBeyond(index), untilOutdated)
       ),
-    restoredIndex: applier.restoredIndex,
-    tookEffect: machines.applier.tookEffect
+
+    check: calls.check,
+    propose: calls.propose,
+    proposeAll: calls.proposeAll,
+    forward: calls.forward,
+    migrationGate: machines.gate,
+    archive: machines.archive,
+    estimateStateBytes: machines.sizeBytes,
+    tookEffect: machines.applier.tookEffect,
+    quotaOf: (replica) => quotas.find((quota) => quota.replicas.includes(replica)),
+    schedulerOf: (replica) => schedulers.get(replica)!,
+    backup: Effect.suspend(() =>
+      node.checked.isOpen()
+        ? machines.backup
+        : Effect.andThen(Effect.raceFirst(node.checked.await, untilOutdated), machines.backup)
+    ),
+
+    readApplied: reads.readApplied,
+    readState: reads.readState,
+    readForCaller: reads.readForCaller,
+    areReadsQueued: reads.areReadsQueued,
+    finishSlowQuery: reads.finishSlowQuery,
+    timeRead: reads.timeRead,
+    awaitSubscriberTurn: reads.awaitSubscriberTurn,
+    afterCatchUp: subscriptions.afterCatchUp,
+    openQuerySet: subscriptions.openQuerySet,
+    subscribeTo: subscriptions.subscribeTo
   }
   for (const { machine, view } of replicas.listed) {
     const applied = view()
@@ -151,7 +180,7 @@ const start = Effect.fnUntraced(function* (
   )
 
   const forkFibers = Effect.gen(function* () {
-    yield* serve
+    yield* reads.serve
     for (const quota of quotas) yield* fork("quota", quota.run)
     yield* machines.start(catchUp(() => running))
     for (const [replica, scheduler] of schedulers) {
