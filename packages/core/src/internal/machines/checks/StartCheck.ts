@@ -123,37 +123,46 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
     return verdict === undefined ? [] : [{ ...verdict, index }]
   }
 
-  const checkPeers = Effect.fnUntraced(function* (peers: Peers) {
-    /** An earlier round would not cover all the entries that this node has missed. Unknown until it has tried to catch up. */
-    let missedIndex = Number.POSITIVE_INFINITY
-    const rounds = () => SubscriptionRef.getUnsafe(peers.rounds).filter(({ index }) => index > missedIndex)
-    const isComparing = () => peers.isComputing() || !rounds().every(isOver)
-    const hasAppliedEntry = () => replicas.clock.index > missedIndex && isComparing()
-    // A migration may take hours, and must not leave the restarted nodes unready for that long.
-    node.setCheckHeldUp(() => node.health.runningMigration() !== undefined && !hasAppliedEntry())
+  const roundsAfter = (peers: Peers, missedIndex: number) =>
+    SubscriptionRef.getUnsafe(peers.rounds).filter(({ index }) => index > missedIndex)
 
+  const isComparing = (peers: Peers, missedIndex: number) =>
+    peers.isComputing() || !roundsAfter(peers, missedIndex).every(isOver)
+
+  /** Tries to catch up, and returns the last index that this node may have missed while it was down. */
+  const findMissedIndex = Effect.fnUntraced(function* (peers: Peers) {
     while (!isOnlyVoter() && !(yield* Effect.isSuccess(peers.catchUp))) {
       // On a node that keeps lagging every read times out, but it tells how far the log was committed.
       if (node.reads.lastReadIndex !== undefined) break
       yield* Effect.sleep(config.heartbeatIntervalMillis)
     }
-    missedIndex = Math.max(replicas.clock.index, node.reads.lastReadIndex ?? 0)
+    return Math.max(replicas.clock.index, node.reads.lastReadIndex ?? 0)
+  })
+
+  /** Requests checks until a round after `missedIndex` has a verdict, or this node is the only voter. */
+  const awaitVerdict = Effect.fnUntraced(function* (peers: Peers, missedIndex: number) {
     const findVerdict = () =>
-      rounds()
+      roundsAfter(peers, missedIndex)
         .flatMap((round) => judge(round, peers))
         .at(0)
     // Each request costs every member a digest. The last one is not lost while its entry may be in this node's backlog.
     let backlogIndex = 0
     while (!isOnlyVoter() && findVerdict() === undefined) {
-      const isDue = replicas.clock.index >= backlogIndex && !isComparing()
+      const isDue = replicas.clock.index >= backlogIndex && !isComparing(peers, missedIndex)
       if (isDue) peers.requestCheck()
       const judged = until(peers.rounds, () => findVerdict() !== undefined)
       yield* Effect.timeoutOption(judged, config.electionTimeoutMillis)
       if (isDue) backlogIndex = node.health.leaderCommitIndex()
     }
-    const verdict = findVerdict()
-    const isOutvoted = verdict?.outvotedBy !== undefined
-    if (verdict === undefined || verdict.isSame) return
+    return findVerdict()
+  })
+
+  /** Fails with the error for a state that differs from the peers', unless the operator may accept it and has done so. */
+  const rejectDifference = Effect.fnUntraced(function* (
+    peers: Peers,
+    verdict: ReturnType<typeof judge>[number]
+  ) {
+    const isOutvoted = verdict.outvotedBy !== undefined
     const machine = verdict.machine!
     const others = verdict.outvotedBy ?? verdict.differing
     if (peers.isDatabase(machine))
@@ -168,6 +177,19 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
       isOutvoted,
       v8: peers.compareV8(others)
     })
+  })
+
+  /** Step 2. */
+  const checkPeers = Effect.fnUntraced(function* (peers: Peers) {
+    /** An earlier round would not cover all the entries that this node has missed. Unknown until it has tried to catch up. */
+    let missedIndex = Number.POSITIVE_INFINITY
+    const hasAppliedEntry = () => replicas.clock.index > missedIndex && isComparing(peers, missedIndex)
+    // A migration may take hours, and must not leave the restarted nodes unready for that long.
+    node.setCheckHeldUp(() => node.health.runningMigration() !== undefined && !hasAppliedEntry())
+
+    missedIndex = yield* findMissedIndex(peers)
+    const verdict = yield* awaitVerdict(peers, missedIndex)
+    if (verdict !== undefined && !verdict.isSame) yield* rejectDifference(peers, verdict)
   })
 
   return {
