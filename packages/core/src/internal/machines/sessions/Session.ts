@@ -27,7 +27,6 @@ import {
   OutcomeUnknown,
   Overloaded,
   RaftError,
-  type RaftErrorReason,
   SessionExpired,
   ShuttingDown,
   type SpecificReason,
@@ -41,7 +40,7 @@ import * as Monotonic from "../../../Monotonic.ts"
 import * as Refusals from "../../raft/trace/Refusals.ts"
 import { SendQueue } from "./SendQueue.ts"
 import { Sequences } from "./Sequences.ts"
-import type { Request, SessionAnswer, SessionBound } from "./SessionRecord.ts"
+import type { Request, SessionAnswer } from "./SessionRecord.ts"
 
 /** A channel to a node, which also carries the records of sessions. Its own `propose` uses none. */
 export interface NodeChannel extends Channel {
@@ -100,6 +99,13 @@ export const open = (channel: Records, { timeoutMillis = defaultTimeoutMillis }:
       return Effect.void
     }
 
+    const noteObstacle = (error: RaftError): RaftError => {
+      queue.obstacle = error
+      queue.migration = latestMigration(error, queue.migration)
+      return error
+    }
+
+    /** Fails only at the deadline, so its error is never retried. */
     const awaitCapacity = (sequence: number, deadline: Deadline): Effect.Effect<void, RaftError> =>
       deadline.limit(
         sequences.room(sequence),
@@ -137,14 +143,16 @@ export const open = (channel: Records, { timeoutMillis = defaultTimeoutMillis }:
             token: options?.token,
             command
           } as const
-          return Effect.catch(send(channel, record, deadline), (error) => {
-            queue.obstacle = error
-            queue.migration = latestMigration(error, queue.migration)
-            // The group never refuses the lowest command because of `maxSessionReplyBytes`, so the others can wait for it.
-            if (!isFull(error.reason, "maxSessionReplyBytes") || sequence === acknowledgedBelow)
-              return Effect.fail(error)
-            sequences.refused(sequence, acknowledgedBelow)
-            return attempt
+          return Effect.matchEffect(channel.proposeRecord(record, deadline), {
+            onFailure: (error) => Effect.fail(noteObstacle(error)),
+            onSuccess: (answer) => {
+              if (answer._tag === "Applied") return Effect.succeed(answer)
+              const error = noteObstacle(fromReason(toReason(answer, record)))
+              // The group always has room for the lowest command's reply, so the others can wait for that command.
+              if (answer._tag !== "Full" || sequence === acknowledgedBelow) return Effect.fail(error)
+              sequences.refused(sequence, acknowledgedBelow)
+              return attempt
+            }
           })
         })
         return Effect.onExit(
@@ -417,16 +425,11 @@ const shouldRetry = ({ reason }: RaftError): boolean =>
   reason._tag !== "NodeStopped" &&
   // A leader that cannot decode a command soon hands over to a release that can.
   (reason._tag !== "RolloutPending" || reason.cause._tag === "ApiMismatch") &&
-  reason._tag !== "SessionExpired" &&
-  // At `maxSessionReplies`, the command has already waited for room.
-  !isFull(reason, "maxSessionReplies")
+  reason._tag !== "SessionExpired"
 
 /** Whether the group's answer holds for earlier attempts too. It remembers that a command has failed. */
 const isFinal = ({ reason }: RaftError): boolean =>
   reason._tag === "StaleToken" || reason._tag === "CommandFailed"
-
-const isFull = (reason: RaftErrorReason, bound: SessionBound): boolean =>
-  reason._tag === "Overloaded" && reason.bound === bound
 
 const unknownOutcome = (error: RaftError): RaftError => {
   if (error.outcome === "unknown") return error

@@ -53,7 +53,6 @@ const slab = new ByteSlab()
 
 /** The limit that was reached, by its name in `RaftConfig`. */
 const SessionBound = Schema.Literals(["maxSessions", "maxSessionReplies", "maxSessionReplyBytes"])
-export type SessionBound = typeof SessionBound.Type
 
 /** The answer of the session table to a `Session` entry. It is the same on every node. */
 export const SessionAnswer = Schema.TaggedUnion({
