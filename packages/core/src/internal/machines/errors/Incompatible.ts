@@ -57,7 +57,7 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
       return withSteps(
         `The data needs version ${this.version} of ${this.machine}, but this binary begins with version ${this.firstVersion}`,
         "Start a binary that still has the earlier versions; the data is intact",
-        'Deploy this binary again when "effect-raft status" says that they are no longer needed'
+        'Deploy this binary again when "effect-raft status" says that they are not needed'
       )
     return withSteps(
       `The Schemas of version ${this.version} of ${this.machine} differ from the ones the data was stored with: ${this.detail}`,

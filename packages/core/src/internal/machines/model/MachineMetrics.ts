@@ -100,5 +100,5 @@ export const scheduleOverdueSeconds = Metric.gauge("raft_schedule_overdue_second
 
 export const failedItems = Metric.gauge("raft_failed_items", {
   description:
-    "Jobs and timers that have run out of attempts; kept until they are retried, cancelled or 14 days old"
+    "Jobs and timers that are marked as failed; kept until they are retried, cancelled or 14 days old"
 })

@@ -15,7 +15,7 @@ import type { StorageError } from "./RaftStorage.ts"
  * A stopping node interrupts the current call, but that does not cancel a promise. If your engine stays open for a later node, make its
  * writes `Effect.uninterruptible`. Otherwise that node may read the position before the last write has finished, and apply a command twice.
  *
- * After a crash or a power failure, the engine must reflect all calls up to some point, including at least those before the last `flush`. `install` is the only call that may be left half done.
+ * After a crash or a power failure, the engine must reflect all calls up to some point and none after it. That point must not be before the last `flush`. `install` is the only call that may be left half done.
  *
  * @category services
  * @since 0.1.0
@@ -37,7 +37,7 @@ export class OnDiskStateMachine extends Context.Service<
      * The effects and results must be the same on every node, however the commands are batched into calls. So each command must see
      * the effects of those before it in the list. Return a result even for an invalid command, because a failure would stop every node.
      *
-     * A call receives at most 512 commands, and the list ends early once their total size reaches 512 KiB. The commands share one buffer, so copy any part that you keep in memory. Don't modify a result after you have returned it.
+     * A call receives at most 512 commands, and the list ends early once their total size reaches 512 KiB. The commands are copies that share one buffer, so copy any part that you keep in memory. Don't modify a result after you have returned it.
      */
     readonly apply: (
       commands: ReadonlyArray<Uint8Array>,
