@@ -2,7 +2,7 @@
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { Authority } from "@effect-raft/test-certificates/Authority"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
+import { ReloadRequested } from "@effect-raft/transport-tcp/unstable"
 import { assert, it } from "@effect/vitest"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import * as Effect from "effect/Effect"
@@ -34,11 +34,7 @@ it.live("ends its streams and makes no further call when the server's authority 
   Effect.gen(function* () {
     const { options, own } = yield* start
     const reloads = yield* Queue.unbounded<void>()
-    const etcd = yield* Effect.provideService(
-      EtcdClient.make(options),
-      Tls.ReloadRequested,
-      Queue.take(reloads)
-    )
+    const etcd = yield* Effect.provideService(EtcdClient.make(options), ReloadRequested, Queue.take(reloads))
     const watches = yield* Nodes.watchStream(etcd)
     yield* watches.create({ key: Nodes.bytes("k") })
     const other = new Authority("other").issue(NodeFs.mkdtempSync(NodePath.join(own, "other-")), {

@@ -38,7 +38,7 @@ import * as Arguments from "./internal/Arguments.ts"
 import * as Errors from "./internal/Errors.ts"
 import { type Held, heldBy, keyOf, queueOf } from "./internal/LockQueue.ts"
 
-export { type Held, keyOf }
+export type { Held }
 
 /**
  * The options of a lock, and of an election.

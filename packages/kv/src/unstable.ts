@@ -1,5 +1,5 @@
 /**
- * The internals that `@effect-raft/etcd` needs to serve watches, and to import the data of an etcd cluster.
+ * The internals that `@effect-raft/etcd` needs to serve watches and locks, and to import the data of an etcd cluster.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *
@@ -7,4 +7,5 @@
  */
 export { passwordsBound } from "./internal/Errors.ts"
 export * as KvImport from "./internal/KvImport.ts"
+export { keyOf as lockKeyOf } from "./internal/LockQueue.ts"
 export * as LocalWatch from "./internal/watch/LocalWatch.ts"

@@ -29,8 +29,6 @@ import type { StopVerdict } from "./internal/autopilot/AutopilotServices.ts"
 
 export { Answer, api, Call, Member, Status } from "./internal/admin/Api.ts"
 export { EndpointsInvalid, RequestFailed } from "./internal/admin/Endpoint.ts"
-export { redactMachine } from "./internal/admin/Machines.ts"
-export { toMembers } from "./internal/admin/Members.ts"
 
 /**
  * An admin operation failed.

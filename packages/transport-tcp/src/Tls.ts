@@ -5,4 +5,4 @@
  *
  * @since 0.1.0
  */
-export { CredentialsInvalid, isLoopback, ReloadRequested, type TlsFiles } from "./internal/tls/Credentials.ts"
+export { CredentialsInvalid, isLoopback, type TlsFiles } from "./internal/tls/Credentials.ts"

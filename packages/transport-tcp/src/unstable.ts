@@ -16,6 +16,7 @@ export type { EndRequest, RequestQueue, WaitingRequest } from "./internal/reques
 export {
   checkServer,
   make as makeCredentials,
+  ReloadRequested,
   securityFields,
   tlsSchema
 } from "./internal/tls/Credentials.ts"

@@ -6,7 +6,7 @@ import {
   ReplicaStatus,
   toReadableJson
 } from "@effect-raft/core/unstable"
-import * as Admin from "@effect-raft/node/Admin"
+import { redactMachine } from "@effect-raft/node/unstable"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
@@ -133,7 +133,7 @@ export const make = Effect.fnUntraced(function* (nodeId: string, sources: Readon
       const { scheduled, ...measured } = latest.get(service) ?? unmeasured
       return {
         ...measured,
-        status: isRedacted ? Admin.redactMachine(status) : status,
+        status: isRedacted ? redactMachine(status) : status,
         isFull: service.replica.isFull(),
         commands,
         queries: listQueries(service),

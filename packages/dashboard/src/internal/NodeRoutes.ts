@@ -4,8 +4,7 @@
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { defaultGroup } from "@effect-raft/core/unstable"
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import * as Admin from "@effect-raft/node/Admin"
-import { pinned } from "@effect-raft/node/unstable"
+import { pinned, toMembers } from "@effect-raft/node/unstable"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -97,7 +96,7 @@ const sourcesOf = (
 ): Effect.Effect<ReadonlyArray<Hub.Source>, never, HttpClient> =>
   Effect.gen(function* () {
     const client = yield* ofOwnCluster(raft)
-    const members = Admin.toMembers(raft, ownUrl, yield* raft.status)
+    const members = toMembers(raft, ownUrl, yield* raft.status)
     return [
       { id: raft.nodeId, url: null, reports: own },
       ...members
@@ -139,7 +138,7 @@ const atLeader = (raft: RaftNode["Service"], { client, stopping, url: ownUrl }: 
     const isRead = Remote.isRead(request.method)
     const status = yield* raft.status
     const { leader } = status
-    const url = Admin.toMembers(raft, ownUrl, status).find(({ id }) => id === leader)?.http ?? null
+    const url = toMembers(raft, ownUrl, status).find(({ id }) => id === leader)?.http ?? null
     if (url === null) {
       return Remote.unreachable(
         leader === null

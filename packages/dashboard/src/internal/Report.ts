@@ -3,8 +3,8 @@
  */
 import { RaftMetrics } from "@effect-raft/core/unstable"
 import * as RaftNode from "@effect-raft/core/RaftNode"
-import * as Admin from "@effect-raft/node/Admin"
 import type * as NodeHttp from "@effect-raft/node/NodeHttp"
+import { redactMachine, toMembers } from "@effect-raft/node/unstable"
 import * as Effect from "effect/Effect"
 import type * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
@@ -47,7 +47,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
   Effect.gen(function* () {
     const status = yield* raft.status
     const log = yield* raft.log
-    const members = Admin.toMembers(raft, server.url, status)
+    const members = toMembers(raft, server.url, status)
     const release = status.releases?.find(({ nodeId }) => nodeId === status.nodeId)
     const metrics = (yield* server.metrics).filter(
       ({ attributes }) =>
@@ -74,7 +74,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
         terms: log.terms.map(({ firstIndex, term }) => [term, firstIndex] as const)
       },
       members: members.map(({ http, id, membership }) => ({ id, url: http, membership })),
-      machines: status.machines.map(Admin.redactMachine),
+      machines: status.machines.map(redactMachine),
       keys: server.hasRoute("GET", "/kv") ? keysIn(metrics) : null,
       writes: writesIn(metrics),
       sent: sent(),

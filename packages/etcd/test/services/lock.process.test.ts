@@ -1,3 +1,4 @@
+import { lockKeyOf } from "@effect-raft/kv/unstable"
 import { assert, it } from "@effect/vitest"
 import { Overloaded } from "@effect-raft/core/RaftError"
 import { Kv } from "@effect-raft/kv/Kv"
@@ -43,7 +44,7 @@ it.live("a lock is held by one caller at a time, also against the store's own lo
     yield* untilKeys(2)
     const released = yield* etcd.call("Unlock", { key: held.key })
     const next = yield* Fiber.join(waiter)
-    assert.strictEqual(text(next.key), Lock.keyOf("job", second))
+    assert.strictEqual(text(next.key), lockKeyOf("job", second))
     assert.isAtLeast(next.header!.revision, released.header!.revision)
   })
 )
@@ -95,7 +96,7 @@ it.live("a waiter whose read is refused in a rush keeps its place, and gets the 
     const waiter = yield* Effect.forkChild(LockService.acquire(rushed, "job", second, undefined))
     yield* refused.await
     yield* etcd.call("Unlock", { key: held.key })
-    assert.strictEqual((yield* Fiber.join(waiter)).own.key, Lock.keyOf("job", second))
+    assert.strictEqual((yield* Fiber.join(waiter)).own.key, lockKeyOf("job", second))
   })
 )
 

@@ -22,9 +22,6 @@ export interface Held {
 
 /**
  * The key that represents a lease in a lock's queue: `NAME/ID`, with the id in hexadecimal, as etcd's clients write it.
- *
- * @category functions
- * @since 0.1.0
  */
 export const keyOf = (name: string, lease: Lease.Id): string => `${name}/${Lease.formatId(lease)}`
 

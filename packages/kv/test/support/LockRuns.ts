@@ -26,6 +26,7 @@ import * as Lock from "../../src/Lock.ts"
 import { type KvCommand, KvMachine, type KvState } from "../../src/KvMachine.ts"
 import * as Txn from "../../src/Txn.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
+import { keyOf } from "../../src/internal/LockQueue.ts"
 
 const ttlMillis = 1000
 const programs = 3
@@ -185,7 +186,7 @@ const crash = (seen: Seen) =>
   Effect.gen(function* () {
     const kv = yield* Kv
     const lease = yield* kv.leases.grant(ttlMillis)
-    yield* kv.put(Lock.keyOf("lock", lease), new Uint8Array(), { lease })
+    yield* kv.put(keyOf("lock", lease), new Uint8Array(), { lease })
     seen.crashed += 1
   })
 

@@ -1,7 +1,7 @@
 /**
  * What SIGHUP does to a process of `NodeRaft.launch`. By Node's default it would end the process without a handover.
  */
-import * as Tls from "@effect-raft/transport-tcp/Tls"
+import { ReloadRequested } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import * as Latch from "effect/Latch"
@@ -27,6 +27,6 @@ export const reloadCertificates =
           scope,
           Effect.sync(() => process.off("SIGHUP", listener))
         )
-        return yield* Effect.updateService(program, Tls.ReloadRequested, Effect.raceFirst(hangUp.await))
+        return yield* Effect.updateService(program, ReloadRequested, Effect.raceFirst(hangUp.await))
       })
     )

@@ -5,7 +5,7 @@ import type { AddressInfo } from "node:net"
 import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
 import { Authority, type Wanted } from "@effect-raft/test-certificates/Authority"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
+import { ReloadRequested } from "@effect-raft/transport-tcp/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -35,7 +35,7 @@ const start = Effect.fnUntraced(function* (wanted: Wanted) {
   const files = authority.issue(directory, { name: "client", role: "operator" })
   const reloads = yield* Queue.unbounded<void>()
   const client = yield* Layer.build(NodeHttp.layerClient(files)).pipe(
-    Effect.provideService(Tls.ReloadRequested, Queue.take(reloads))
+    Effect.provideService(ReloadRequested, Queue.take(reloads))
   )
   const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`
   return { directory, files, get: Effect.provideContext(HttpClient.get(url), client), reloads, requests }

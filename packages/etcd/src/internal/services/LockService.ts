@@ -5,8 +5,8 @@
 import * as Key from "@effect-raft/kv/Key"
 import type { Entry, Kv } from "@effect-raft/kv/Kv"
 import type { KvError } from "@effect-raft/kv/KvError"
-import * as Lock from "@effect-raft/kv/Lock"
 import * as Txn from "@effect-raft/kv/Txn"
+import { lockKeyOf } from "@effect-raft/kv/unstable"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schedule from "effect/Schedule"
@@ -73,7 +73,7 @@ export const acquire = Effect.fnUntraced(function* (
 ) {
   // As in etcd, a caller without a lease gets one that nobody renews.
   const lease = given === 0n ? yield* kv.leases.grant("60 seconds") : given
-  const key = Lock.keyOf(name, lease)
+  const key = lockKeyOf(name, lease)
   const put = Txn.put(key, value ?? new Uint8Array(), { lease })
   const changesValue =
     value === undefined ? [] : [Txn.txn({ if: [Txn.compareValue(key, "!=", value)], then: [put] })]

@@ -6,9 +6,6 @@ const redactItem = (item: ScheduledItem | null) => item && { ...item, key: null,
 /**
  * The status of a state machine without the keys and last errors of its scheduled items and the error of a failed
  * upgrade or migration, which may contain the application's data.
- *
- * @category functions
- * @since 0.1.0
  */
 export const redactMachine = ({ schedule, ...machine }: MachineStatus): MachineStatus => ({
   ...machine,

@@ -8,9 +8,6 @@ import type { Administration } from "@effect-raft/core/RaftNode"
 
 /**
  * The members according to the status of a node, whose own URL is `url`. The other members' URLs come from their `http` attribute.
- *
- * @category functions
- * @since 0.1.0
  */
 export const toMembers = (
   node: Administration,

@@ -86,9 +86,6 @@ export interface Credentials {
 
 /**
  * Completes when the files should be reloaded immediately, such as at the next SIGHUP. It is run again after each read. Default: never.
- *
- * @category services
- * @since 0.1.0
  */
 export const ReloadRequested = Context.Reference<Effect.Effect<void>>(
   "@effect-raft/transport-tcp/ReloadRequested",
