@@ -25,7 +25,7 @@ const project = (
 
 const gate = [
   project("test", ["**/*.test.ts"], {
-    env: { TEST_SCALE: isShort ? "0.15" : `${scale}` },
+    env: isShort ? { TEST_SCALE: "0.15", TEST_SHORT: "true" } : {},
     exclude: [
       ...configDefaults.exclude,
       "packages/cli/bundle/**",

@@ -51,7 +51,7 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
     find: "if (needsTurn(computation) || needsTurn(permission)) wake(computation)\n    else if",
     replace: "if",
     unseen,
-    test: "core/test/machines/live/time-budget",
+    test: "core/test/machines/live/time-budget.slow",
     title: "ten searches take turns"
   },
   {
@@ -61,7 +61,7 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
     find: "lastSlow = member\n        throw cause",
     replace: "return",
     unseen,
-    test: "core/test/machines/live/time-budget",
+    test: "core/test/machines/live/time-budget.slow",
     title: "gets whole states under constant writes"
   }
 ]

@@ -3,7 +3,7 @@ import type { Bug } from "./Bug.ts"
 
 const simulation = {
   unseen: "the simulator has no pages; they have a simulation of their own",
-  test: "web/test/page/simulation",
+  test: "web/test/page/simulation.slow",
   title: "show only states that have existed"
 }
 

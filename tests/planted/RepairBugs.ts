@@ -31,6 +31,6 @@ export const repairBugs: ReadonlyArray<Bug> = [
     find: "contradictionChanged.openUnsafe()",
     replace: "contradictionChanged.closeUnsafe()",
     unseen: "the simulator rolls no volume back",
-    test: "core/test/raft/peers/rolled-back"
+    test: "core/test/raft/peers/rolled-back.slow"
   }
 ]

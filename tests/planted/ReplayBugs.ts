@@ -45,7 +45,7 @@ export const replayBugs: ReadonlyArray<Bug> = [
     find: "if (this.differsFrom()) throw this.toMismatch(finding)",
     replace: "",
     unseen,
-    test: "sqlite/test/sql/replay/engines",
+    test: "sqlite/test/sql/replay/engines.slow",
     title: "the entry is right even against a majority"
   }
 ]

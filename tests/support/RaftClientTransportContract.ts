@@ -122,8 +122,10 @@ const connect = Effect.fnUntraced(function* (
 const expect = (holds: boolean, detail: string) =>
   holds ? Effect.void : Effect.fail(new ContractViolation({ detail }))
 
-const expectSame = (found: unknown, wanted: unknown) =>
-  expect(show(found) === show(wanted), `${show(found)} instead of ${show(wanted)}`)
+const expectSame = (found: unknown, wanted: unknown) => {
+  const [foundText, wantedText] = [show(found), show(wanted)]
+  return expect(foundText === wantedText, `${foundText} instead of ${wantedText}`)
+}
 
 const show = (value: unknown): string =>
   JSON.stringify(value, (_key, part: unknown) =>
@@ -132,7 +134,7 @@ const show = (value: unknown): string =>
 
 const sumOf = (bytes: Uint8Array): number => {
   let sum = 7
-  for (const byte of bytes) sum = (Math.imul(sum, 31) + byte) | 0
+  for (let at = 0; at < bytes.length; at++) sum = (Math.imul(sum, 31) + bytes[at]!) | 0
   return sum
 }
 

@@ -20,3 +20,8 @@ export const sample = <A>(
   const stride = Math.max(1, Math.round(1 / scale))
   return cases.filter((item, at) => at % stride === 0 || at === cases.length - 1 || isBoundary(item))
 }
+
+/**
+ * Whether this run includes the files named `*.slow.test.ts`. Put `if (includesSlow)` before a heavy test that shares its setup with quick ones.
+ */
+export const includesSlow = process.env["TEST_SHORT"] === undefined

@@ -3,6 +3,7 @@ import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, it } from "@effect/vitest"
 import * as Key from "../src/Key.ts"
 import * as KeyRange from "../src/internal/store/KeyRange.ts"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 
 const rng = makeRng(1)
 // The borders of well-formed UTF-8, and the bytes of U+FFFD and of the byte order mark.
@@ -18,7 +19,7 @@ const part = () =>
 const random = (maxParts: number) => Buffer.concat(Array.from({ length: rng.below(maxParts + 1) }, part))
 
 it("any bytes have a string that returns them, and UTF-8 has its text", () => {
-  for (let round = 0; round < 10_000; round++) {
+  for (let round = 0; round < scaled(10_000); round++) {
     const original = Buffer.concat([random(5), part()])
     const key = Key.fromBytes(original)
     assert.isTrue(original.equals(Key.toBytes(key)), original.toString("hex"))
@@ -30,7 +31,7 @@ it("any bytes have a string that returns them, and UTF-8 has its text", () => {
 })
 
 it("order and prefixes are those of the bytes", () => {
-  for (let round = 0; round < 10_000; round++) {
+  for (let round = 0; round < scaled(10_000); round++) {
     const common = random(2)
     const [one, other] = [Buffer.concat([common, random(2)]), Buffer.concat([common, random(3)])]
     const [prefix, key] = [Key.fromBytes(one), Key.fromBytes(other)]
@@ -42,7 +43,7 @@ it("order and prefixes are those of the bytes", () => {
 
 it("a string is a key only if its bytes return it", () => {
   const units = ["a", "é", "\ud83d", "\ude00", "\udc7f", "\udc80", "\udca9", "\udcc3", "\udce0", "\udcf0"]
-  for (let round = 0; round < 10_000; round++) {
+  for (let round = 0; round < scaled(10_000); round++) {
     const text = Array.from({ length: 1 + rng.below(5) }, () => units[rng.below(units.length)]).join("")
     const isKey = Key.fromBytes(Key.toBytes(text)) === text
     assert.strictEqual(Key.validate(text) === undefined, isKey, JSON.stringify(text))

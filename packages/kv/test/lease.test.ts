@@ -11,6 +11,7 @@ import * as Lease from "../src/Lease.ts"
 import * as KvNodes from "./support/KvNodes.ts"
 import { because } from "../src/internal/Errors.ts"
 import * as LeaseHolder from "../src/internal/LeaseHolder.ts"
+import { includesSlow, scaled } from "../../../tools/vitest/Scale.ts"
 
 const value = new Uint8Array(1)
 
@@ -28,7 +29,7 @@ describe("a lease", () => {
       const scope = yield* Scope.make()
       const lease = yield* drive(Scope.provide(kv().lease("5 seconds"), scope))
       yield* drive(kv().put("a", value, { lease: lease.id }))
-      yield* advance("1 minute")
+      yield* advance(`${scaled(60, 12)} seconds`)
       assert.isTrue(yield* has("a"))
       yield* drive(Scope.close(scope, Exit.void))
       assert.isFalse(yield* has("a"))
@@ -50,29 +51,30 @@ describe("a lease", () => {
     })
   )
 
-  it.effect("is lost to a process without a connection before its keys are deleted", () =>
-    Effect.gen(function* () {
-      const cluster = yield* KvNodes.make("lease")
-      const { advance, drive, kv, network, nodeIds } = cluster
-      const leader = yield* cluster.awaitLeader()
-      const [own, other] = nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
-      const scope = yield* Scope.make()
-      const lease = yield* drive(Scope.provide(kv(own).lease("10 seconds"), scope))
-      yield* drive(kv(own).put("a", value, { lease: lease.id }))
-      const loss = yield* watchLoss(lease)
-      yield* advance("1 minute")
-      network.partition([[own], [leader, other]])
-      yield* advance("5 seconds")
-      assert.isUndefined(loss())
-      yield* advance("3100 millis")
-      assert.strictEqual(loss(), "LeaseLost")
-      assert.isTrue(yield* cluster.has("a", leader))
-      yield* advance("3 seconds")
-      assert.isFalse(yield* cluster.has("a", leader))
-      // It does not wait long for an answer.
-      yield* drive(Scope.close(scope, Exit.void), { within: "1100 millis" })
-    })
-  )
+  if (includesSlow)
+    it.effect("is lost to a process without a connection before its keys are deleted", () =>
+      Effect.gen(function* () {
+        const cluster = yield* KvNodes.make("lease")
+        const { advance, drive, kv, network, nodeIds } = cluster
+        const leader = yield* cluster.awaitLeader()
+        const [own, other] = nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
+        const scope = yield* Scope.make()
+        const lease = yield* drive(Scope.provide(kv(own).lease("10 seconds"), scope))
+        yield* drive(kv(own).put("a", value, { lease: lease.id }))
+        const loss = yield* watchLoss(lease)
+        yield* advance("1 minute")
+        network.partition([[own], [leader, other]])
+        yield* advance("5 seconds")
+        assert.isUndefined(loss())
+        yield* advance("3100 millis")
+        assert.strictEqual(loss(), "LeaseLost")
+        assert.isTrue(yield* cluster.has("a", leader))
+        yield* advance("3 seconds")
+        assert.isFalse(yield* cluster.has("a", leader))
+        // It does not wait long for an answer.
+        yield* drive(Scope.close(scope, Exit.void), { within: "1100 millis" })
+      })
+    )
 
   it.effect("whose grant waited for a leader longer than it lasts is not lost", () =>
     Effect.gen(function* () {
@@ -141,22 +143,23 @@ describe("a lease", () => {
     })
   )
 
-  it.effect("shows its remaining time and its keys", () =>
-    Effect.gen(function* () {
-      const { advance, drive, kv } = yield* KvNodes.make("lease")
-      const { get, grant, list } = kv().leases
-      const [one, other] = [yield* drive(grant("1 minute")), yield* drive(grant("1 hour"))]
-      yield* drive(kv().put("b", value, { lease: one }))
-      yield* drive(kv().put("a", value, { lease: one }))
-      yield* advance("20 seconds")
-      const { remainingMillis, ...status } = yield* drive(get(one))
-      assert.deepStrictEqual(status, { lease: one, ttlMillis: 60_000, keys: ["a", "b"] })
-      assert.approximately(remainingMillis, 40_000, 100)
-      assert.deepStrictEqual(yield* drive(list), [one, other])
-      yield* advance("41 seconds")
-      assert.deepStrictEqual(yield* drive(list), [other])
-    })
-  )
+  if (includesSlow)
+    it.effect("shows its remaining time and its keys", () =>
+      Effect.gen(function* () {
+        const { advance, drive, kv } = yield* KvNodes.make("lease")
+        const { get, grant, list } = kv().leases
+        const [one, other] = [yield* drive(grant("1 minute")), yield* drive(grant("1 hour"))]
+        yield* drive(kv().put("b", value, { lease: one }))
+        yield* drive(kv().put("a", value, { lease: one }))
+        yield* advance("20 seconds")
+        const { remainingMillis, ...status } = yield* drive(get(one))
+        assert.deepStrictEqual(status, { lease: one, ttlMillis: 60_000, keys: ["a", "b"] })
+        assert.approximately(remainingMillis, 40_000, 100)
+        assert.deepStrictEqual(yield* drive(list), [one, other])
+        yield* advance("41 seconds")
+        assert.deepStrictEqual(yield* drive(list), [other])
+      })
+    )
 
   it.effect("of less than a second, or that does not exist, is refused", () =>
     Effect.gen(function* () {

@@ -15,6 +15,7 @@ import { heldBy } from "../src/internal/LockQueue.ts"
 import * as Txn from "../src/Txn.ts"
 import * as KvNodes from "./support/KvNodes.ts"
 import { because } from "../src/internal/Errors.ts"
+import { includesSlow, scaled } from "../../../tools/vitest/Scale.ts"
 
 /** A cluster, and what happened to the holders of its locks. */
 const start = Effect.gen(function* () {
@@ -39,36 +40,37 @@ const start = Effect.gen(function* () {
 })
 
 describe("a lock", () => {
-  it.effect("is waited for as long as `wait` says, and a waiter that gives up leaves the queue", () =>
-    Effect.gen(function* () {
-      const { advance, events, note, run, task } = yield* start
-      yield* run(Lock.withLock("deploy", { value: "first" })(task("first", 10)))
-      yield* advance("1 second")
-      const onWait = (holder: string) => note(`waits for ${holder}`)
-      const hasty = yield* run(
-        Effect.flip(Lock.withLock("deploy", { wait: "5 seconds", onWait })(task("hasty", 1)))
-      )
-      yield* advance("1 second")
-      yield* run(Lock.withLock("deploy", { wait: "9 seconds" })(task("patient", 60)))
-      yield* advance("3 seconds")
-      assert.isUndefined(hasty.pollUnsafe())
-      yield* advance("70 seconds")
-      assert.deepInclude((yield* Fiber.join(hasty)).reason, { _tag: "LockBusy", holder: "first" })
-      assert.deepStrictEqual(events, [
-        "first begins",
-        "waits for first",
-        "first ends",
-        "patient begins",
-        "patient ends"
-      ])
-    })
-  )
+  if (includesSlow)
+    it.effect("is waited for as long as `wait` says, and a waiter that gives up leaves the queue", () =>
+      Effect.gen(function* () {
+        const { advance, events, note, run, task } = yield* start
+        yield* run(Lock.withLock("deploy", { value: "first" })(task("first", 10)))
+        yield* advance("1 second")
+        const onWait = (holder: string) => note(`waits for ${holder}`)
+        const hasty = yield* run(
+          Effect.flip(Lock.withLock("deploy", { wait: "5 seconds", onWait })(task("hasty", 1)))
+        )
+        yield* advance("1 second")
+        yield* run(Lock.withLock("deploy", { wait: "9 seconds" })(task("patient", 60)))
+        yield* advance("3 seconds")
+        assert.isUndefined(hasty.pollUnsafe())
+        yield* advance("70 seconds")
+        assert.deepInclude((yield* Fiber.join(hasty)).reason, { _tag: "LockBusy", holder: "first" })
+        assert.deepStrictEqual(events, [
+          "first begins",
+          "waits for first",
+          "first ends",
+          "patient begins",
+          "patient ends"
+        ])
+      })
+    )
 
   it.effect("is held by one process at a time, in the order in which they asked for it", () =>
     Effect.gen(function* () {
       const { advance, events, kv, nodeIds, run, task, tokens } = yield* start
       for (const nodeId of nodeIds) {
-        yield* run(Lock.withLock("deploy")(task(nodeId, 60)), nodeId)
+        yield* run(Lock.withLock("deploy")(task(nodeId, scaled(60))), nodeId)
         yield* advance("100 millis")
       }
       // It has another name.
@@ -76,7 +78,7 @@ describe("a lock", () => {
       yield* advance("500 millis")
       assert.deepStrictEqual(events.splice(0), ["n1 begins", "eu begins"])
       tokens.splice(1)
-      yield* advance("4 minutes")
+      yield* advance(`${4 * scaled(60)} seconds`)
       assert.deepStrictEqual(events, ["eu ends", "n1 ends", "n2 begins", "n2 ends", "n3 begins", "n3 ends"])
       assert.deepStrictEqual(
         tokens,
@@ -103,26 +105,27 @@ describe("a lock", () => {
     })
   )
 
-  it.effect("passes on when its holder is cut off, after the holder was interrupted", () =>
-    Effect.gen(function* () {
-      const cluster = yield* start
-      const { advance, events, network, nodeIds, run, task } = cluster
-      const leader = yield* cluster.awaitLeader()
-      const [holder, waiter] = nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
-      yield* run(Effect.exit(Lock.withLock("deploy")(task("holder", 600))), holder)
-      yield* advance("1 second")
-      yield* run(Lock.withLock("deploy")(task("waiter", 1)), waiter)
-      yield* advance("1 minute")
-      network.partition([[holder], [leader, waiter]])
-      yield* advance("1 minute")
-      assert.deepStrictEqual(events, [
-        "holder begins",
-        "holder is interrupted",
-        "waiter begins",
-        "waiter ends"
-      ])
-    })
-  )
+  if (includesSlow)
+    it.effect("passes on when its holder is cut off, after the holder was interrupted", () =>
+      Effect.gen(function* () {
+        const cluster = yield* start
+        const { advance, events, network, nodeIds, run, task } = cluster
+        const leader = yield* cluster.awaitLeader()
+        const [holder, waiter] = nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
+        yield* run(Effect.exit(Lock.withLock("deploy")(task("holder", 600))), holder)
+        yield* advance("1 second")
+        yield* run(Lock.withLock("deploy")(task("waiter", 1)), waiter)
+        yield* advance("1 minute")
+        network.partition([[holder], [leader, waiter]])
+        yield* advance("1 minute")
+        assert.deepStrictEqual(events, [
+          "holder begins",
+          "holder is interrupted",
+          "waiter begins",
+          "waiter ends"
+        ])
+      })
+    )
 
   it.effect("protects its data from a holder that was suspended and continues too late", () =>
     Effect.gen(function* () {
@@ -230,43 +233,44 @@ describe("a lock", () => {
   )
 })
 
-describe("an election", () => {
-  it.effect("has another leader when the first one is lost, and the first one tries again", () =>
-    Effect.gen(function* () {
-      const cluster = yield* start
-      const { advance, events, kv, note, run, task } = cluster
-      const leaders = Election.observe("cron").pipe(
-        Stream.runForEach((leader) =>
-          note(Option.match(leader, { onNone: () => "no leader", onSome: ({ value }) => `${value} leads` }))
+if (includesSlow)
+  describe("an election", () => {
+    it.effect("has another leader when the first one is lost, and the first one tries again", () =>
+      Effect.gen(function* () {
+        const cluster = yield* start
+        const { advance, events, kv, note, run, task } = cluster
+        const leaders = Election.observe("cron").pipe(
+          Stream.runForEach((leader) =>
+            note(Option.match(leader, { onNone: () => "no leader", onSome: ({ value }) => `${value} leads` }))
+          )
         )
-      )
-      const observer = yield* run(leaders)
-      yield* advance("1 second")
-      const programs = []
-      for (const name of ["a", "b"]) {
-        programs.push(yield* run(Election.runWhileLeader("cron", { value: name })(task(name, 30))))
+        const observer = yield* run(leaders)
         yield* advance("1 second")
-      }
-      const revoke = kv()
-        .entries({ prefix: "cron/" })
-        .pipe(
-          Stream.runHead,
-          Effect.flatMap((first) => kv().leases.revoke(Option.getOrThrow(first).lease!))
-        )
-      yield* cluster.drive(revoke)
-      yield* advance("20 seconds")
-      assert.deepStrictEqual(events.splice(0), [
-        "no leader",
-        "a leads",
-        "a begins",
-        "b leads",
-        "a is interrupted",
-        "b begins"
-      ])
-      yield* advance("1 minute")
-      assert.deepStrictEqual(events, ["b ends", "a leads", "a begins", "a ends", "no leader"])
-      yield* Fiber.awaitAll(programs)
-      yield* Fiber.interrupt(observer)
-    })
-  )
-})
+        const programs = []
+        for (const name of ["a", "b"]) {
+          programs.push(yield* run(Election.runWhileLeader("cron", { value: name })(task(name, 30))))
+          yield* advance("1 second")
+        }
+        const revoke = kv()
+          .entries({ prefix: "cron/" })
+          .pipe(
+            Stream.runHead,
+            Effect.flatMap((first) => kv().leases.revoke(Option.getOrThrow(first).lease!))
+          )
+        yield* cluster.drive(revoke)
+        yield* advance("20 seconds")
+        assert.deepStrictEqual(events.splice(0), [
+          "no leader",
+          "a leads",
+          "a begins",
+          "b leads",
+          "a is interrupted",
+          "b begins"
+        ])
+        yield* advance("1 minute")
+        assert.deepStrictEqual(events, ["b ends", "a leads", "a begins", "a ends", "no leader"])
+        yield* Fiber.awaitAll(programs)
+        yield* Fiber.interrupt(observer)
+      })
+    )
+  })

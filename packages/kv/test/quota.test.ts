@@ -8,6 +8,7 @@ import * as Logger from "effect/Logger"
 import { Kv } from "../src/Kv.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 import * as Fixture from "../../../tests/support/fixtures/KvFixture.ts"
+import { includesSlow } from "../../../tools/vitest/Scale.ts"
 
 const mebibyte = 1024 * 1024
 
@@ -68,21 +69,22 @@ it.effect("a node sets the quota of its own cluster, also if its store is a clie
   })
 )
 
-it.effect("each node warns once at 80% and at 95% of the quota, and when no key fits", () => {
-  const lines: Array<string> = []
-  return Effect.gen(function* () {
-    const { advance, propose, put, read } = yield* start
-    for (let key = 0; key < 12; key++) yield* Effect.andThen(put(`${key}`), advance("2 seconds"))
-    const percents = lines.flatMap(
-      (line) => /^The store uses (\d+)% of its quota of 1 MiB/.exec(line)?.[1] ?? []
-    )
-    assert.deepStrictEqual(percents, ["87", "87", "97", "97"])
-    const free = mebibyte - (yield* read((view) => view.usage().bytes))
-    yield* propose({ _tag: "Put", key: "a", value: new Uint8Array(free - 50) })
-    yield* advance("2 seconds")
-    assert.lengthOf(
-      lines.filter((line) => line.startsWith("The store is full")),
-      2
-    )
-  }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])))
-})
+if (includesSlow)
+  it.effect("each node warns once at 80% and at 95% of the quota, and when no key fits", () => {
+    const lines: Array<string> = []
+    return Effect.gen(function* () {
+      const { advance, propose, put, read } = yield* start
+      for (let key = 0; key < 12; key++) yield* Effect.andThen(put(`${key}`), advance("2 seconds"))
+      const percents = lines.flatMap(
+        (line) => /^The store uses (\d+)% of its quota of 1 MiB/.exec(line)?.[1] ?? []
+      )
+      assert.deepStrictEqual(percents, ["87", "87", "97", "97"])
+      const free = mebibyte - (yield* read((view) => view.usage().bytes))
+      yield* propose({ _tag: "Put", key: "a", value: new Uint8Array(free - 50) })
+      yield* advance("2 seconds")
+      assert.lengthOf(
+        lines.filter((line) => line.startsWith("The store is full")),
+        2
+      )
+    }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])))
+  })

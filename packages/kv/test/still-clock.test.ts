@@ -5,6 +5,7 @@ import { Context, Deferred, Effect, Exit, Layer, Logger, Scope } from "effect"
 import { Kv } from "../src/Kv.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 import * as Lock from "../src/Lock.ts"
+import { sample } from "../../../tools/vitest/Scale.ts"
 
 const members = { n1: "n1", n2: "n2", n3: "n3" }
 const memory = Layer.mergeAll(
@@ -51,8 +52,8 @@ const startAll = Effect.gen(function* () {
 
 const orders = ["0123", "3210", "1203", "1230", "0213", "2301"].map((order) => Array.from(order, Number))
 
-for (const concurrency of [1, 2, 4])
-  it.effect.each(orders.map((order) => ({ order })))(
+for (const concurrency of sample([1, 2, 4]))
+  it.effect.each(sample(orders).map((order) => ({ order })))(
     `three nodes and a client close in the order $order, ${concurrency} at a time`,
     ({ order }) =>
       Effect.flatMap(startAll, (all) => Effect.forEach(order, (at) => all[at]!.close, { concurrency })),

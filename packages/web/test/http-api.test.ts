@@ -8,6 +8,7 @@ import { assert, expect, it } from "@effect/vitest"
 import { Context, Effect, Fiber, Layer, Logger, Schema, Stream } from "effect"
 import { HttpEffect, HttpRouter, HttpServer } from "effect/http"
 import { HttpApi, HttpApiBuilder, HttpApiTest, OpenApi } from "effect/http-api"
+import { includesSlow } from "../../../tools/vitest/Scale.ts"
 
 class Taken extends Schema.TaggedError<Taken>()("Taken", {}) {}
 class Closed extends Schema.TaggedError<Closed>()("Closed", {}, { httpApiStatus: 423 }) {}
@@ -256,34 +257,35 @@ it.effect.each(["at", "remote"] as const)(
     })
 )
 
-it.effect.each(["at", "remote"] as const)(
-  "a live query continues after seconds without a leader, and fails if that lasts: %s",
-  (via) =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Names)
-      const leader = yield* cluster.awaitLeader()
-      const [follower = "", other = ""] = cluster.nodeIds.filter((id) => id !== leader)
-      const client = yield* makeClient(
-        via === "at" ? cluster.at(Names, follower) : cluster.remote(Names, follower)
-      )
-      const seen: Array<ReadonlyArray<string>> = []
-      const following = yield* (yield* cluster.drive(client["All.changes"]())).pipe(
-        Stream.runForEach((names) => Effect.sync(() => seen.push(names))),
-        Effect.flip,
-        Effect.forkChild
-      )
-      yield* cluster.kill(leader)
-      yield* cluster.isolate(other)
-      yield* cluster.advance("6 seconds")
-      yield* cluster.heal
-      yield* cluster.awaitLeader()
-      yield* cluster.drive(client.Add({ headers: {}, payload: { name: "ann" } }))
-      yield* cluster.until("the name arrives", () => seen.at(-1)?.length === 1)
+if (includesSlow)
+  it.effect.each(["at", "remote"] as const)(
+    "a live query continues after seconds without a leader, and fails if that lasts: %s",
+    (via) =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(Names)
+        const leader = yield* cluster.awaitLeader()
+        const [follower = "", other = ""] = cluster.nodeIds.filter((id) => id !== leader)
+        const client = yield* makeClient(
+          via === "at" ? cluster.at(Names, follower) : cluster.remote(Names, follower)
+        )
+        const seen: Array<ReadonlyArray<string>> = []
+        const following = yield* (yield* cluster.drive(client["All.changes"]())).pipe(
+          Stream.runForEach((names) => Effect.sync(() => seen.push(names))),
+          Effect.flip,
+          Effect.forkChild
+        )
+        yield* cluster.kill(leader)
+        yield* cluster.isolate(other)
+        yield* cluster.advance("6 seconds")
+        yield* cluster.heal
+        yield* cluster.awaitLeader()
+        yield* cluster.drive(client.Add({ headers: {}, payload: { name: "ann" } }))
+        yield* cluster.until("the name arrives", () => seen.at(-1)?.length === 1)
 
-      yield* cluster.isolate(follower)
-      assert.include(yield* cluster.drive(Fiber.join(following), { within: "1 minute" }), { status: 503 })
-    })
-)
+        yield* cluster.isolate(follower)
+        assert.include(yield* cluster.drive(Fiber.join(following), { within: "1 minute" }), { status: 503 })
+      })
+  )
 
 it("OpenAPI has the exposed methods with their parameters and statuses", () => {
   const { paths } = OpenApi.fromApi(Api)

@@ -1,6 +1,7 @@
 import { assert, it } from "vitest"
 import { makeRng, type Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as Patches from "../src/internal/Patches.ts"
+import { scaled } from "../../../tools/vitest/Scale.ts"
 
 /** What a socket gets for `after` if it has `before`, and what its page makes of that. */
 const send = (before: unknown, after: unknown) => {
@@ -67,7 +68,7 @@ const mutate = (rng: Rng, json: unknown): unknown => {
 it("a page gets exactly the new answer, whatever has changed", () => {
   const rng = makeRng("patches")
   let patches = 0
-  for (let round = 0; round < 2_000; round++) {
+  for (let round = 0; round < scaled(2_000); round++) {
     const before = draw(rng, 3)
     const [unchanged, after] = [JSON.stringify(before), mutate(rng, before)]
     const { received, text } = send(before, after)
@@ -75,5 +76,5 @@ it("a page gets exactly the new answer, whatever has changed", () => {
     assert.equal(JSON.stringify(before), unchanged)
     if (text.startsWith('"patch"')) patches++
   }
-  assert.isAbove(patches, 500)
+  assert.isAbove(patches, scaled(500))
 })

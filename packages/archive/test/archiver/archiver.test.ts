@@ -9,6 +9,7 @@ import * as Keys from "../../src/internal/Keys.ts"
 import * as Segment from "../../src/internal/Segment.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
 import { Chain, intercept, layer, listHistories, unavailable } from "../support/Archiving.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const silent = Effect.provideService(Logger.CurrentLoggers, new Set<never>())
 const compacting = { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
@@ -71,22 +72,23 @@ describe("the archiver", () => {
     })
   )
 
-  it.effect("writes nothing in an idle hour, although a session is kept alive", () =>
-    Effect.gen(function* () {
-      const { cluster, leader, requests, write } = yield* start(
-        {},
-        { heartbeatInterval: "2 seconds", electionTimeout: "10 seconds" }
-      )
-      const index = yield* write()
-      yield* cluster.advance("10 seconds")
-      requests.length = 0
-      yield* cluster.advance("1 hour")
-      expect((yield* cluster.node(leader).status).appliedIndex).toBeGreaterThan(index)
-      expect(requests.filter((name) => !name.startsWith("list "))).toEqual([])
-      // Each minute has two listings by the leader and one by each node. Two more are for the retention.
-      expect(requests.length).toBeLessThanOrEqual(302)
-    })
-  )
+  if (includesSlow)
+    it.effect("writes nothing in an idle hour, although a session is kept alive", () =>
+      Effect.gen(function* () {
+        const { cluster, leader, requests, write } = yield* start(
+          {},
+          { heartbeatInterval: "2 seconds", electionTimeout: "10 seconds" }
+        )
+        const index = yield* write()
+        yield* cluster.advance("10 seconds")
+        requests.length = 0
+        yield* cluster.advance("1 hour")
+        expect((yield* cluster.node(leader).status).appliedIndex).toBeGreaterThan(index)
+        expect(requests.filter((name) => !name.startsWith("list "))).toEqual([])
+        // Each minute has two listings by the leader and one by each node. Two more are for the retention.
+        expect(requests.length).toBeLessThanOrEqual(302)
+      })
+    )
 
   it.effect("continues under a new leader where the archive ends, also with entries that are compacted", () =>
     Effect.gen(function* () {
@@ -135,36 +137,37 @@ describe("the archiver", () => {
     })
   )
 
-  it.effect(
-    "holds up no write while the store hangs, reports the lag, and continues with a backup after a gap",
-    () =>
-      Effect.gen(function* () {
-        const { cluster, ends, faults, leader, status, write } = yield* start(
-          { bufferBytes: 2000 },
-          compacting
-        )
-        const before = yield* write()
-        yield* cluster.advance("1 second")
-        faults.now = Effect.never
-        const index = yield* write(30)
-        yield* cluster.advance("30 seconds")
-        const { lagMillis, problem } = yield* status
-        expect(lagMillis).toBeGreaterThanOrEqual(30_000)
-        expect(problem).toMatch(/^it cannot/)
-        const metrics = (yield* Metric.snapshot).filter(
-          ({ attributes, id }) => id.startsWith("raft_archive") && attributes?.["node"] === leader
-        )
-        expect(metrics.map(({ state }) => state)).toEqual([
-          { value: lagMillis! / 1000 },
-          { value: 1 },
-          { value: 0 }
-        ])
-        faults.now = undefined
-        yield* cluster.advance("25 seconds")
-        expect(yield* ends).toEqual([before, expect.toSatisfy((last) => last >= index)])
-        expect(yield* status).toEqual({ lagMillis: 0, problem: null })
-      })
-  )
+  if (includesSlow)
+    it.effect(
+      "holds up no write while the store hangs, reports the lag, and continues with a backup after a gap",
+      () =>
+        Effect.gen(function* () {
+          const { cluster, ends, faults, leader, status, write } = yield* start(
+            { bufferBytes: 2000 },
+            compacting
+          )
+          const before = yield* write()
+          yield* cluster.advance("1 second")
+          faults.now = Effect.never
+          const index = yield* write(30)
+          yield* cluster.advance("30 seconds")
+          const { lagMillis, problem } = yield* status
+          expect(lagMillis).toBeGreaterThanOrEqual(30_000)
+          expect(problem).toMatch(/^it cannot/)
+          const metrics = (yield* Metric.snapshot).filter(
+            ({ attributes, id }) => id.startsWith("raft_archive") && attributes?.["node"] === leader
+          )
+          expect(metrics.map(({ state }) => state)).toEqual([
+            { value: lagMillis! / 1000 },
+            { value: 1 },
+            { value: 0 }
+          ])
+          faults.now = undefined
+          yield* cluster.advance("25 seconds")
+          expect(yield* ends).toEqual([before, expect.toSatisfy((last) => last >= index)])
+          expect(yield* status).toEqual({ lagMillis: 0, problem: null })
+        })
+    )
 
   it.effect("has a write whose caller closes the archive as soon as it gets the reply", () =>
     Effect.gen(function* () {
@@ -240,43 +243,46 @@ describe("the archiver", () => {
     })
   )
 
-  it.effect("deletes what the retention does not need, but nothing of another history", () =>
-    Effect.gen(function* () {
-      const { cluster, history, store, write } = yield* start({
-        retention: "8 seconds",
-        backupAfterSegments: 2
+  if (includesSlow)
+    it.effect("deletes what the retention does not need, but nothing of another history", () =>
+      Effect.gen(function* () {
+        const { cluster, history, store, write } = yield* start({
+          retention: "8 seconds",
+          backupAfterSegments: 2
+        })
+        yield* store.put(
+          Keys.toBackupKey("z-other", { lastIndex: 1, lastMillis: 0, lastHash: Keys.unknownHash }),
+          Stream.empty
+        )
+        for (let second = 0; second < 30; second++)
+          yield* Effect.andThen(write(), cluster.advance("1 second"))
+        const [range, ...others] = Catalog.findRanges(yield* history)
+        const ageMillis = (yield* Clock.currentTimeMillis) - range!.firstMillis
+        expect(others).toEqual([])
+        expect(ageMillis).toBeGreaterThanOrEqual(10_000)
+        expect(ageMillis).toBeLessThan(16_000)
+        expect((yield* history).segments[0]!.lastIndex).toBeGreaterThan(range!.firstIndex)
+        expect(yield* store.list("z-other")).toHaveLength(1)
       })
-      yield* store.put(
-        Keys.toBackupKey("z-other", { lastIndex: 1, lastMillis: 0, lastHash: Keys.unknownHash }),
-        Stream.empty
-      )
-      for (let second = 0; second < 30; second++) yield* Effect.andThen(write(), cluster.advance("1 second"))
-      const [range, ...others] = Catalog.findRanges(yield* history)
-      const ageMillis = (yield* Clock.currentTimeMillis) - range!.firstMillis
-      expect(others).toEqual([])
-      expect(ageMillis).toBeGreaterThanOrEqual(10_000)
-      expect(ageMillis).toBeLessThan(16_000)
-      expect((yield* history).segments[0]!.lastIndex).toBeGreaterThan(range!.firstIndex)
-      expect(yield* store.list("z-other")).toHaveLength(1)
-    })
-  )
+    )
 
-  it.effect.each([
-    [0, "1 minute"],
-    [1, "3 seconds"]
-  ] as const)("takes a new backup when the archive was emptied, after %j", ([writes, within]) =>
-    Effect.gen(function* () {
-      const { cluster, history, leader, store, write } = yield* start()
-      yield* Effect.andThen(write(), cluster.advance("20 seconds"))
-      for (const { key } of yield* store.list("")) yield* store.delete(key)
-      yield* Effect.andThen(write(writes), cluster.advance(within))
-      expect((yield* history).backups).toHaveLength(1)
+  if (includesSlow)
+    it.effect.each([
+      [0, "1 minute"],
+      [1, "3 seconds"]
+    ] as const)("takes a new backup when the archive was emptied, after %j", ([writes, within]) =>
+      Effect.gen(function* () {
+        const { cluster, history, leader, store, write } = yield* start()
+        yield* Effect.andThen(write(), cluster.advance("20 seconds"))
+        for (const { key } of yield* store.list("")) yield* store.delete(key)
+        yield* Effect.andThen(write(writes), cluster.advance(within))
+        expect((yield* history).backups).toHaveLength(1)
 
-      const follower = cluster.nodeIds.find((id) => id !== leader)!
-      yield* Effect.andThen(cluster.restart(follower), cluster.advance("10 seconds"))
-      expect((yield* cluster.node(follower).status).archive!.problem).toBeNull()
-    })
-  )
+        const follower = cluster.nodeIds.find((id) => id !== leader)!
+        yield* Effect.andThen(cluster.restart(follower), cluster.advance("10 seconds"))
+        expect((yield* cluster.node(follower).status).archive!.problem).toBeNull()
+      })
+    )
 
   it.effect.each([0, 1])("takes a new backup when segment %i of two has disappeared", (lost) =>
     Effect.gen(function* () {

@@ -4,6 +4,7 @@ import { Clock, Effect } from "effect"
 import * as Archive from "../../src/Archive.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
 import { Chain, layer, layerDigest, logTo } from "../support/Archiving.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const start = Effect.gen(function* () {
   const store = yield* ObjectStore.makeMemory
@@ -38,29 +39,30 @@ const start = Effect.gen(function* () {
   return { cluster, findWarning, offset, write }
 })
 
-it.effect(
-  "after a start with a clock that was ahead, an export warns at the affected times and names the index",
-  () =>
-    Effect.gen(function* () {
-      const { cluster, findWarning, offset, write } = yield* start
-      const before = yield* Effect.tap(write, write)
-      yield* cluster.stop("n1")
-      offset.millis = 60_000
-      yield* cluster.start("n1")
-      const uncorrected = yield* Effect.tap(write, write)
-      offset.millis = 0
-      const corrected = yield* Effect.tap(write, write)
-      yield* cluster.advance("3 minutes")
-      const caughtUp = yield* Effect.tap(write, write)
+if (includesSlow)
+  it.effect(
+    "after a start with a clock that was ahead, an export warns at the affected times and names the index",
+    () =>
+      Effect.gen(function* () {
+        const { cluster, findWarning, offset, write } = yield* start
+        const before = yield* Effect.tap(write, write)
+        yield* cluster.stop("n1")
+        offset.millis = 60_000
+        yield* cluster.start("n1")
+        const uncorrected = yield* Effect.tap(write, write)
+        offset.millis = 0
+        const corrected = yield* Effect.tap(write, write)
+        yield* cluster.advance("3 minutes")
+        const caughtUp = yield* Effect.tap(write, write)
 
-      expect(yield* findWarning(before.millis)).toBe("")
-      expect(yield* findWarning(uncorrected.millis)).toContain("ahead of the clock")
-      expect(yield* findWarning(corrected.millis)).toMatch(
-        new RegExp(`an older state.* index ${corrected.index},`)
-      )
-      expect(yield* findWarning(caughtUp.millis)).toBe("")
-    })
-)
+        expect(yield* findWarning(before.millis)).toBe("")
+        expect(yield* findWarning(uncorrected.millis)).toContain("ahead of the clock")
+        expect(yield* findWarning(corrected.millis)).toMatch(
+          new RegExp(`an older state.* index ${corrected.index},`)
+        )
+        expect(yield* findWarning(caughtUp.millis)).toBe("")
+      })
+  )
 
 it.effect("after the clock has jumped forward, an export warns that it may have later writes", () =>
   Effect.gen(function* () {

@@ -85,7 +85,7 @@ it.effect("a store without its parent directory or a valid region opens, but is 
     const { directory } = yield* openDirectory
     for (const url of [`file:${directory}/share/archive`, "s3://bucket?region=no region"]) {
       const store = yield* ObjectStore.open(url)
-      expect((yield* Effect.flip(store.list(""))).message).toMatch(/Remount its share|valid region/)
+      expect((yield* Effect.flip(store.list(""))).message).toMatch(/Mount its share|valid region/)
     }
   })
 )

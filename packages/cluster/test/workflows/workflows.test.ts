@@ -13,6 +13,7 @@ import * as Workflow from "effect/workflow/Workflow"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import type * as RaftMessageStorage from "../../src/internal/storage/RaftMessageStorage.ts"
 import * as VirtualRunner from "../support/VirtualRunner.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const definition = {
   payload: { id: Schema.String },
@@ -67,43 +68,45 @@ const drive = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
   })
 
 describe("a workflow", () => {
-  it.effect("continues when its sleep ends, although its runner polls only every minute", () =>
-    Effect.gen(function* () {
-      steps = []
-      // The runner needs its shards first.
-      yield* drive(Effect.sleep("5 seconds"))
-      assert.strictEqual(yield* drive(Trip.execute({ id: "1" })), "child 1")
-      assert.deepStrictEqual(
-        steps.map(([name]) => name),
-        ["first", "child", "second"]
-      )
-      const sleptMillis = steps[2]![1] - steps[1]![1]
-      assert.isAtLeast(sleptMillis, 63_000)
-      // Hashes are made in other threads, while the time of the test passes.
-      assert.isBelow(sleptMillis, 100_000)
+  if (includesSlow)
+    it.effect("continues when its sleep ends, although its runner polls only every minute", () =>
+      Effect.gen(function* () {
+        steps = []
+        // The runner needs its shards first.
+        yield* drive(Effect.sleep("5 seconds"))
+        assert.strictEqual(yield* drive(Trip.execute({ id: "1" })), "child 1")
+        assert.deepStrictEqual(
+          steps.map(([name]) => name),
+          ["first", "child", "second"]
+        )
+        const sleptMillis = steps[2]![1] - steps[1]![1]
+        assert.isAtLeast(sleptMillis, 63_000)
+        // Hashes are made in other threads, while the time of the test passes.
+        assert.isBelow(sleptMillis, 100_000)
 
-      const cluster = yield* ClusterMachine
-      const executionId = yield* Child.executionId({ id: "1" })
-      const runs = yield* cluster.RequestsOfEntity({
-        entityType: "Workflow/Child",
-        entityId: executionId,
-        tag: "run"
-      })
-      const parent = yield* cluster.RequestWithKey({ primaryKey: runs[0]!.parent! })
-      assert.isNotNull(parent, "the result of the child is kept for its parent")
-    }).pipe(Effect.provide(layerWith({})))
-  )
+        const cluster = yield* ClusterMachine
+        const executionId = yield* Child.executionId({ id: "1" })
+        const runs = yield* cluster.RequestsOfEntity({
+          entityType: "Workflow/Child",
+          entityId: executionId,
+          tag: "run"
+        })
+        const parent = yield* cluster.RequestWithKey({ primaryKey: runs[0]!.parent! })
+        assert.isNotNull(parent, "the result of the child is kept for its parent")
+      }).pipe(Effect.provide(layerWith({})))
+    )
 
-  it.effect("runs once although finished workflows are kept for no time, and its caller asks again", () =>
-    Effect.gen(function* () {
-      steps = []
-      yield* drive(Trip.execute({ id: "1" }))
-      assert.deepStrictEqual(
-        steps.map(([name]) => name),
-        ["first", "child", "second"]
-      )
-    }).pipe(Effect.provide(layerWith({ keepFinished: 0 })))
-  )
+  if (includesSlow)
+    it.effect("runs once although finished workflows are kept for no time, and its caller asks again", () =>
+      Effect.gen(function* () {
+        steps = []
+        yield* drive(Trip.execute({ id: "1" }))
+        assert.deepStrictEqual(
+          steps.map(([name]) => name),
+          ["first", "child", "second"]
+        )
+      }).pipe(Effect.provide(layerWith({ keepFinished: 0 })))
+    )
 
   it.effect("continues when its sleep ends before the log has answered that it sleeps", () => {
     let isLate = true

@@ -23,6 +23,7 @@ import * as CallerId from "../../src/internal/auth/CallerId.ts"
 import * as FakeRaft from "../support/FakeRaft.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 import * as VirtualNodes from "../support/VirtualNodes.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const value = new Uint8Array(1)
 const ann: Caller.Caller = { kind: "client", id: "ann" }
@@ -211,35 +212,36 @@ describe("management", () => {
     )
   )
 
-  it.effect("a token ends an hour after its last use, and with its password; a watch only with that", () =>
-    onOneNode(
-      Effect.fnUntraced(function* ({ authenticate, identify, kvFor, users }) {
-        yield* users.changePassword("ann", "first")
-        yield* expectAll("InvalidCredentials", [authenticate("ann", "wrong"), authenticate("root", "")])
-        const token = yield* authenticate("ann", "first")
-        const caller = yield* identify({ token, certificateName: "root" })
-        assert.strictEqual(CallerId.parse(caller.id!).name, "ann")
-        const asRoot = token.replace(/^[^.]*/, Buffer.from("root").toString("base64url"))
-        const longer = token.replace(/\.\d/, ".9")
-        yield* expectAll(
-          "InvalidCredentials",
-          [asRoot, longer, "", "..."].map((forged) => identify({ token: forged }))
-        )
-        const watch = yield* Effect.forkChild(outcomeOf(Stream.runDrain(kvFor(caller).watch("r/a"))))
-        for (const hours of [1, 2]) {
-          yield* TestClock.setTime(hours * (3_600_000 - 1))
-          yield* expectAll("ok", [identify({ token })])
-        }
-        yield* TestClock.adjust("1 hour")
-        yield* expectAll("InvalidCredentials", [identify({ token })])
-        assert.isUndefined(watch.pollUnsafe())
-        const next = yield* authenticate("ann", "first")
-        yield* users.changePassword("ann", "first")
-        yield* expectAll("InvalidCredentials", [identify({ token: next }), kvFor(caller).put("w/a", value)])
-        assert.strictEqual(yield* Fiber.join(watch), "InvalidCredentials")
-      })
+  if (includesSlow)
+    it.effect("a token ends an hour after its last use, and with its password; a watch only with that", () =>
+      onOneNode(
+        Effect.fnUntraced(function* ({ authenticate, identify, kvFor, users }) {
+          yield* users.changePassword("ann", "first")
+          yield* expectAll("InvalidCredentials", [authenticate("ann", "wrong"), authenticate("root", "")])
+          const token = yield* authenticate("ann", "first")
+          const caller = yield* identify({ token, certificateName: "root" })
+          assert.strictEqual(CallerId.parse(caller.id!).name, "ann")
+          const asRoot = token.replace(/^[^.]*/, Buffer.from("root").toString("base64url"))
+          const longer = token.replace(/\.\d/, ".9")
+          yield* expectAll(
+            "InvalidCredentials",
+            [asRoot, longer, "", "..."].map((forged) => identify({ token: forged }))
+          )
+          const watch = yield* Effect.forkChild(outcomeOf(Stream.runDrain(kvFor(caller).watch("r/a"))))
+          for (const hours of [1, 2]) {
+            yield* TestClock.setTime(hours * (3_600_000 - 1))
+            yield* expectAll("ok", [identify({ token })])
+          }
+          yield* TestClock.adjust("1 hour")
+          yield* expectAll("InvalidCredentials", [identify({ token })])
+          assert.isUndefined(watch.pollUnsafe())
+          const next = yield* authenticate("ann", "first")
+          yield* users.changePassword("ann", "first")
+          yield* expectAll("InvalidCredentials", [identify({ token: next }), kvFor(caller).put("w/a", value)])
+          assert.strictEqual(yield* Fiber.join(watch), "InvalidCredentials")
+        })
+      )
     )
-  )
 })
 
 describe("the replicated state", () => {

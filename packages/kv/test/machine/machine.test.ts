@@ -4,7 +4,7 @@ import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
-import { scaled } from "../../../../tools/vitest/Scale.ts"
+import { sample, scaled } from "../../../../tools/vitest/Scale.ts"
 import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"
 import type { KvCommand, KvState } from "../../src/KvMachine.ts"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
@@ -128,7 +128,7 @@ describe("the machine", () => {
 
   it("the chunks of a snapshot are bounded, and a value larger than a chunk survives", () => {
     const instance = Fixture.make()
-    const large = Uint8Array.from({ length: 2 * KvSnapshot.maxChunkBytes + 17 }, (_, at) => at % 251)
+    const large = new Uint8Array(2 * KvSnapshot.maxChunkBytes + 17).map((_, at) => at % 251)
     instance.apply({ _tag: "Put", key: "large", value: large }, metaAt(0))
     instance.apply({ _tag: "Put", key: "small", value: bytes("x") }, metaAt(1))
     const chunks = Array.from(instance.snapshot())
@@ -140,7 +140,7 @@ describe("the machine", () => {
     assert.deepStrictEqual(plain(restored.view().get("small")), { value: bytes("x"), revision: 2 })
   })
 
-  it.each(Array.from({ length: 60 }, (_, left) => left))(
+  it.each(sample(Array.from({ length: 60 }, (_, left) => left)))(
     "a record that leaves %i bytes of its chunk is restored, and so is the next record",
     (left) => {
       // The header and the key take 39 bytes.

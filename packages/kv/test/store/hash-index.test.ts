@@ -1,7 +1,7 @@
 /** A hash table that can be forked behaves like a `Map`, also if many keys have the same hash. */
 import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
-import { scaled } from "../../../../tools/vitest/Scale.ts"
+import { sample, scaled } from "../../../../tools/vitest/Scale.ts"
 import { HashIndex } from "../../src/internal/store/HashIndex.ts"
 import { KeyProbe } from "../../src/internal/store/KvKey.ts"
 import { Page } from "../../src/internal/store/Page.ts"
@@ -53,7 +53,7 @@ const hashes = {
 }
 
 describe("a table of records", () => {
-  for (const [name, hashOf] of Object.entries(hashes)) {
+  for (const [name, hashOf] of sample(Object.entries(hashes))) {
     it(`has the contents of a map, and its forks those of their time, with hashes that are ${name}`, () => {
       const rng = makeRng(3)
       const keys = scaled(8000)
@@ -82,7 +82,7 @@ describe("a table of records", () => {
     it(`has its records in an order that depends only on its keys, with hashes that are ${name}`, () => {
       const rng = makeRng(8)
       const one = tableOf(hashOf)
-      for (let i = 0; i < 20_000; i++) {
+      for (let i = 0; i < scaled(20_000); i++) {
         if (rng.below(4) === 0) one.delete(`key ${rng.below(9000)}`)
         else one.set(`key ${rng.below(9000)}`, i)
       }
@@ -103,7 +103,7 @@ describe("a table of records", () => {
     const tested = tableOf()
     for (let i = 0; i < 10_000; i++) tested.set(`key ${i}`, i)
     const fork = tested.table.fork()
-    for (let i = 10_000; i < 20_000; i++) assert.isFalse(tested.delete(`key ${i}`))
+    for (let i = 10_000; i < scaled(20_000); i++) assert.isFalse(tested.delete(`key ${i}`))
     assert.deepStrictEqual(
       Array.from(tested.table.buckets(), (leaf, at) => leaf === Array.from(fork.buckets())[at]).filter(
         (is) => !is

@@ -7,6 +7,7 @@ import { Journal } from "../../src/internal/store/Journal.ts"
 import { ByteRange } from "../../src/internal/store/JournalPage.ts"
 import * as KeyRange from "../../src/internal/store/KeyRange.ts"
 import * as RecordFormat from "../../src/internal/store/RecordFormat.ts"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 const recordOf = (entry: Entry): Uint8Array => {
   const key = Key.toBytes(entry.key)
@@ -98,7 +99,7 @@ describe("the journal", () => {
   ])("of $maxBytes bytes has all changes after its oldest revision", ({ maxBytes, maxValueBytes }) => {
     const rng = makeRng(maxBytes + 1)
     const { changes, journal, write } = storeWith(maxBytes, rng)
-    for (let round = 0; round < 1000; round++) {
+    for (let round = 0; round < scaled(1000, 300); round++) {
       write(maxValueBytes)
       if (rng.below(10) > 0) continue
       const last = changes.at(-1)?.revision ?? 0

@@ -1,7 +1,7 @@
 /** Keys in the order of their UTF-8 bytes, and ranges of them, compared with sorted arrays of bytes. */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
-import { scaled } from "../../../../tools/vitest/Scale.ts"
+import { includesSlow, scaled } from "../../../../tools/vitest/Scale.ts"
 import { KeyOrder } from "../../src/internal/store/KeyOrder.ts"
 import * as KeyRange from "../../src/internal/store/KeyRange.ts"
 import * as KvKey from "../../src/internal/store/KvKey.ts"
@@ -59,18 +59,22 @@ describe("the memory of the order", () => {
     return order["leaves"].length
   }
 
-  it.each([8, 300, 4096])("does not grow if few keys of %i bytes are created and deleted often", (length) => {
-    const leaves = leavesAfter((order) => {
-      const keyOf = (number: number) => `${number}`.padStart(length, "0")
-      for (let number = 0; number < scaled(20_000, 3000); number++) {
-        order.add(keyOf((number * 7) % 1000))
-        if (number < 3) continue
-        const old = keyOf(((number - 3) * 7) % 1000)
-        order.delete(old)
+  if (includesSlow)
+    it.each([8, 300, 4096])(
+      "does not grow if few keys of %i bytes are created and deleted often",
+      (length) => {
+        const leaves = leavesAfter((order) => {
+          const keyOf = (number: number) => `${number}`.padStart(length, "0")
+          for (let number = 0; number < scaled(20_000, 3000); number++) {
+            order.add(keyOf((number * 7) % 1000))
+            if (number < 3) continue
+            const old = keyOf(((number - 3) * 7) % 1000)
+            order.delete(old)
+          }
+        })
+        assert.isAtMost(leaves, 5)
       }
-    })
-    assert.isAtMost(leaves, 5)
-  })
+    )
 
   it("is returned when most keys are deleted", () => {
     const leaves = leavesAfter((order) => {

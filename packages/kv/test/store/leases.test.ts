@@ -4,6 +4,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
 import * as Leases from "../../src/internal/store/Leases.ts"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 const restored = (store: KvStore): KvStore => {
   const reading = new KvSnapshot.Decoder()
@@ -42,7 +43,7 @@ describe("leases", () => {
     const model = new Model()
     let store = new KvStore()
     let [nowMillis, termStartMillis, ended, restores] = [0, 0, 0, 0]
-    for (let revision = 1; revision <= 20_000; revision++) {
+    for (let revision = 1; revision <= scaled(20_000); revision++) {
       nowMillis += rng.below(300)
       const key = `k${rng.below(30)}`
       const lease = model.leases[rng.below(model.leases.length + 1)]?.id ?? null
@@ -112,8 +113,8 @@ describe("leases", () => {
       )
       assert.strictEqual(store.current.size, model.keys.size)
     }
-    assert.isAbove(ended, 500)
-    assert.isAbove(restores, 100)
+    assert.isAbove(ended, scaled(500))
+    assert.isAbove(restores, scaled(100))
   })
 
   it("that end together with many keys are removed in several steps", () => {

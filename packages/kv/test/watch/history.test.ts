@@ -5,6 +5,7 @@ import * as LocalWatch from "../../src/internal/watch/LocalWatch.ts"
 import { KvState, structure } from "../../src/internal/machine/KvState.ts"
 import { Deletions } from "../../src/internal/store/Deletions.ts"
 import * as WatchCodec from "../../src/internal/watch/WatchCodec.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const mebibyte = 1024 * 1024
 const value = new Uint8Array(100)
@@ -36,11 +37,12 @@ const restored = (state: KvState): KvState => {
 }
 
 describe("a watch of a quiet range", () => {
-  it("resumes after 200,000 changes of other keys in a history of 64 MiB", () => {
-    const state = new KvState(64 * mebibyte)
-    write(state, 200_000)
-    assert.deepStrictEqual(open(state, { prefix: "quiet/" }, 0)(), [progress(200_000)])
-  })
+  if (includesSlow)
+    it("resumes after 200,000 changes of other keys in a history of 64 MiB", () => {
+      const state = new KvState(64 * mebibyte)
+      write(state, 200_000)
+      assert.deepStrictEqual(open(state, { prefix: "quiet/" }, 0)(), [progress(200_000)])
+    })
 
   it("always knows a revision that is still in the history, from a few progress notices", () => {
     const state = new KvState(mebibyte)
@@ -175,20 +177,21 @@ it("a read at an older revision undoes up to 16,384 changes of its range, and an
   assert.deepInclude(state.range({ range, revision: 7 }), { count: 2 })
 })
 
-it("a watch gets the previous entries of 20,000 keys that one revision deletes", () => {
-  const state = new KvState(64 * mebibyte)
-  const keys = Array.from({ length: 20_000 }, (_, at) => `k/${100_000 + at}`)
-  for (const key of keys) state.store.put(key, new Uint8Array(500), state.revision + 1)
-  const read = open(state, { prefix: "k/" }, state.revision)
-  read()
-  for (const key of keys) state.store.delete(key, 20_001)
-  const [event, ...others] = read()
-  assert.isEmpty(others)
-  assert.strictEqual(
-    event?._tag === "Changes" && event.changes.map(({ previous }) => previous?.key).join(),
-    keys.join()
-  )
-})
+if (includesSlow)
+  it("a watch gets the previous entries of 20,000 keys that one revision deletes", () => {
+    const state = new KvState(64 * mebibyte)
+    const keys = Array.from({ length: 20_000 }, (_, at) => `k/${100_000 + at}`)
+    for (const key of keys) state.store.put(key, new Uint8Array(500), state.revision + 1)
+    const read = open(state, { prefix: "k/" }, state.revision)
+    read()
+    for (const key of keys) state.store.delete(key, 20_001)
+    const [event, ...others] = read()
+    assert.isEmpty(others)
+    assert.strictEqual(
+      event?._tag === "Changes" && event.changes.map(({ previous }) => previous?.key).join(),
+      keys.join()
+    )
+  })
 
 it("compaction changes the digest, survives a snapshot, and does not end an open watch", () => {
   const state = new KvState(mebibyte)

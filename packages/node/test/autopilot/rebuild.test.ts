@@ -6,6 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { clusterTest, clusterTestOf } from "../../../../tests/support/ClusterTest.ts"
 import * as Autopilot from "../../src/Autopilot.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 /** Whether the next application of a command, which is the leader's, gives a wrong result. */
 let isDamaging = false
@@ -30,34 +31,35 @@ const config = {
   consistencyCheckIntervalMillis: 600_000
 }
 
-describe.each([
-  ["with", Autopilot.layer(RaftNode)],
-  ["without", undefined]
-])("%s the autopilot", (_, app) => {
-  clusterTestOf(Sum)(
-    "a copy of a damaged leader does not outvote the correct node, and writes still commit",
-    { size: 3, isDeterministic: false, config, app },
-    (cluster) =>
-      Effect.gen(function* () {
-        const leader = yield* cluster.awaitLeader()
-        const [correct = "", emptied = ""] = cluster.nodeIds.filter((id) => id !== leader)
-        yield* cluster.expectFailure("HistoryChanged", emptied)
-        yield* cluster.advance("1 second")
-        isDamaging = true
-        yield* Effect.repeat(cluster.at(leader).Add(), { times: 59 })
-        yield* Effect.andThen(cluster.wipe(emptied), cluster.start(emptied))
-        yield* cluster.advance("15 seconds")
+if (includesSlow)
+  describe.each([
+    ["with", Autopilot.layer(RaftNode)],
+    ["without", undefined]
+  ])("%s the autopilot", (_, app) => {
+    clusterTestOf(Sum)(
+      "a copy of a damaged leader does not outvote the correct node, and writes still commit",
+      { size: 3, isDeterministic: false, config, app },
+      (cluster) =>
+        Effect.gen(function* () {
+          const leader = yield* cluster.awaitLeader()
+          const [correct = "", emptied = ""] = cluster.nodeIds.filter((id) => id !== leader)
+          yield* cluster.expectFailure("HistoryChanged", emptied)
+          yield* cluster.advance("1 second")
+          isDamaging = true
+          yield* Effect.repeat(cluster.at(leader).Add(), { times: 59 })
+          yield* Effect.andThen(cluster.wipe(emptied), cluster.start(emptied))
+          yield* cluster.advance("15 seconds")
 
-        assert.isUndefined(cluster.stopReason(correct))
-        assert.strictEqual((yield* cluster.node(correct).status).health.state, "Diverged")
-        const notReady = yield* cluster.drive(Effect.flip(cluster.node(correct).ready))
-        assert.include(notReady.message, "no majority")
-        yield* cluster.at(leader).Add()
-        yield* cluster.advance("1 second")
-        assert.deepStrictEqual([cluster.stateOf(correct), cluster.stateOf(leader)], [61, 1060])
-      })
-  )
-})
+          assert.isUndefined(cluster.stopReason(correct))
+          assert.strictEqual((yield* cluster.node(correct).status).health.state, "Diverged")
+          const notReady = yield* cluster.drive(Effect.flip(cluster.node(correct).ready))
+          assert.include(notReady.message, "no majority")
+          yield* cluster.at(leader).Add()
+          yield* cluster.advance("1 second")
+          assert.deepStrictEqual([cluster.stateOf(correct), cluster.stateOf(leader)], [61, 1060])
+        })
+    )
+  })
 
 clusterTest("an emptied node is ready only when it is a voter again, and says why", { size: 3 }, (cluster) =>
   Effect.gen(function* () {

@@ -2,6 +2,7 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Piloted from "../support/Piloted.ts"
+import { includesSlow, sample } from "../../../../tools/vitest/Scale.ts"
 
 const { first } = Piloted
 
@@ -25,12 +26,14 @@ it.effect.each(["n1", "n2"])(
     })
 )
 
-it.effect.each([
-  { what: "fails", between: undefined },
-  { what: "names all members", between: first(3) },
-  { what: "names nobody", between: [] },
-  { what: "leaves out a further member", between: first(1) }
-])("a read that $what starts the wait again", ({ between }) =>
+it.effect.each(
+  sample([
+    { what: "fails", between: undefined },
+    { what: "names all members", between: first(3) },
+    { what: "names nobody", between: [] },
+    { what: "leaves out a further member", between: first(1) }
+  ])
+)("a read that $what starts the wait again", ({ between }) =>
   Effect.gen(function* () {
     const { cluster, declare, members } = yield* make
     yield* Effect.andThen(declare(first(2)), cluster.advance("4 seconds"))
@@ -42,30 +45,32 @@ it.effect.each([
   })
 )
 
-it.effect.each([
-  { what: "never answers", millis: 60_000 },
-  { what: "repeats it late", millis: 4_500 }
-])("the time for which a source hangs does not confirm its answer, if it $what", ({ millis }) =>
-  Effect.gen(function* () {
-    const { cluster, declare, members, setRead } = yield* make
-    yield* Effect.andThen(declare(first(1)), cluster.advance("1 second"))
-    yield* setRead(Effect.delay(Effect.succeed({ n1: "memory:n1" }), millis))
-    yield* cluster.advance("10 seconds")
-    assert.strictEqual(yield* members, "n1 n2 n3")
-  })
-)
+if (includesSlow)
+  it.effect.each([
+    { what: "never answers", millis: 60_000 },
+    { what: "repeats it late", millis: 4_500 }
+  ])("the time for which a source hangs does not confirm its answer, if it $what", ({ millis }) =>
+    Effect.gen(function* () {
+      const { cluster, declare, members, setRead } = yield* make
+      yield* Effect.andThen(declare(first(1)), cluster.advance("1 second"))
+      yield* setRead(Effect.delay(Effect.succeed({ n1: "memory:n1" }), millis))
+      yield* cluster.advance("10 seconds")
+      assert.strictEqual(yield* members, "n1 n2 n3")
+    })
+  )
 
-it.effect.each([
-  { what: "goes by the answers that it has read as a follower", isRestarted: false, expected: "n1 n2" },
-  { what: "that has just started waits for its own answers", isRestarted: true, expected: "n1 n2 n3" }
-])("a new leader $what", ({ expected, isRestarted }) =>
-  Effect.gen(function* () {
-    const { atLeader, cluster, declare, members } = yield* make
-    yield* Effect.andThen(declare(first(2)), cluster.advance("3 seconds"))
-    if (isRestarted) yield* cluster.restart("n2")
-    yield* cluster.advance("1 second")
-    yield* atLeader((node) => node.transferLeadership({ to: "n2" }))
-    yield* cluster.advance("3 seconds")
-    assert.strictEqual(yield* members, expected)
-  })
-)
+if (includesSlow)
+  it.effect.each([
+    { what: "goes by the answers that it has read as a follower", isRestarted: false, expected: "n1 n2" },
+    { what: "that has just started waits for its own answers", isRestarted: true, expected: "n1 n2 n3" }
+  ])("a new leader $what", ({ expected, isRestarted }) =>
+    Effect.gen(function* () {
+      const { atLeader, cluster, declare, members } = yield* make
+      yield* Effect.andThen(declare(first(2)), cluster.advance("3 seconds"))
+      if (isRestarted) yield* cluster.restart("n2")
+      yield* cluster.advance("1 second")
+      yield* atLeader((node) => node.transferLeadership({ to: "n2" }))
+      yield* cluster.advance("3 seconds")
+      assert.strictEqual(yield* members, expected)
+    })
+  )

@@ -5,6 +5,7 @@ import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as TestClock from "effect/testing/TestClock"
 import * as ChildQueue from "../../src/internal/files/ChildQueue.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const maxWaitMillis = 10_000
 const forkNow = Effect.forkChild({ startImmediately: true })
@@ -33,27 +34,28 @@ it.effect("256 patient callers are all answered, in the order of their arrival",
   })
 )
 
-it.effect.each([
-  { queryMillis: 400, timeoutMillis: 60_000 },
-  { queryMillis: 400, timeoutMillis: 2000 },
-  { queryMillis: 50, timeoutMillis: 2000 }
-])(
-  "at three times the capacity, with queries of $queryMillis ms and a timeout of $timeoutMillis ms, 80 % of it is answered and no child is killed",
-  ({ timeoutMillis, queryMillis }) =>
-    Effect.gen(function* () {
-      const { ask, counts } = yield* start
-      const capacity = 40_000 / queryMillis
-      let answered = 0
-      const call = Effect.map(Effect.timeout(ask(queryMillis), timeoutMillis), () => answered++)
-      const rush = Effect.andThen(forkNow(Effect.exit(call)), Effect.sleep(queryMillis / 3))
-      yield* forkNow(Effect.forever(rush))
-      yield* TestClock.adjust(15_000)
-      answered = 0
-      yield* TestClock.adjust(40_000)
-      expect(answered).toBeGreaterThanOrEqual(0.8 * capacity)
-      expect(counts.killed).toBe(0)
-    })
-)
+if (includesSlow)
+  it.effect.each([
+    { queryMillis: 400, timeoutMillis: 60_000 },
+    { queryMillis: 400, timeoutMillis: 2000 },
+    { queryMillis: 50, timeoutMillis: 2000 }
+  ])(
+    "at three times the capacity, with queries of $queryMillis ms and a timeout of $timeoutMillis ms, 80 % of it is answered and no child is killed",
+    ({ timeoutMillis, queryMillis }) =>
+      Effect.gen(function* () {
+        const { ask, counts } = yield* start
+        const capacity = 40_000 / queryMillis
+        let answered = 0
+        const call = Effect.map(Effect.timeout(ask(queryMillis), timeoutMillis), () => answered++)
+        const rush = Effect.andThen(forkNow(Effect.exit(call)), Effect.sleep(queryMillis / 3))
+        yield* forkNow(Effect.forever(rush))
+        yield* TestClock.adjust(15_000)
+        answered = 0
+        yield* TestClock.adjust(40_000)
+        expect(answered).toBeGreaterThanOrEqual(0.8 * capacity)
+        expect(counts.killed).toBe(0)
+      })
+  )
 
 it.effect("a waiting query whose caller has left never begins, and the others keep their places", () =>
   Effect.gen(function* () {

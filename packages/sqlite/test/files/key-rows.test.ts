@@ -10,6 +10,7 @@ import * as Digest from "../../src/internal/sql/Digest.ts"
 import * as KeyRows from "../../src/internal/sql/KeyRows.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 import { command } from "../support/Commands.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const makeKey = (fields: Partial<KeptKey> = {}): KeptKey => ({
   owner: '["web","ann"]',
@@ -42,34 +43,35 @@ it("a node that has just started finds the same usage as one that has kept it up
   expect(readUsage()).toEqual([0, 0, 0])
 })
 
-it.each([
-  ["a page's keys", () => makeKey()],
-  ["the shortest keys", (at: number) => makeKey({ owner: '["web","a"]', key: at.toString(36) })],
-  [
-    "the longest keys and ids",
-    () => makeKey({ owner: `["web","${"語".repeat(85)}"]`, key: crypto.randomUUID().padEnd(255) })
-  ],
-  ["replies of half a page", () => makeKey({ reply: new Uint8Array(2_000) })],
-  ["replies of several pages", () => makeKey({ reply: new Uint8Array(9_000) })]
-])("%s take no more space than they count, also after most have expired", (_, next) => {
-  const database = inMemory([])
-  const { keys } = database
-  keys.insert(makeKey({ expiresMillis: 0 }))
-  const emptyBytes = database.usedBytes()
-  let countedBytes = 0
-  for (let at = 0; at < 4_000; at++) {
-    const kept = { ...next(at), expiresMillis: at }
-    keys.insert(kept)
-    countedBytes += keys.sizeOf(kept)
-  }
-  expect(database.usedBytes() - emptyBytes).toBeLessThan(countedBytes)
-  for (let nextMillis = 0; nextMillis <= 3_000;) {
-    const { freedBytes, nextExpiryMillis } = keys.removeExpired(3_000, 256)
-    countedBytes -= freedBytes
-    nextMillis = nextExpiryMillis
-  }
-  expect(database.usedBytes() - emptyBytes).toBeLessThan(countedBytes)
-})
+if (includesSlow)
+  it.each([
+    ["a page's keys", () => makeKey()],
+    ["the shortest keys", (at: number) => makeKey({ owner: '["web","a"]', key: at.toString(36) })],
+    [
+      "the longest keys and ids",
+      () => makeKey({ owner: `["web","${"語".repeat(85)}"]`, key: crypto.randomUUID().padEnd(255) })
+    ],
+    ["replies of half a page", () => makeKey({ reply: new Uint8Array(2_000) })],
+    ["replies of several pages", () => makeKey({ reply: new Uint8Array(9_000) })]
+  ])("%s take no more space than they count, also after most have expired", (_, next) => {
+    const database = inMemory([])
+    const { keys } = database
+    keys.insert(makeKey({ expiresMillis: 0 }))
+    const emptyBytes = database.usedBytes()
+    let countedBytes = 0
+    for (let at = 0; at < 4_000; at++) {
+      const kept = { ...next(at), expiresMillis: at }
+      keys.insert(kept)
+      countedBytes += keys.sizeOf(kept)
+    }
+    expect(database.usedBytes() - emptyBytes).toBeLessThan(countedBytes)
+    for (let nextMillis = 0; nextMillis <= 3_000;) {
+      const { freedBytes, nextExpiryMillis } = keys.removeExpired(3_000, 256)
+      countedBytes -= freedBytes
+      nextMillis = nextExpiryMillis
+    }
+    expect(database.usedBytes() - emptyBytes).toBeLessThan(countedBytes)
+  })
 
 it("large replies expire a few at a time, so that no entry blocks the node", () => {
   const { keys } = inMemory([])
@@ -122,24 +124,25 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   }
 }) {}
 
-it.effect("keys do not count towards the quota of the database, but its rows do", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Notes, { size: 1, config: { diskQuotaBytes: "1 MiB" } })
-    const leader = yield* cluster.awaitLeader()
-    const add = (bytes: number, width: number) =>
-      cluster
-        .at(Notes, leader)
-        .Add({ bytes, width }, { idempotencyKey: crypto.randomUUID() })
-        .pipe(
-          Effect.provideService(Caller.Current, Caller.web("ann")),
-          Effect.match({ onSuccess: () => "added", onFailure: (error) => String(error) }),
-          cluster.drive,
-          Effect.tap(() => cluster.advance("1 second"))
-        )
-    for (let key = 0; key < 20; key++) expect(yield* add(1, 100_000)).toBe("added")
-    expect((cluster.stateOf(Notes, leader) as unknown as Database).usedBytes()).toBeGreaterThan(2_000_000)
-    yield* cluster.advance("11 minutes")
-    for (let row = 0; row < 3; row++) expect(yield* add(400_000, 0)).toBe("added")
-    expect(yield* add(1, 0)).toContain("quota")
-  })
-)
+if (includesSlow)
+  it.effect("keys do not count towards the quota of the database, but its rows do", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Notes, { size: 1, config: { diskQuotaBytes: "1 MiB" } })
+      const leader = yield* cluster.awaitLeader()
+      const add = (bytes: number, width: number) =>
+        cluster
+          .at(Notes, leader)
+          .Add({ bytes, width }, { idempotencyKey: crypto.randomUUID() })
+          .pipe(
+            Effect.provideService(Caller.Current, Caller.web("ann")),
+            Effect.match({ onSuccess: () => "added", onFailure: (error) => String(error) }),
+            cluster.drive,
+            Effect.tap(() => cluster.advance("1 second"))
+          )
+      for (let key = 0; key < 20; key++) expect(yield* add(1, 100_000)).toBe("added")
+      expect((cluster.stateOf(Notes, leader) as unknown as Database).usedBytes()).toBeGreaterThan(2_000_000)
+      yield* cluster.advance("11 minutes")
+      for (let row = 0; row < 3; row++) expect(yield* add(400_000, 0)).toBe("added")
+      expect(yield* add(1, 0)).toContain("quota")
+    })
+  )

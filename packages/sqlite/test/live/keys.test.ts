@@ -1,17 +1,18 @@
 /** Which writes run a live query again. */
 import { expect, it } from "@effect/vitest"
-import { scaled } from "../../../../tools/vitest/Scale.ts"
+import { includesSlow, scaled } from "../../../../tools/vitest/Scale.ts"
 import { maxReportedRows, maxTopics } from "../../src/internal/live/ReadTracker.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import { apply, execute, watch } from "../support/Commands.ts"
 import * as KeyRuns from "../support/KeyRuns.ts"
 
-it("with random schemas, queries and writes, no answer is stale, and subscribers do not change the digest", () => {
-  const runs = scaled(24, 4)
-  const { changed, spared } = KeyRuns.runSeeds(runs)
-  expect(changed).toBeGreaterThan(20 * runs)
-  expect(spared).toBeGreaterThan(20 * runs)
-})
+if (includesSlow)
+  it("with random schemas, queries and writes, no answer is stale, and subscribers do not change the digest", () => {
+    const runs = scaled(24, 4)
+    const { changed, spared } = KeyRuns.runSeeds(runs)
+    expect(changed).toBeGreaterThan(20 * runs)
+    expect(spared).toBeGreaterThan(20 * runs)
+  })
 
 const schema = `
   CREATE TABLE teams (id INTEGER PRIMARY KEY, n);

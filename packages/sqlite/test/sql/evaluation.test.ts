@@ -6,6 +6,7 @@ import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import { evaluation } from "../../src/internal/sql/Evaluation.ts"
 import type { Sql } from "../../src/SqlMachine.ts"
 import { apply, capture, evaluate, execute, replay, type Options, watch } from "../support/Commands.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const schema = `CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE); CREATE VIRTUAL TABLE f USING fts5(a);
   CREATE TABLE numbers AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100) SELECT i FROM n`
@@ -146,40 +147,42 @@ describe("a command fails alone", () => {
 
   it("if it overflows the stack", () => expectFailure("call stack", recurse))
 
-  it.each([
-    "SELECT random() FROM numbers",
-    "UPDATE numbers SET i = date() || random() WHERE rowid < 3 RETURNING i"
-  ])("wherever the stack ends within %s", (text) => {
-    const database = inMemory([schema])
-    /** Runs the statement once, `spare` frames before the end of the stack. */
-    const nearEnd = (sql: Sql, spare: number) => {
-      let left = spare
-      const descend = (): void => {
-        try {
-          descend()
-        } catch (overflow) {
-          if (!(overflow instanceof RangeError)) throw overflow
+  if (includesSlow)
+    it.each([
+      "SELECT random() FROM numbers",
+      "UPDATE numbers SET i = date() || random() WHERE rowid < 3 RETURNING i"
+    ])("wherever the stack ends within %s", (text) => {
+      const database = inMemory([schema])
+      /** Runs the statement once, `spare` frames before the end of the stack. */
+      const nearEnd = (sql: Sql, spare: number) => {
+        let left = spare
+        const descend = (): void => {
+          try {
+            descend()
+          } catch (overflow) {
+            if (!(overflow instanceof RangeError)) throw overflow
+          }
+          if (left-- === 0) sql.execute(text)
         }
-        if (left-- === 0) sql.execute(text)
+        descend()
+        return sql.all`SELECT i FROM numbers`
       }
-      descend()
-      return sql.all`SELECT i FROM numbers`
-    }
-    const outcomes = new Set<string>()
-    for (let spare = 200; spare >= 0; spare--) {
-      execute(database, text)
-      const result = Result.try(() => apply(database, (sql) => nearEnd(sql, spare), { seed: spare }))
-      if (Result.isFailure(result)) assert.instanceOf(result.failure, CommandDefect)
-      else assert.deepEqual<unknown>(database.all`SELECT i FROM numbers`, result.success)
-      outcomes.add(result._tag)
-      expect(execute(database, "INSERT INTO t (a) VALUES (1), (1)")).toMatchObject({ kind: "Unique" })
-      database.commit()
-    }
-    expect(outcomes).toEqual(new Set(["Success", "Failure"]))
-  })
+      const outcomes = new Set<string>()
+      for (let spare = 200; spare >= 0; spare--) {
+        execute(database, text)
+        const result = Result.try(() => apply(database, (sql) => nearEnd(sql, spare), { seed: spare }))
+        if (Result.isFailure(result)) assert.instanceOf(result.failure, CommandDefect)
+        else assert.deepEqual<unknown>(database.all`SELECT i FROM numbers`, result.success)
+        outcomes.add(result._tag)
+        expect(execute(database, "INSERT INTO t (a) VALUES (1), (1)")).toMatchObject({ kind: "Unique" })
+        database.commit()
+      }
+      expect(outcomes).toEqual(new Set(["Success", "Failure"]))
+    })
 
-  it("if it loops while the clock stands still", () =>
-    expectFailure("100000 statements", forever("SELECT 1")))
+  if (includesSlow)
+    it("if it loops while the clock stands still", () =>
+      expectFailure("100000 statements", forever("SELECT 1")))
 
   it("if it is overdue", () => {
     let checks = 0

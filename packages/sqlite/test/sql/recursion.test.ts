@@ -2,6 +2,7 @@
 import { describe, expect, it } from "@effect/vitest"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import { execute } from "../support/Commands.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const counting = "SELECT 1 UNION ALL SELECT i + 1 FROM n"
 const three = `${counting} WHERE i < 3`
@@ -40,25 +41,28 @@ it.each([
   expect(execute(database, text, ...values)).toEqual([{ i: 1 }, { i: 2 }, { i: 3 }])
 )
 
-describe("beyond 1,000,000 rows", () => {
-  it.each([
-    `WITH n(i) AS (${tooMany}) SELECT count(*) FROM n`,
-    `WITH n(i) AS (${three}) SELECT * FROM n, (WITH "N"(i) AS (${counting} LIMIT 1000002) SELECT max(i) FROM n)`
-  ])("a command fails: %s", (text) => expect(() => execute(database, text)).toThrow("more than 1000000 rows"))
+if (includesSlow)
+  describe("beyond 1,000,000 rows", () => {
+    it.each([
+      `WITH n(i) AS (${tooMany}) SELECT count(*) FROM n`,
+      `WITH n(i) AS (${three}) SELECT * FROM n, (WITH "N"(i) AS (${counting} LIMIT 1000002) SELECT max(i) FROM n)`
+    ])("a command fails: %s", (text) =>
+      expect(() => execute(database, text)).toThrow("more than 1000000 rows")
+    )
 
-  it("a migration fails", () =>
-    expect(() =>
-      database.migrate([`CREATE TABLE x AS WITH n(i) AS (${tooMany}) SELECT max(i) FROM n`])
-    ).toThrow("more than 1000000 rows"))
+    it("a migration fails", () =>
+      expect(() =>
+        database.migrate([`CREATE TABLE x AS WITH n(i) AS (${tooMany}) SELECT max(i) FROM n`])
+      ).toThrow("more than 1000000 rows"))
 
-  it("each run counts by itself, so the plan does not matter", () =>
-    expect(
-      execute(
-        database,
-        `SELECT sum((WITH n(i) AS (${counting} WHERE i < id) SELECT count(*) FROM n)) AS n FROM t`
-      )
-    ).toEqual([{ n: 1_125_750 }]))
-})
+    it("each run counts by itself, so the plan does not matter", () =>
+      expect(
+        execute(
+          database,
+          `SELECT sum((WITH n(i) AS (${counting} WHERE i < id) SELECT count(*) FROM n)) AS n FROM t`
+        )
+      ).toEqual([{ n: 1_125_750 }]))
+  })
 
 it.each(["SELECT i FROM stored", "DELETE FROM t"])("one in a view or trigger is refused: %s", (text) =>
   expect(() => execute(database, text)).toThrow("a view or trigger has a recursion named v")

@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 class Rows extends SqlMachine.Service<Rows>()("test/Rows", {
   migrations: ["CREATE TABLE rows (id INTEGER PRIMARY KEY)"],
@@ -76,58 +77,61 @@ it.effect("a cron of a SQL machine continues after a run that has thrown", () =>
   }).pipe(Effect.provide(Ticks.layerMemory))
 )
 
-it.effect("a timer that may have crashed a leader waits for a job that runs alone", () =>
-  Effect.gen(function* () {
-    const runs = { job: 0, timer: 0 }
-    class Bell extends SqlMachine.Service<Bell>()("test/Bell", {
-      migrations: ["CREATE TABLE rows (id INTEGER PRIMARY KEY)"],
-      jobs: { Mail: {} },
-      commands: {
-        Plan: {
-          apply: (_sql, _, meta) => {
-            meta.schedule("Mail", {})
-            meta.schedule("Ring", {})
-          }
-        },
-        Ring: {
-          apply: () => {
-            runs.timer++
+if (includesSlow)
+  it.effect("a timer that may have crashed a leader waits for a job that runs alone", () =>
+    Effect.gen(function* () {
+      const runs = { job: 0, timer: 0 }
+      class Bell extends SqlMachine.Service<Bell>()("test/Bell", {
+        migrations: ["CREATE TABLE rows (id INTEGER PRIMARY KEY)"],
+        jobs: { Mail: {} },
+        commands: {
+          Plan: {
+            apply: (_sql, _, meta) => {
+              meta.schedule("Mail", {})
+              meta.schedule("Ring", {})
+            }
+          },
+          Ring: {
+            apply: () => {
+              runs.timer++
+            }
           }
         }
+      }) {}
+      const Mail = () => {
+        runs.job++
+        return Effect.sleep("3 seconds")
       }
-    }) {}
-    const Mail = () => {
-      runs.job++
-      return Effect.sleep("3 seconds")
-    }
-    const cluster = yield* RaftTest.make(Bell, {
-      app: Bell.layerJobs({ Mail }),
-      network: { requestDelay: [15, 15], replyDelay: [1, 1] }
+      const cluster = yield* RaftTest.make(Bell, {
+        app: Bell.layerJobs({ Mail }),
+        network: { requestDelay: [15, 15], replyDelay: [1, 1] }
+      })
+      const switchTimer = (method: "pauseSchedule" | "resumeSchedule") =>
+        Effect.flatMap(cluster.awaitLeader(), (id) =>
+          cluster.drive(cluster.node(id)[method]({ name: "Ring" }))
+        )
+      const awaitJob = (count: number) => cluster.until("the job runs", () => runs.job === count)
+      // The isolation drops the entries that are in transit.
+      const crash = Effect.flatMap(cluster.awaitLeader(), (id) =>
+        Effect.all([
+          cluster.isolate(id),
+          cluster.kill(id),
+          cluster.awaitLeader(),
+          cluster.heal,
+          cluster.start(id)
+        ])
+      )
+      yield* cluster.advance("1 second")
+      yield* switchTimer("pauseSchedule")
+      yield* cluster.client(Bell).Plan()
+      for (const count of [1, 2]) yield* Effect.andThen(awaitJob(count), crash)
+      yield* Effect.andThen(awaitJob(3), switchTimer("resumeSchedule"))
+      yield* cluster.until("the timer runs", () => runs.timer === 1)
+      yield* Effect.andThen(crash, switchTimer("pauseSchedule"))
+      yield* Effect.andThen(awaitJob(4), switchTimer("resumeSchedule"))
+      yield* cluster.advance("2 seconds")
+      assert.deepEqual(runs, { job: 4, timer: 1 })
+      yield* cluster.advance("2 seconds")
+      assert.deepEqual(runs, { job: 4, timer: 2 })
     })
-    const switchTimer = (method: "pauseSchedule" | "resumeSchedule") =>
-      Effect.flatMap(cluster.awaitLeader(), (id) => cluster.drive(cluster.node(id)[method]({ name: "Ring" })))
-    const awaitJob = (count: number) => cluster.until("the job runs", () => runs.job === count)
-    // The isolation drops the entries that are in transit.
-    const crash = Effect.flatMap(cluster.awaitLeader(), (id) =>
-      Effect.all([
-        cluster.isolate(id),
-        cluster.kill(id),
-        cluster.awaitLeader(),
-        cluster.heal,
-        cluster.start(id)
-      ])
-    )
-    yield* cluster.advance("1 second")
-    yield* switchTimer("pauseSchedule")
-    yield* cluster.client(Bell).Plan()
-    for (const count of [1, 2]) yield* Effect.andThen(awaitJob(count), crash)
-    yield* Effect.andThen(awaitJob(3), switchTimer("resumeSchedule"))
-    yield* cluster.until("the timer runs", () => runs.timer === 1)
-    yield* Effect.andThen(crash, switchTimer("pauseSchedule"))
-    yield* Effect.andThen(awaitJob(4), switchTimer("resumeSchedule"))
-    yield* cluster.advance("2 seconds")
-    assert.deepEqual(runs, { job: 4, timer: 1 })
-    yield* cluster.advance("2 seconds")
-    assert.deepEqual(runs, { job: 4, timer: 2 })
-  })
-)
+  )

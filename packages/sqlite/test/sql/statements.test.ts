@@ -5,6 +5,7 @@ import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
 import * as Sqlite from "../../src/internal/sql/Sqlite.ts"
 import { ConstraintViolated, type ReadSql, type Sql } from "../../src/SqlMachine.ts"
 import { apply, entry, execute } from "../support/Commands.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const table = "CREATE TABLE t (id INTEGER PRIMARY KEY, a UNIQUE, rollback);"
 const counting = "SELECT 1 UNION ALL SELECT i + 1 FROM n"
@@ -131,16 +132,17 @@ it("a migration rebuilds a table with those that refer to it, and keeps their ro
   expect(database.all`SELECT p FROM c`).toEqual([{ p: 1 }])
 })
 
-it("a result that is too large leaves no statement active", () => {
-  const database = inMemory([`${table} CREATE TABLE other (a); INSERT INTO t (a) VALUES (1)`])
-  expect(() => execute(database, "INSERT INTO t (a) VALUES (2) RETURNING zeroblob(7e7)")).toThrow(
-    CommandDefect
-  )
-  expect(() => database.all`SELECT zeroblob(7e7) FROM t`).toThrow("add a LIMIT")
-  database.migrate(["DROP TABLE other"])
-  database.commit()
-  expect(database.get`SELECT count(*) AS n FROM t`).toEqual({ n: 1 })
-})
+if (includesSlow)
+  it("a result that is too large leaves no statement active", () => {
+    const database = inMemory([`${table} CREATE TABLE other (a); INSERT INTO t (a) VALUES (1)`])
+    expect(() => execute(database, "INSERT INTO t (a) VALUES (2) RETURNING zeroblob(7e7)")).toThrow(
+      CommandDefect
+    )
+    expect(() => database.all`SELECT zeroblob(7e7) FROM t`).toThrow("add a LIMIT")
+    database.migrate(["DROP TABLE other"])
+    database.commit()
+    expect(database.get`SELECT count(*) AS n FROM t`).toEqual({ n: 1 })
+  })
 
 describe("the connection and the machine do not show", () => {
   it.each([

@@ -10,6 +10,7 @@ import * as Install from "../../src/internal/admin/Install.ts"
 import { LogFileSystem } from "../../src/internal/fs/LogFileSystem.ts"
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
 import { owner, temporaryDirectory, withStore } from "../support/Stores.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const snapshot = snapshotOf(42, { sizeBytes: 1_300, term: 7 })
 const membership = ofVoters({ n1: "127.0.0.1:7001" })
@@ -49,27 +50,28 @@ const crashingAt = (n: number) =>
     }
   })
 
-it.effect(
-  "after a crash at any step no node starts on a mixture, and a second call completes the store",
-  () =>
-    Effect.gen(function* () {
-      const whole = { isEarlier: false, hasSnapshot: true }
-      for (let step = 0; ; step++) {
-        const { directory, from, open } = yield* setUp(false)
-        const install = Effect.provide(
-          crashingAt(step)(Install.install(directory, from)),
-          NodeLogFileSystem.layer
-        )
-        const exit = yield* Effect.exit(install)
-        expect([whole, "NotAStore"]).toContainEqual(
-          yield* Effect.catch(open, ({ reason }) => Effect.succeed(reason._tag))
-        )
-        expect(yield* FileAdmin.install(directory, from)).toBe(true)
-        expect(yield* open).toEqual(whole)
-        if (Exit.isSuccess(exit)) return expect(step).toBeGreaterThan(10)
-      }
-    })
-)
+if (includesSlow)
+  it.effect(
+    "after a crash at any step no node starts on a mixture, and a second call completes the store",
+    () =>
+      Effect.gen(function* () {
+        const whole = { isEarlier: false, hasSnapshot: true }
+        for (let step = 0; ; step++) {
+          const { directory, from, open } = yield* setUp(false)
+          const install = Effect.provide(
+            crashingAt(step)(Install.install(directory, from)),
+            NodeLogFileSystem.layer
+          )
+          const exit = yield* Effect.exit(install)
+          expect([whole, "NotAStore"]).toContainEqual(
+            yield* Effect.catch(open, ({ reason }) => Effect.succeed(reason._tag))
+          )
+          expect(yield* FileAdmin.install(directory, from)).toBe(true)
+          expect(yield* open).toEqual(whole)
+          if (Exit.isSuccess(exit)) return expect(step).toBeGreaterThan(10)
+        }
+      })
+  )
 
 it.effect("a store that has a cluster stays as it is", () =>
   Effect.gen(function* () {

@@ -24,6 +24,7 @@ import {
   temporaryDirectory,
   withStore
 } from "../support/Stores.ts"
+import { sample } from "../../../../tools/vitest/Scale.ts"
 
 const snapshot = snapshotOf(42, { sizeBytes: 1_300, term: 7 })
 const meta = { ...snapshot.meta, membership: ofVoters({ n1: "127.0.0.1:7001" }) }
@@ -201,7 +202,7 @@ describe("a restore", () => {
     })
   )
 
-  for (const [name, fate] of fates) {
+  for (const [name, fate] of sample(fates)) {
     it.effect(`is complete, refused or not begun after a power failure at any operation: ${name}`, () =>
       Effect.gen(function* () {
         const counted = MemoryLogFileSystem.make()

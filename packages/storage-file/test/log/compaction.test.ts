@@ -12,6 +12,7 @@ import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSy
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { directory, withStore } from "../support/Stores.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const segmentBytes = 4096
 const options = { directory, segmentBytes }
@@ -125,24 +126,25 @@ describe("segments", () => {
     })
   )
 
-  it.effect("keep a directory small however much is written", () =>
-    Effect.gen(function* () {
-      const files = MemoryLogFileSystem.make()
-      yield* withStore(
-        files.layer,
-        (store) =>
-          Effect.gen(function* () {
-            for (let index = 1; index <= 500; index++) {
-              yield* store.write(append(block(index, 1, 1, 1000)))
-              if (index % 10 === 0) yield* writeAll(store, [beginAfter(index - 5, 1)])
-              const bytes = files
-                .namesOf(directory)
-                .reduce((total, name) => total + files.bytesOf(directory, name).byteLength, 0)
-              assert.isAtMost(bytes, 15 * 1100 + (3 + keptSegments) * segmentBytes + 2000, `entry ${index}`)
-            }
-          }),
-        options
-      )
-    })
-  )
+  if (includesSlow)
+    it.effect("keep a directory small however much is written", () =>
+      Effect.gen(function* () {
+        const files = MemoryLogFileSystem.make()
+        yield* withStore(
+          files.layer,
+          (store) =>
+            Effect.gen(function* () {
+              for (let index = 1; index <= 500; index++) {
+                yield* store.write(append(block(index, 1, 1, 1000)))
+                if (index % 10 === 0) yield* writeAll(store, [beginAfter(index - 5, 1)])
+                const bytes = files
+                  .namesOf(directory)
+                  .reduce((total, name) => total + files.bytesOf(directory, name).byteLength, 0)
+                assert.isAtMost(bytes, 15 * 1100 + (3 + keptSegments) * segmentBytes + 2000, `entry ${index}`)
+              }
+            }),
+          options
+        )
+      })
+    )
 })

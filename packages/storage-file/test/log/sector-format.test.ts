@@ -42,8 +42,8 @@ describe("SectorFormat", () => {
   it("writes the same layout in one portion and in many, and reads it in one chunk and in many", () => {
     const layOut = SectorFormat.makeLayout()
     for (const bytes of [1, 507, 508, 509, 70_000, 520_000, 524_288, 530_000, 1_100_003]) {
+      const whole = record(bytes)
       for (const position of [sectorBytes, sectorBytes + 1, endOf(3) - 1, endOf(3), endOf(3) + 200]) {
-        const whole = record(bytes)
         const parts = [
           whole.subarray(0, bytes >> 1),
           whole.subarray(bytes >> 1, bytes - 1),

@@ -9,7 +9,7 @@ import {
 } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
 import { append, beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
-import { sample } from "../../../../tools/vitest/Scale.ts"
+import { includesSlow, sample } from "../../../../tools/vitest/Scale.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import * as SnapshotFormat from "../../src/internal/snapshots/SnapshotFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -86,33 +86,34 @@ describe("a changed bit", () => {
     })
   )
 
-  it.effect("anywhere in a compacted store is detected or changes nothing that is read", () =>
-    Effect.gen(function* () {
-      const batches = [
-        vote(1, "n1", block(1, 1, 9, 150)),
-        append(block(10, 1, 9, 200)),
-        beginAfter(11, 1),
-        append(block(19, 1, 9, 200)),
-        vote(2, null, block(28, 2, 9, 150))
-      ]
-      const files = MemoryLogFileSystem.make()
-      yield* open(files, (store) => writeAll(store, batches))
-      const names = files.namesOf(directory)
-      assert.isFalse(names.includes("00000001.wal"))
-      assert.isAtLeast(names.length, 3)
-      const copies = names.map((file) => [file, files.bytesOf(directory, file).slice()] as const)
-      for (const [file, bytes] of copies) {
-        for (const at of bytesToTry({ edges: [0, 512], to: bytes.byteLength })) {
-          for (const [other, whole] of copies) files.replace(directory, other, whole.slice())
-          files.replace(directory, file, flip(bytes, at, at % 8))
-          const problem = yield* open(files, (store) => readAll(store, sumOf(batches), snapshotOf(11))).pipe(
-            Effect.catchIf(isDamage, () => Effect.undefined)
-          )
-          assert.isUndefined(problem, `${file}, byte ${at}`)
+  if (includesSlow)
+    it.effect("anywhere in a compacted store is detected or changes nothing that is read", () =>
+      Effect.gen(function* () {
+        const batches = [
+          vote(1, "n1", block(1, 1, 9, 150)),
+          append(block(10, 1, 9, 200)),
+          beginAfter(11, 1),
+          append(block(19, 1, 9, 200)),
+          vote(2, null, block(28, 2, 9, 150))
+        ]
+        const files = MemoryLogFileSystem.make()
+        yield* open(files, (store) => writeAll(store, batches))
+        const names = files.namesOf(directory)
+        assert.isFalse(names.includes("00000001.wal"))
+        assert.isAtLeast(names.length, 3)
+        const copies = names.map((file) => [file, files.bytesOf(directory, file).slice()] as const)
+        for (const [file, bytes] of copies) {
+          for (const at of bytesToTry({ edges: [0, 512], to: bytes.byteLength })) {
+            for (const [other, whole] of copies) files.replace(directory, other, whole.slice())
+            files.replace(directory, file, flip(bytes, at, at % 8))
+            const problem = yield* open(files, (store) =>
+              readAll(store, sumOf(batches), snapshotOf(11))
+            ).pipe(Effect.catchIf(isDamage, () => Effect.undefined))
+            assert.isUndefined(problem, `${file}, byte ${at}`)
+          }
         }
-      }
-    })
-  )
+      })
+    )
 })
 
 const isDamage = ({ reason }: StorageError) => reason._tag === "DamagedStore"

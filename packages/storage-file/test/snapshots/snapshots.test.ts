@@ -116,7 +116,7 @@ describe("two snapshots at the same index, such as the node's own and the leader
         2
       )
       yield* Effect.scoped(Effect.flatMap(storage.open(owner), (store) => expectNewest(store, first)))
-    }).pipe(Effect.provide(Layer.provide(FileStore.layer({ directory }), files.layer)))
+    }).pipe(Effect.provide(Layer.provide(FileStore.layer({ directory, segmentBytes: 4096 }), files.layer)))
   })
 })
 
@@ -130,7 +130,7 @@ it.effect("the last of several snapshots with the same id is the newest, also af
       files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
       yield* Effect.scoped(Effect.flatMap(storage.open(owner), (store) => expectNewest(store, next)))
     }
-  }).pipe(Effect.provide(Layer.provide(FileStore.layer({ directory }), files.layer)))
+  }).pipe(Effect.provide(Layer.provide(FileStore.layer({ directory, segmentBytes: 4096 }), files.layer)))
 })
 
 describe("reading a snapshot", () => {

@@ -6,6 +6,7 @@ import { layerClock } from "@effect-raft/testing/RaftTest"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { Journal } from "../../../../tests/support/fixtures/Journal.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const run = (seed: string) =>
   Effect.gen(function* () {
@@ -40,16 +41,17 @@ it.effect("the retries of `client` follow the seed too", () =>
   })
 )
 
-it.effect("the retries of a call that is not driven take no number from the unseeded `Random`", () =>
-  Effect.gen(function* () {
-    const cluster = yield* TestCluster.make(Journal, { size: 3, seed: "1" })
-    const leader = yield* cluster.awaitLeader()
-    const journal = yield* cluster.connect(leader)
-    cluster.network.isolate(leader)
-    const unseeded = vi.spyOn(Math, "random")
-    yield* Effect.addFinalizer(() => Effect.sync(() => unseeded.mockRestore()))
-    const call = yield* Effect.forkChild(Effect.flip(journal.Append({ text: "a" })))
-    yield* cluster.drive(Fiber.join(call), { within: "1 minute" })
-    assert.strictEqual(unseeded.mock.calls.length, 0)
-  }).pipe(Effect.scoped, Effect.provide(layerClock))
-)
+if (includesSlow)
+  it.effect("the retries of a call that is not driven take no number from the unseeded `Random`", () =>
+    Effect.gen(function* () {
+      const cluster = yield* TestCluster.make(Journal, { size: 3, seed: "1" })
+      const leader = yield* cluster.awaitLeader()
+      const journal = yield* cluster.connect(leader)
+      cluster.network.isolate(leader)
+      const unseeded = vi.spyOn(Math, "random")
+      yield* Effect.addFinalizer(() => Effect.sync(() => unseeded.mockRestore()))
+      const call = yield* Effect.forkChild(Effect.flip(journal.Append({ text: "a" })))
+      yield* cluster.drive(Fiber.join(call), { within: "1 minute" })
+      assert.strictEqual(unseeded.mock.calls.length, 0)
+    }).pipe(Effect.scoped, Effect.provide(layerClock))
+  )

@@ -5,6 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Contract from "../../src/OnDiskStateMachineContract.ts"
 import * as TextEngine from "../support/TextEngine.ts"
+import { sample } from "../../../../tools/vitest/Scale.ts"
 
 const keys = ["a", "a", "b", "c", "a", "c"]
 const commands = keys.map((key, at) => TextEngine.append(at === 3 ? "b" : key, String(at)))
@@ -29,19 +30,21 @@ it.effect("a correct engine also passes if the test observes its state", () =>
   )
 )
 
-it.effect.each([
-  ["does not flush", /^flushed data .*position is undefined/m],
-  ["stores the position apart", /^after a crash in apply.* with the old position: state/m],
-  ["does not pin its export", /^each of several open exports .*export 1 of 3/m],
-  ["shares one pin", /^each of several open exports .*export 1 of 3/m],
-  ["skips empty batches", /^an empty batch .*position is/m],
-  ["hides a batch from itself", /^the results and the state .*batches of 2/m],
-  ["is always empty", /^an engine with data .*isEmpty is true/m],
-  ["keeps old keys in an install", /^an install replaces .*chunks of 1 bytes: state/m],
-  ["expects whole lines", /^an install replaces .*chunks of 1 bytes: state/m],
-  ["ignores a failed stream", /^an install fails .*install succeeded/m],
-  ["cannot open after a cut install", /^after a crash in an install.*corrupt/m]
-] as const)("an engine that $0 fails", ([mistake, expected]) =>
+it.effect.each(
+  sample([
+    ["does not flush", /^flushed data .*position is undefined/m],
+    ["stores the position apart", /^after a crash in apply.* with the old position: state/m],
+    ["does not pin its export", /^each of several open exports .*export 1 of 3/m],
+    ["shares one pin", /^each of several open exports .*export 1 of 3/m],
+    ["skips empty batches", /^an empty batch .*position is/m],
+    ["hides a batch from itself", /^the results and the state .*batches of 2/m],
+    ["is always empty", /^an engine with data .*isEmpty is true/m],
+    ["keeps old keys in an install", /^an install replaces .*chunks of 1 bytes: state/m],
+    ["expects whole lines", /^an install replaces .*chunks of 1 bytes: state/m],
+    ["ignores a failed stream", /^an install fails .*install succeeded/m],
+    ["cannot open after a cut install", /^after a crash in an install.*corrupt/m]
+  ] as const)
+)("an engine that $0 fails", ([mistake, expected]) =>
   Effect.forEach([undefined, observe], (observing) =>
     Effect.map(
       failuresOf(Contract.cases({ open: () => TextEngine.layer(mistake), commands, observe: observing })),

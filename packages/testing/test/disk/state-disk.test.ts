@@ -6,6 +6,7 @@ import * as Effect from "effect/Effect"
 import { constVoid, identity } from "effect/Function"
 import * as OnDiskContract from "../../../../tests/support/on-disk/OnDiskContract.ts"
 import { StateDisk } from "../../src/internal/disk/StateDisk.ts"
+import { sample } from "../../../../tools/vitest/Scale.ts"
 
 type List = Array<number>
 
@@ -80,7 +81,7 @@ describe("OnDiskContract detects", () => {
       install: (bytes, position) => Effect.orElseSucceed(files.install(bytes, position), () => constVoid)
     })
   }
-  for (const [mistake, change] of Object.entries(mistakes)) {
+  for (const [mistake, change] of sample(Object.entries(mistakes))) {
     it.effect(mistake, () =>
       Effect.gen(function* () {
         const error = yield* Effect.flip(Effect.forEach(casesOf(change), ({ run }) => run))

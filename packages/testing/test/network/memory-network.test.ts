@@ -14,6 +14,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const n1 = NodeId.make("n1")
 const n2 = NodeId.make("n2")
@@ -61,18 +62,19 @@ describe("MemoryTransport", () => {
   const network = Effect.map(MemoryTransport.make, (transport) => Effect.succeed({ transport, address: "" }))
   for (const { name, run } of RaftTransportContract.cases(network)) it.effect(name, () => run)
 
-  it.effect("without introductions, with which it could not form a cluster, fails the contract", () =>
-    Effect.gen(function* () {
-      const without = Effect.map(MemoryTransport.make, ({ open }) => {
-        const transport: { readonly open: typeof open } = {
-          open: ({ handler: { onIntroduced: _, ...handler }, ...options }) => open({ ...options, handler })
-        }
-        return Effect.succeed({ transport, address: "" })
+  if (includesSlow)
+    it.effect("without introductions, with which it could not form a cluster, fails the contract", () =>
+      Effect.gen(function* () {
+        const without = Effect.map(MemoryTransport.make, ({ open }) => {
+          const transport: { readonly open: typeof open } = {
+            open: ({ handler: { onIntroduced: _, ...handler }, ...options }) => open({ ...options, handler })
+          }
+          return Effect.succeed({ transport, address: "" })
+        })
+        const all = Effect.forEach(RaftTransportContract.cases(without), ({ run }) => run)
+        assert.include((yield* Effect.flip(all)).message, "onIntroduced did not get")
       })
-      const all = Effect.forEach(RaftTransportContract.cases(without), ({ run }) => run)
-      assert.include((yield* Effect.flip(all)).message, "onIntroduced did not get")
-    })
-  )
+    )
 
   it.effect("delivers a message immediately, and reports when it cannot", () =>
     Effect.gen(function* () {

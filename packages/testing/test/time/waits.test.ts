@@ -10,6 +10,7 @@ import * as TestClock from "effect/testing/TestClock"
 import * as VirtualRuntime from "../../src/internal/time/VirtualRuntime.ts"
 import * as RaftTest from "../../src/RaftTest.ts"
 import * as Notebook from "../support/Notebook.ts"
+import { includesSlow, sample } from "../../../../tools/vitest/Scale.ts"
 
 class Counter extends StateMachine.Service<Counter>()("Counter", {
   state: Schema.Int,
@@ -39,7 +40,7 @@ const movers: ReadonlyArray<readonly [string, (cluster: Cluster) => Effect.Effec
   ["many calls of TestClock.adjust", () => Effect.replicateEffect(TestClock.adjust("125 millis"), 80)]
 ]
 
-describe.each(movers)("while %s lets ten seconds pass", (_, move) => {
+describe.each(sample(movers))("while %s lets ten seconds pass", (_, move) => {
   it.effect("forked callers go on, and each call takes as long as it would alone", () =>
     Effect.gen(function* () {
       const { cluster, leader } = yield* start
@@ -120,18 +121,19 @@ it.effect("a condition that throws fails its own wait, and no other", () =>
   })
 )
 
-it.effect("a loop of calls that keeps the clock from moving fails, and says what to do", () =>
-  Effect.gen(function* () {
-    const outcome = yield* Notebook.outcomeOf(
-      Effect.gen(function* () {
-        const cluster = yield* RaftTest.make(Counter, { trace: false })
-        yield* Effect.forkChild(Effect.forever(cluster.client(Counter).Add()))
-        yield* cluster.advance("1 second")
-      })
-    )
-    assert.match(outcome, /The clock cannot advance past 0 ms.* add an Effect.sleep/)
-  })
-)
+if (includesSlow)
+  it.effect("a loop of calls that keeps the clock from moving fails, and says what to do", () =>
+    Effect.gen(function* () {
+      const outcome = yield* Notebook.outcomeOf(
+        Effect.gen(function* () {
+          const cluster = yield* RaftTest.make(Counter, { trace: false })
+          yield* Effect.forkChild(Effect.forever(cluster.client(Counter).Add()))
+          yield* cluster.advance("1 second")
+        })
+      )
+      assert.match(outcome, /The clock cannot advance past 0 ms.* add an Effect.sleep/)
+    })
+  )
 
 it.effect("a duration that would never end is refused", () =>
   Effect.gen(function* () {
@@ -188,16 +190,17 @@ describe("a process that stands still does not change the run", () => {
     })
   )
 
-  it.effect("that the test moves on layerClock", () =>
-    Effect.gen(function* () {
-      const run = (millis: number) =>
-        Effect.provide(
-          traceOf(millis, () => TestClock.adjust(50)),
-          RaftTest.layerClock
-        )
-      assert.deepEqual(yield* run(1100), yield* run(0))
-    })
-  )
+  if (includesSlow)
+    it.effect("that the test moves on layerClock", () =>
+      Effect.gen(function* () {
+        const run = (millis: number) =>
+          Effect.provide(
+            traceOf(millis, () => TestClock.adjust(50)),
+            RaftTest.layerClock
+          )
+        assert.deepEqual(yield* run(1100), yield* run(0))
+      })
+    )
 })
 
 describe("time passes for what the kit has to wait for", () => {

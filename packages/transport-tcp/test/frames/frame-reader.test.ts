@@ -6,6 +6,7 @@ import { FrameReader, MalformedFrame } from "../../src/internal/frames/FrameRead
 import * as MessageFrame from "../../src/internal/frames/MessageFrame.ts"
 import { assert, describe, it } from "@effect/vitest"
 import { decode, encode, show, vote } from "../support/Frames.ts"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 /** A message with one command of this size. */
 const forwarding = (command: Uint8Array): RaftMessage => ({
@@ -54,7 +55,7 @@ describe("FrameReader", () => {
 
   it("reads the same frames in chunks of any size", () => {
     const rng = makeRng(5)
-    for (let run = 0; run < 300; run++) {
+    for (let run = 0; run < scaled(300); run++) {
       const sent = Array.from({ length: 1 + rng.below(12) }, (_, at): RaftMessage =>
         rng.below(3) === 0
           ? vote

@@ -15,6 +15,7 @@ import * as Latch from "effect/Latch"
 import * as Queue from "effect/Queue"
 import * as TestClock from "effect/testing/TestClock"
 import { frameOf, message } from "../support/Peers.ts"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 /** One direction: what was written, one item for each write, and what was not read yet. Writes wait while `room` is closed. */
 const makePipe = Effect.map(Queue.unbounded<Uint8Array>(), (unread) => ({
@@ -91,7 +92,7 @@ describe("Connection", () => {
       const [there, back] = [yield* makePipe, yield* makePipe]
       const one = yield* openEnd(back, there)
       const other = yield* openEnd(there, back)
-      yield* TestClock.adjust("1 hour")
+      yield* TestClock.adjust(`${scaled(60)} minutes`)
       one.send(1)
       yield* TestClock.adjust(1)
       assert.deepStrictEqual(other.received, [message(1)])

@@ -9,6 +9,7 @@ import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 interface List {
   readonly next: List | null
@@ -116,17 +117,18 @@ it.effect("a reply that does not match its schema fails on each node, also witho
 )
 
 describe("a state machine", () => {
-  it.effect("writes no snapshot that it could not read, and keeps its log instead", () =>
-    Effect.gen(function* () {
-      const config = { snapshotEveryEntries: 100, snapshotTrailingEntries: 0 }
-      // Without the checks of `RaftTest`, which would report the command.
-      const cluster = yield* TestCluster.make(Values, { size: 1, seed: "1", config })
-      for (let i = 0; i < 600; i++) yield* cluster.at().Nest()
-      yield* cluster.at().Add()
-      yield* cluster.restart(cluster.nodeIds[0]!)
-      assert.deepInclude(yield* cluster.read((state) => state), { count: 1 })
-    })
-  )
+  if (includesSlow)
+    it.effect("writes no snapshot that it could not read, and keeps its log instead", () =>
+      Effect.gen(function* () {
+        const config = { snapshotEveryEntries: 100, snapshotTrailingEntries: 0 }
+        // Without the checks of `RaftTest`, which would report the command.
+        const cluster = yield* TestCluster.make(Values, { size: 1, seed: "1", config })
+        for (let i = 0; i < 600; i++) yield* cluster.at().Nest()
+        yield* cluster.at().Add()
+        yield* cluster.restart(cluster.nodeIds[0]!)
+        assert.deepInclude(yield* cluster.read((state) => state), { count: 1 })
+      })
+    )
 
   it.effect("gets the payload with its defaults, and nothing else", () =>
     Effect.gen(function* () {

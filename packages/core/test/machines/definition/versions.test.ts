@@ -13,6 +13,7 @@ import * as ProposalCheck from "../../../src/internal/machines/replica/ProposalC
 import { Replicas } from "../../../src/internal/machines/replica/Replicas.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
 
@@ -121,33 +122,34 @@ describe("before the switch", () => {
       })
     )
 
-  it.effect("mixed binaries agree on digests and exchange snapshots, and all can be rolled back", () =>
-    Effect.gen(function* () {
-      const config = {
-        ...held,
-        consistencyCheckInterval: "200 millis",
-        snapshotEveryEntries: 5,
-        snapshotTrailingEntries: 0
-      } as const
-      const cluster = yield* RaftTest.make(V1, { config, startWith: V0 })
-      const write = Effect.replicateEffect(
-        Effect.andThen(cluster.client(V1).Add({ by: 1 }), cluster.advance("50 millis")),
-        12
-      )
-      for (const machine of [V1, V0])
+  if (includesSlow)
+    it.effect("mixed binaries agree on digests and exchange snapshots, and all can be rolled back", () =>
+      Effect.gen(function* () {
+        const config = {
+          ...held,
+          consistencyCheckInterval: "200 millis",
+          snapshotEveryEntries: 5,
+          snapshotTrailingEntries: 0
+        } as const
+        const cluster = yield* RaftTest.make(V1, { config, startWith: V0 })
+        const write = Effect.replicateEffect(
+          Effect.andThen(cluster.client(V1).Add({ by: 1 }), cluster.advance("50 millis")),
+          12
+        )
+        for (const machine of [V1, V0])
+          for (const nodeId of cluster.nodeIds) {
+            yield* cluster.stop(nodeId)
+            yield* write
+            yield* cluster.deploy(nodeId, machine)
+            yield* cluster.advance("1 second")
+          }
         for (const nodeId of cluster.nodeIds) {
-          yield* cluster.stop(nodeId)
-          yield* write
-          yield* cluster.deploy(nodeId, machine)
-          yield* cluster.advance("1 second")
+          assert.deepStrictEqual(cluster.stateOf(V1, nodeId), { total: 72, note: "migrated" })
+          assert.strictEqual(yield* versionOf(cluster.node(nodeId)), 0)
         }
-      for (const nodeId of cluster.nodeIds) {
-        assert.deepStrictEqual(cluster.stateOf(V1, nodeId), { total: 72, note: "migrated" })
-        assert.strictEqual(yield* versionOf(cluster.node(nodeId)), 0)
-      }
-      assert.include(cluster.trace().join("\n"), "InstallSnapshot")
-    })
-  )
+        assert.include(cluster.trace().join("\n"), "InstallSnapshot")
+      })
+    )
 })
 
 describe("after the switch", () => {
@@ -327,19 +329,20 @@ it.effect("a Structure is migrated, and restored from a snapshot of either versi
   })
 )
 
-it("a simulation runs the newest version", () => {
-  const firstLine = (lines: ReadonlyArray<string>) => lines[0]
-  const next = ({ last }: { readonly last?: { readonly input: unknown } | undefined }) =>
-    last?.input === firstLine ? ({ _tag: "Push" } as const) : firstLine
-  const { failure, history } = RaftTest.simulateSeed(V2, RaftTest.workload(V2, { next }), 1, {
-    duration: "3 seconds",
-    faults: "none",
-    size: 3
+if (includesSlow)
+  it("a simulation runs the newest version", () => {
+    const firstLine = (lines: ReadonlyArray<string>) => lines[0]
+    const next = ({ last }: { readonly last?: { readonly input: unknown } | undefined }) =>
+      last?.input === firstLine ? ({ _tag: "Push" } as const) : firstLine
+    const { failure, history } = RaftTest.simulateSeed(V2, RaftTest.workload(V2, { next }), 1, {
+      duration: "3 seconds",
+      faults: "none",
+      size: 3
+    })
+    assert.isUndefined(failure)
+    const answers = history.flatMap(({ outcome }) => (outcome._tag === "Ok" ? [outcome.output.value] : []))
+    assert.sameMembers([...new Set(answers)], ["0", undefined])
   })
-  assert.isUndefined(failure)
-  const answers = history.flatMap(({ outcome }) => (outcome._tag === "Ok" ? [outcome.output.value] : []))
-  assert.sameMembers([...new Set(answers)], ["0", undefined])
-})
 
 it("a version with a different name than the previous one is refused", () => {
   assert.throws(

@@ -40,7 +40,7 @@ const start = ({ cpuShare = 1, commitIndex = 0 } = {}) => {
   const { machine } = Counter.internals
   const applied = new AppliedState<unknown>(0)
   const budget = TimeBudget.make(() => nowMillis, constVoid, constVoid)
-  // No query here waits for a turn, which is the subject of `time-budget.test.ts`.
+  // No query here waits for a turn, which is the subject of `time-budget.slow.test.ts`.
   const recordRun: typeof budget.recordRun = (cost, beganMillis) => {
     budget.recordRun(cost, beganMillis)
     cost.isSlow = false

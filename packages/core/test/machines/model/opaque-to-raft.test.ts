@@ -6,6 +6,7 @@ import * as MessageCodec from "../../../src/internal/raft/wire/MessageCodec.ts"
 import * as PeerMessage from "../../../src/internal/machines/model/PeerMessage.ts"
 import { clusterTest } from "../../../../../tests/support/ClusterTest.ts"
 import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
+import { sample } from "../../../../../tools/vitest/Scale.ts"
 
 clusterTest("a member's message that the machines cannot decode is dropped", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
@@ -41,14 +42,16 @@ it("a snapshot with a field that could not be stored is a malformed message", ()
 
 const section = { name: "test/Journal", version: 0, sessionBytes: 0, scheduleBytes: 0 }
 
-for (const [what, fields] of Object.entries({
-  "sections that are no list": { machines: "none" },
-  "a section without a version": { machines: [{ name: "test/Journal" }] },
-  "tables that are larger than the snapshot": { machines: [{ ...section, sessionBytes: 1000 }] },
-  "an upgrade after its last entry": { machines: [{ ...section, upgradeIndex: 1001 }] },
-  "a removal after its last entry": { removed: [{ name: "test/Old", index: 1001 }] },
-  "obsolete entries after its last one": { obsoleteIndex: LogIndex.make(1001) }
-}))
+for (const [what, fields] of sample(
+  Object.entries({
+    "sections that are no list": { machines: "none" },
+    "a section without a version": { machines: [{ name: "test/Journal" }] },
+    "tables that are larger than the snapshot": { machines: [{ ...section, sessionBytes: 1000 }] },
+    "an upgrade after its last entry": { machines: [{ ...section, upgradeIndex: 1001 }] },
+    "a removal after its last entry": { removed: [{ name: "test/Old", index: 1001 }] },
+    "obsolete entries after its last one": { obsoleteIndex: LogIndex.make(1001) }
+  })
+))
   clusterTest(`a leader's snapshot with ${what} is not installed`, { size: 3 }, (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()

@@ -9,6 +9,7 @@ import * as UpgradeEntry from "../../../src/internal/machines/model/UpgradeEntry
 import { Replicas } from "../../../src/internal/machines/replica/Replicas.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const define = StateMachine.Service<never>()
 const [name, state] = ["test/Deleted", Schema.Int]
@@ -55,28 +56,29 @@ const Alone = define(name, { version: 1, state, initial: 0, commands: { Add, Pla
 
 const config = { consistencyCheckInterval: "500 millis" } as const
 
-it.effect(
-  "nodes with and without the old class agree on all commands, replies and timers of all clients",
-  () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(V1, { config, startWith: V0 })
-      yield* cluster.client(V1).Plan()
-      for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, V1)
-      yield* cluster.advance("2 seconds")
-      yield* cluster.deploy("n1", Alone)
-      for (const nodeId of cluster.nodeIds)
-        for (const client of [V0, V1, Alone]) {
-          const remote = cluster.remote(client as typeof V0, nodeId)
-          yield* cluster.awaitLeader()
-          yield* remote.Set({ to: 5 })
-          assert.strictEqual(yield* remote.Add({ by: 1 }), 7)
-          assert.strictEqual(yield* remote.Total(), 7)
-          yield* remote.Plan()
-        }
-      yield* cluster.advance("30 seconds")
-      for (const nodeId of cluster.nodeIds) assert.strictEqual(yield* cluster.at(V1, nodeId).Total(), 1007)
-    })
-)
+if (includesSlow)
+  it.effect(
+    "nodes with and without the old class agree on all commands, replies and timers of all clients",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(V1, { config, startWith: V0 })
+        yield* cluster.client(V1).Plan()
+        for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, V1)
+        yield* cluster.advance("2 seconds")
+        yield* cluster.deploy("n1", Alone)
+        for (const nodeId of cluster.nodeIds)
+          for (const client of [V0, V1, Alone]) {
+            const remote = cluster.remote(client as typeof V0, nodeId)
+            yield* cluster.awaitLeader()
+            yield* remote.Set({ to: 5 })
+            assert.strictEqual(yield* remote.Add({ by: 1 }), 7)
+            assert.strictEqual(yield* remote.Total(), 7)
+            yield* remote.Plan()
+          }
+        yield* cluster.advance("30 seconds")
+        for (const nodeId of cluster.nodeIds) assert.strictEqual(yield* cluster.at(V1, nodeId).Total(), 1007)
+      })
+  )
 
 it.effect("an old client's command is rejected if its payload or reply would be misread", () =>
   Effect.gen(function* () {

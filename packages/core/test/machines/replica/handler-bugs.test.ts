@@ -98,7 +98,7 @@ class Guarded extends StateMachine.Service<Guarded>()("test/Guarded", {
 it.effect("a query, live query or allow that throws for a client is logged, five times a minute", () => {
   const entries: Array<string> = []
   return Effect.gen(function* () {
-    const cluster = yield* RaftTest.make([Till, Guarded])
+    const cluster = yield* RaftTest.make([Till, Guarded], { size: 1 })
     yield* cluster.client(Till).state()
     const { clientService } = cluster.node(cluster.nodeIds[0]!)
     const query = Till.internals.machine.query.encode({ _tag: "Price", ...hostile })

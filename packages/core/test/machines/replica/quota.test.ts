@@ -9,6 +9,7 @@ import type { RaftError } from "../../../src/RaftError.ts"
 import { Heap } from "../../../src/RaftNode.ts"
 import * as Signature from "../../../src/internal/machines/model/Signature.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {
   state: Schema.Int,
@@ -73,41 +74,43 @@ const assertRejected = (call: Effect.Effect<void, RaftError>) =>
     })
   )
 
-it.effect("over the quota, commands fail also after a restart, while reads, timers and deletes go on", () =>
-  Effect.gen(function* () {
-    const { cluster, growTo, heap, notes, withHeap } = yield* start({ snapshotEveryEntries: 2 })
-    yield* notes.AddLater()
-    yield* growTo(399)
-    yield* growTo(400)
-    yield* assertRejected(notes.Add())
-    for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
-    for (const nodeId of cluster.nodeIds) yield* assertRejected(cluster.at(Notes, nodeId).Add())
-    assert.strictEqual(yield* notes.state(), 2)
-    assert.isTrue((yield* cluster.node("n1").status).machines[0]!.isOverQuota)
-    yield* cluster.advance("30 seconds")
-    assert.strictEqual(yield* notes.state(), 3)
+if (includesSlow)
+  it.effect("over the quota, commands fail also after a restart, while reads, timers and deletes go on", () =>
+    Effect.gen(function* () {
+      const { cluster, growTo, heap, notes, withHeap } = yield* start({ snapshotEveryEntries: 2 })
+      yield* notes.AddLater()
+      yield* growTo(399)
+      yield* growTo(400)
+      yield* assertRejected(notes.Add())
+      for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
+      for (const nodeId of cluster.nodeIds) yield* assertRejected(cluster.at(Notes, nodeId).Add())
+      assert.strictEqual(yield* notes.state(), 2)
+      assert.isTrue((yield* cluster.node("n1").status).machines[0]!.isOverQuota)
+      yield* cluster.advance("30 seconds")
+      assert.strictEqual(yield* notes.state(), 3)
 
-    yield* notes.Clear()
-    yield* cluster.advance("1 second")
-    // No further entry is needed for the node to collect, and to end the alarm.
-    Object.assign(heap, { usedBytes: 0, garbageBytes: 400 })
-    yield* cluster.advance("1 second")
-    yield* notes.Add()
-    assert.strictEqual(yield* notes.state(), 1)
-  })
-)
+      yield* notes.Clear()
+      yield* cluster.advance("1 second")
+      // No further entry is needed for the node to collect, and to end the alarm.
+      Object.assign(heap, { usedBytes: 0, garbageBytes: 400 })
+      yield* cluster.advance("1 second")
+      yield* notes.Add()
+      assert.strictEqual(yield* notes.state(), 1)
+    })
+  )
 
-it.effect("over the quota, a timer that would multiply is failed", () =>
-  Effect.gen(function* () {
-    const { cluster, growTo, notes } = yield* start({})
-    yield* notes.Double()
-    yield* growTo(400)
-    yield* cluster.advance("35 seconds")
-    const items = yield* cluster.node("n1").scheduled({ state: "Failed" })
-    assert.lengthOf(items, 2)
-    assert.include(items[0]!.lastError, "over its quota")
-  })
-)
+if (includesSlow)
+  it.effect("over the quota, a timer that would multiply is failed", () =>
+    Effect.gen(function* () {
+      const { cluster, growTo, notes } = yield* start({})
+      yield* notes.Double()
+      yield* growTo(400)
+      yield* cluster.advance("35 seconds")
+      const items = yield* cluster.node("n1").scheduled({ state: "Failed" })
+      assert.lengthOf(items, 2)
+      assert.include(items[0]!.lastError, "over its quota")
+    })
+  )
 
 it.effect("a leader that has not yet measured its state keeps the alarm until there is room", () =>
   Effect.gen(function* () {

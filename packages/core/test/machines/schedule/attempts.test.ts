@@ -9,6 +9,7 @@ import * as TestClock from "effect/testing/TestClock"
 import { RaftNode } from "../../../src/RaftNode.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { makeJobs, Tasks, withLog, type Work } from "../../support/Tasks.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const inMemory = Effect.provide(Tasks.layerMemory)
 const items = RaftNode.use((node) => node.scheduled())
@@ -36,14 +37,17 @@ it.effect("after its last attempt a job runs its onFailure once, and is kept for
   }).pipe(inMemory)
 )
 
-it.effect("a PermanentFailure fails a job at once, and beyond 4 MiB the oldest failed jobs are dropped", () =>
-  Effect.gen(function* () {
-    const runs = yield* start(failForGood)
-    for (let at = 0; at < 75; at++) yield* add(String(at).padEnd(60_000))
-    const kept = (yield* items).map(({ key }) => Number(key))
-    assert.deepEqual([runs.length, (yield* state).length, kept[0], kept.at(-1)], [75, 75, 6, 74])
-  }).pipe(inMemory)
-)
+if (includesSlow)
+  it.effect(
+    "a PermanentFailure fails a job at once, and beyond 4 MiB the oldest failed jobs are dropped",
+    () =>
+      Effect.gen(function* () {
+        const runs = yield* start(failForGood)
+        for (let at = 0; at < 75; at++) yield* add(String(at).padEnd(60_000))
+        const kept = (yield* items).map(({ key }) => Number(key))
+        assert.deepEqual([runs.length, (yield* state).length, kept[0], kept.at(-1)], [75, 75, 6, 74])
+      }).pipe(inMemory)
+  )
 
 class Declined extends Data.TaggedError("Declined")<{ code: number; card: Redacted.Redacted }> {}
 

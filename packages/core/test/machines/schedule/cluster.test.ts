@@ -6,10 +6,11 @@ import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { Orders } from "../../support/Orders.ts"
+import { sample } from "../../../../../tools/vitest/Scale.ts"
 
 const Pay = () => Effect.void
 
-it.effect.each([0, 1, 2, 3, 5, 8])(
+it.effect.each(sample([0, 1, 2, 3, 5, 8]))(
   "a timer runs exactly once if its leader is killed %i ms after it is due",
   (delay) =>
     Effect.gen(function* () {

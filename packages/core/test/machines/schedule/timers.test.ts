@@ -7,6 +7,7 @@ import * as Leadership from "../../../src/Leadership.ts"
 import { RaftNode } from "../../../src/RaftNode.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { invalidCalls, Orders } from "../../support/Orders.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const inMemory = Effect.provide(Orders.layerMemory)
 const count = Orders.Node.use((node) => Effect.map(node.status, ({ schedule }) => schedule.count))
@@ -94,13 +95,14 @@ describe("a timer in layerMemory", () => {
     }).pipe(inMemory)
   )
 
-  it.effect("is accepted by a schedule of more than 8 MiB", () =>
-    Effect.gen(function* () {
-      const orders = yield* Orders
-      for (let at = 0; at < 140; at++) yield* orders.Plan({ name: "a".repeat(65_000), after: 1_000 })
-      assert.strictEqual(yield* count, 140)
-    }).pipe(inMemory)
-  )
+  if (includesSlow)
+    it.effect("is accepted by a schedule of more than 8 MiB", () =>
+      Effect.gen(function* () {
+        const orders = yield* Orders
+        for (let at = 0; at < 140; at++) yield* orders.Plan({ name: "a".repeat(65_000), after: 1_000 })
+        assert.strictEqual(yield* count, 140)
+      }).pipe(inMemory)
+    )
 
   it.effect("that throws is kept as failed, one that returns an error is done, and the next one runs", () =>
     Effect.gen(function* () {
@@ -174,11 +176,12 @@ class Loop extends StateMachine.Service<Loop>()("test/Loop", {
   }
 }) {}
 
-it.live("a command that schedules itself at once does not block the event loop of layerMemory", () =>
-  Effect.gen(function* () {
-    const loop = yield* Loop
-    yield* loop.Again()
-    yield* Effect.sleep(1)
-    assert.isBelow(yield* loop.state(), rounds)
-  }).pipe(Effect.provide(Loop.layerMemory))
-)
+if (includesSlow)
+  it.live("a command that schedules itself at once does not block the event loop of layerMemory", () =>
+    Effect.gen(function* () {
+      const loop = yield* Loop
+      yield* loop.Again()
+      yield* Effect.sleep(1)
+      assert.isBelow(yield* loop.state(), rounds)
+    }).pipe(Effect.provide(Loop.layerMemory))
+  )

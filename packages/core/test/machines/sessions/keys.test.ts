@@ -7,6 +7,7 @@ import * as IdempotencyKey from "../../../src/internal/machines/model/Idempotenc
 import { KeyTable } from "../../../src/internal/machines/sessions/KeyTable.ts"
 import { fromReason, QuotaExceeded, type RaftError } from "../../../src/RaftError.ts"
 import { metaAt } from "../../../../../tests/support/fixtures/Meta.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const mebibyte = 1024 * 1024
 const replies = Codecs.ofExit({}, Codecs.binary)
@@ -21,18 +22,19 @@ const send = (table: KeyTable, owner: string, key: number, reply: Uint8Array = n
   return "new"
 }
 
-it("the upper half of the table is for light callers and small replies, and a full table evicts nothing", () => {
-  const table = new KeyTable()
-  for (let user = 0; user < 33; user++) send(table, `heavy${user}`, 0, new Uint8Array(1_000_000))
-  let user = 0
-  while (table.bytes < 32 * mebibyte) send(table, `light${user++}`, 0)
-  expect(send(table, "heavy0", 1)).toMatchObject({ bound: "idempotencyKeys", limit: 32 * mebibyte })
-  expect(send(table, "ann", 0, new Uint8Array(1025))).toBe("new")
-  expect(send(table, "ann", 0)).toMatchObject({ _tag: "CommandFailed", isApplied: true })
-  while (table.bytes < 64 * mebibyte) send(table, `light${user++}`, 0)
-  expect(send(table, "bob", 0)).toMatchObject({ bound: "idempotencyKeys", limit: 64 * mebibyte })
-  expect([send(table, "heavy0", 0), send(table, "light0", 0)]).toEqual(["repeated", "repeated"])
-})
+if (includesSlow)
+  it("the upper half of the table is for light callers and small replies, and a full table evicts nothing", () => {
+    const table = new KeyTable()
+    for (let user = 0; user < 33; user++) send(table, `heavy${user}`, 0, new Uint8Array(1_000_000))
+    let user = 0
+    while (table.bytes < 32 * mebibyte) send(table, `light${user++}`, 0)
+    expect(send(table, "heavy0", 1)).toMatchObject({ bound: "idempotencyKeys", limit: 32 * mebibyte })
+    expect(send(table, "ann", 0, new Uint8Array(1025))).toBe("new")
+    expect(send(table, "ann", 0)).toMatchObject({ _tag: "CommandFailed", isApplied: true })
+    while (table.bytes < 64 * mebibyte) send(table, `light${user++}`, 0)
+    expect(send(table, "bob", 0)).toMatchObject({ bound: "idempotencyKeys", limit: 64 * mebibyte })
+    expect([send(table, "heavy0", 0), send(table, "light0", 0)]).toEqual(["repeated", "repeated"])
+  })
 
 it("keys expire after ten minutes, a bounded number at each entry", () => {
   const table = new KeyTable()

@@ -20,6 +20,7 @@ import { clusterTest, type JournalCluster } from "../../../../../tests/support/C
 import { decodeCount, encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
 import { readMeta } from "../../../src/internal/machines/model/SnapshotMeta.ts"
 import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const journal = (all: ReadonlyArray<string>) => all
 
@@ -153,39 +154,40 @@ clusterTest(
     })
 )
 
-clusterTest(
-  "a proposer opens a session with the first command, and another one when that has expired",
-  { size: 3, config: { sessionTimeoutMillis: 2_000 } },
-  (cluster) =>
-    Effect.gen(function* () {
-      const { follower } = yield* elect(cluster)
-      const opened = () =>
-        cluster.applied(follower).filter((entry) => {
-          return entry.kind === Kind.Session && SessionRecord.decode(entry.payload)._tag === "Open"
-        }).length
-      const propose = yield* makeProposer(cluster.hosted(follower).channel)
-      assert.strictEqual(opened(), 0)
-      yield* cluster.drive(Effect.all([propose("first"), propose("second")], { concurrency: "unbounded" }))
-      assert.strictEqual(opened(), 1)
-      cluster.network.isolate(follower)
-      const leader = yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((id) => id !== follower) })
-      yield* cluster.advance("4 seconds")
-      yield* cluster.drive(cluster.methods(leader).Append({ text: "time passes" }))
-      cluster.network.heal()
-      yield* cluster.drive(propose("third"), { within: "20 seconds" })
-      assert.strictEqual(opened(), 2)
-      assert.deepStrictEqual([...(yield* cluster.read(journal))].sort(), [
-        "first",
-        "second",
-        "third",
-        "time passes"
-      ])
-      // The session is not used for a minute and is closed.
-      yield* cluster.advance("70 seconds")
-      const last = SessionRecord.decode(cluster.applied(follower).at(-1)!.payload)
-      assert.strictEqual(last._tag, "Close")
-    })
-)
+if (includesSlow)
+  clusterTest(
+    "a proposer opens a session with the first command, and another one when that has expired",
+    { size: 3, config: { sessionTimeoutMillis: 2_000 } },
+    (cluster) =>
+      Effect.gen(function* () {
+        const { follower } = yield* elect(cluster)
+        const opened = () =>
+          cluster.applied(follower).filter((entry) => {
+            return entry.kind === Kind.Session && SessionRecord.decode(entry.payload)._tag === "Open"
+          }).length
+        const propose = yield* makeProposer(cluster.hosted(follower).channel)
+        assert.strictEqual(opened(), 0)
+        yield* cluster.drive(Effect.all([propose("first"), propose("second")], { concurrency: "unbounded" }))
+        assert.strictEqual(opened(), 1)
+        cluster.network.isolate(follower)
+        const leader = yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((id) => id !== follower) })
+        yield* cluster.advance("4 seconds")
+        yield* cluster.drive(cluster.methods(leader).Append({ text: "time passes" }))
+        cluster.network.heal()
+        yield* cluster.drive(propose("third"), { within: "20 seconds" })
+        assert.strictEqual(opened(), 2)
+        assert.deepStrictEqual([...(yield* cluster.read(journal))].sort(), [
+          "first",
+          "second",
+          "third",
+          "time passes"
+        ])
+        // The session is not used for a minute and is closed.
+        yield* cluster.advance("70 seconds")
+        const last = SessionRecord.decode(cluster.applied(follower).at(-1)!.payload)
+        assert.strictEqual(last._tag, "Close")
+      })
+  )
 
 clusterTest(
   "sessions survive a restart of all nodes, from the log and from snapshots",

@@ -2,7 +2,7 @@
 import { makeRng } from "@effect-raft/testing/Faults"
 import { describe, expect, it } from "@effect/vitest"
 import { serialize } from "node:v8"
-import { scaled } from "../../../../../tools/vitest/Scale.ts"
+import { includesSlow, scaled } from "../../../../../tools/vitest/Scale.ts"
 import { ForwardDedup, type Decision } from "../../../src/internal/raft/calls/ForwardDedup.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
 
@@ -71,18 +71,25 @@ describe("a leader that receives forwarded commands", () => {
     expect(countBytesAfter(1010)).toBeLessThan(2 * countBytesAfter(0))
   })
 
-  it("accepts no copy after it has given up on lost commands, and still accepts recent late ones", () => {
-    const check = leader()
-    const late = 2 * windowSize
-    const lost = [10, 11, 500, late]
-    // The first ids are out of order, and one is from before the first.
-    const ids = [5, 2, 700, ...Array.from({ length: late + 100 }, (_, at) => at + 6)].filter(
-      (id) => !lost.includes(id)
-    )
-    expect(ids.filter((id) => check(id) === "Accept")).toEqual(Array.from(new Set(ids)))
-    expect(ids.filter((id) => check(id) !== "Ignore")).toEqual([])
-    expect([...lost, late].map((id) => check(id))).toEqual(["Ignore", "Ignore", "Ignore", "Accept", "Ignore"])
-  })
+  if (includesSlow)
+    it("accepts no copy after it has given up on lost commands, and still accepts recent late ones", () => {
+      const check = leader()
+      const late = 2 * windowSize
+      const lost = [10, 11, 500, late]
+      // The first ids are out of order, and one is from before the first.
+      const ids = [5, 2, 700, ...Array.from({ length: late + 100 }, (_, at) => at + 6)].filter(
+        (id) => !lost.includes(id)
+      )
+      expect(ids.filter((id) => check(id) === "Accept")).toEqual(Array.from(new Set(ids)))
+      expect(ids.filter((id) => check(id) !== "Ignore")).toEqual([])
+      expect([...lost, late].map((id) => check(id))).toEqual([
+        "Ignore",
+        "Ignore",
+        "Ignore",
+        "Accept",
+        "Ignore"
+      ])
+    })
 
   it("accepts each command once in random orders", () => {
     for (let seed = 0; seed < scaled(1000); seed++) {

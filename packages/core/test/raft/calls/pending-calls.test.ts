@@ -1,6 +1,7 @@
 import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import { PendingCalls } from "../../../src/internal/raft/calls/PendingCalls.ts"
+import { scaled } from "../../../../../tools/vitest/Scale.ts"
 
 describe("PendingCalls", () => {
   it("assigns consecutive numbers, and returns each call once", () => {
@@ -68,7 +69,7 @@ describe("PendingCalls", () => {
     const calls = new PendingCalls<{ readonly made: number }>()
     const model = new Map<number, { readonly made: number }>()
     let last = -1
-    for (let step = 0; step < 30_000; step++) {
+    for (let step = 0; step < scaled(30_000); step++) {
       // Mostly in order, sometimes not.
       if (rng.below(100) < 52) {
         const item = { made: step }

@@ -133,7 +133,7 @@ describe("the votes that a membership counts", () => {
 
   it("are never those of a learner that is not a voter", () => {
     const rng = makeRng(13)
-    for (let round = 0; round < 5_000; round++) {
+    for (let round = 0; round < scaled(5_000); round++) {
       const membership = drawMembership(rng)
       const all = Membership.allMembers(membership).map(({ id }) => id)
       const votes = new Map(all.map((id) => [id, !Membership.isVoter(membership, id)]))

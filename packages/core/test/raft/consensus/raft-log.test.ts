@@ -5,6 +5,7 @@ import * as RaftLog from "../../../src/internal/raft/consensus/RaftLog.ts"
 import * as LogEntry from "../../../src/internal/raft/model/LogEntry.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { index, term } from "../../support/consensus/Harness.ts"
+import { scaled } from "../../../../../tools/vitest/Scale.ts"
 
 /** A log, and what it should hold: the term of each entry. */
 interface Pair {
@@ -43,7 +44,7 @@ const cut = (rng: Rng, { log, terms }: Pair): Pair => {
 describe("versions of one log (section 5.3)", () => {
   it("an old version does not change when entries are appended to newer ones or removed from them", () => {
     const rng = makeRng(1)
-    for (let round = 0; round < 300; round++) {
+    for (let round = 0; round < scaled(300); round++) {
       const pairs: Array<Pair> = [make([])]
       for (let step = 0; step < 30; step++) {
         // Mostly the newest version is changed, sometimes an old one.

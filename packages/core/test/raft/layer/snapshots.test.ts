@@ -53,7 +53,7 @@ it.effect.each([0, 1_300_000])(
       network.isolate(follower)
       const { index, term } = yield* propose(leader, "a", "b")
       yield* readUpTo(leader, index)
-      const snapshot = Uint8Array.from({ length: size }, (_, at) => at % 251)
+      const snapshot = new Uint8Array(size).map((_, at) => at % 251)
       yield* advance("1 second")
       yield* local(leader).snapshot(index, snapshot)
       yield* advance(100)

@@ -6,6 +6,7 @@ import * as Queue from "effect/Queue"
 import * as Result from "effect/Result"
 import { bytes, reasonOf, startCluster } from "../../support/RaftServices.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 it.effect(
   "every node delivers the same entries in order, with the index and term that start has returned",
@@ -124,21 +125,23 @@ it.effect(
     })
 )
 
-it.effect("a follower whose service does not read takes no more entries, and holds back nobody else", () =>
-  Effect.gen(function* () {
-    const { advance, drain, follower, leader, local, other, propose, takeUpTo } = yield* startCluster({
-      config
+if (includesSlow)
+  it.effect("a follower whose service does not read takes no more entries, and holds back nobody else", () =>
+    Effect.gen(function* () {
+      const { advance, drain, follower, leader, local, other, propose, takeUpTo } = yield* startCluster({
+        config
+      })
+      yield* Effect.forEach([leader, other], drain)
+      for (let count = 0; count < 500; count++)
+        yield* Effect.andThen(propose(leader, hundredBytes), advance(1))
+      yield* advance("3 seconds")
+      assert.strictEqual((yield* local(leader).status).appliedIndex, 501)
+      const { health, lastIndex } = yield* local(follower).status
+      assert.isBelow(lastIndex, 130)
+      assert.strictEqual(health.state, "Lagging")
+      assert.lengthOf(yield* takeUpTo(follower, 501), 501)
     })
-    yield* Effect.forEach([leader, other], drain)
-    for (let count = 0; count < 500; count++) yield* Effect.andThen(propose(leader, hundredBytes), advance(1))
-    yield* advance("3 seconds")
-    assert.strictEqual((yield* local(leader).status).appliedIndex, 501)
-    const { health, lastIndex } = yield* local(follower).status
-    assert.isBelow(lastIndex, 130)
-    assert.strictEqual(health.state, "Lagging")
-    assert.lengthOf(yield* takeUpTo(follower, 501), 501)
-  })
-)
+  )
 
 it.effect("readIndex covers every committed command on every node, and does not wait for the service", () =>
   Effect.gen(function* () {

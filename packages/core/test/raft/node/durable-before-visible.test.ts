@@ -5,7 +5,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
-import { sample } from "../../../../../tools/vitest/Scale.ts"
+import { sample, scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { RecoveredState } from "../../../src/RaftStorage.ts"
 import * as LogEntry from "../../../src/internal/raft/model/LogEntry.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
@@ -82,7 +82,7 @@ for (const [round, { what, config }] of sample([
     (cluster) =>
       Effect.gen(function* () {
         observed = cluster
-        for (let step = 0; step < 60; step++) {
+        for (let step = 0; step < scaled(60, 12); step++) {
           for (const nodeId of cluster.nodeIds) yield* slowDown(cluster, nodeId)
           for (const nodeId of cluster.nodeIds)
             yield* Effect.forkChild(cluster.methods(nodeId).Append({ text: `${step}` }), {

@@ -2,7 +2,7 @@
 import { storeOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { scaled } from "../../../../../tools/vitest/Scale.ts"
+import { sample, scaled } from "../../../../../tools/vitest/Scale.ts"
 import * as RaftLog from "../../../src/internal/raft/consensus/RaftLog.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
@@ -165,7 +165,7 @@ const oneWayLinks: ReadonlyArray<{
   }
 ]
 
-for (const { what, cut } of oneWayLinks) {
+for (const { what, cut } of sample(oneWayLinks)) {
   for (const owner of ["leader", "follower"]) {
     clusterTest(`a ${owner} that ${what} causes no livelock and no growing terms`, { size: 3 }, (cluster) =>
       Effect.gen(function* () {

@@ -6,7 +6,7 @@ import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
-import { scaled } from "../../../../../tools/vitest/Scale.ts"
+import { includesSlow, scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import type { RaftStorage } from "../../../src/internal/raft/ports/RaftStorage.ts"
 import type { FaultyDisk } from "@effect-raft/testing/internal/disk/FaultyDisk"
@@ -43,25 +43,26 @@ for (const size of [2, 3, 5]) {
   )
 }
 
-it.effect("five busy nodes that restart at about the same time do not split the vote", () =>
-  Effect.gen(function* () {
-    // A process that is still starting reads its messages late.
-    const network = { requestDelay: [1, 100], replyDelay: [1, 100], inOrder: true } as const
-    const cluster = yield* RaftTest.make(Journal, { size: 5, network })
-    yield* cluster.awaitLeader()
-    for (let round = 0; round < scaled(60, 15); round++) {
-      yield* cluster.advance(300)
-      for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
-      yield* cluster.advance(200)
-      for (const nodeId of yield* Random.shuffle(cluster.nodeIds)) {
-        yield* cluster.advance(yield* Random.nextIntBetween(0, 60))
-        yield* cluster.start(nodeId)
+if (includesSlow)
+  it.effect("five busy nodes that restart at about the same time do not split the vote", () =>
+    Effect.gen(function* () {
+      // A process that is still starting reads its messages late.
+      const network = { requestDelay: [1, 100], replyDelay: [1, 100], inOrder: true } as const
+      const cluster = yield* RaftTest.make(Journal, { size: 5, network })
+      yield* cluster.awaitLeader()
+      for (let round = 0; round < scaled(60, 15); round++) {
+        yield* cluster.advance(300)
+        for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
+        yield* cluster.advance(200)
+        for (const nodeId of yield* Random.shuffle(cluster.nodeIds)) {
+          yield* cluster.advance(yield* Random.nextIntBetween(0, 60))
+          yield* cluster.start(nodeId)
+        }
+        // Less than an election timeout, which a split vote would cost.
+        yield* cluster.awaitLeader({ within: "490 millis" })
       }
-      // Less than an election timeout, which a split vote would cost.
-      yield* cluster.awaitLeader({ within: "490 millis" })
-    }
-  }).pipe(Random.withSeed(1))
-)
+    }).pipe(Random.withSeed(1))
+  )
 
 clusterTest("a single node leads immediately after a restart", { size: 1, config }, (cluster) =>
   Effect.gen(function* () {

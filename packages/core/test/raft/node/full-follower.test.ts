@@ -9,6 +9,7 @@ import * as Logger from "effect/Logger"
 import * as Unapplied from "../../../src/internal/raft/consensus/Unapplied.ts"
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const [n1, n2, n3] = [NodeId.make("n1"), NodeId.make("n2"), NodeId.make("n3")] as const
 const limitBytes = 5_000
@@ -47,19 +48,20 @@ const withFullFollower = Effect.fnUntraced(function* (snapshotTrailingEntries: n
   return { cluster, release: mayRead.open }
 })
 
-it.effect.each([
-  ["entries", 1_000],
-  ["a snapshot", 0]
-] as const)("a full follower holds nobody up, and catches up with $0", ([, trailingEntries]) =>
-  Effect.gen(function* () {
-    const { cluster, release } = yield* withFullFollower(trailingEntries)
-    const { currentTerm, log } = cluster.state(n2)
-    yield* cluster.advance("3 seconds")
-    yield* release
-    yield* cluster.until("n1 has caught up", () => cluster.appliedIndex(n1) >= log.lastIndex)
-    assert.strictEqual(cluster.state(n1).currentTerm, currentTerm)
-  })
-)
+if (includesSlow)
+  it.effect.each([
+    ["entries", 1_000],
+    ["a snapshot", 0]
+  ] as const)("a full follower holds nobody up, and catches up with $0", ([, trailingEntries]) =>
+    Effect.gen(function* () {
+      const { cluster, release } = yield* withFullFollower(trailingEntries)
+      const { currentTerm, log } = cluster.state(n2)
+      yield* cluster.advance("3 seconds")
+      yield* release
+      yield* cluster.until("n1 has caught up", () => cluster.appliedIndex(n1) >= log.lastIndex)
+      assert.strictEqual(cluster.state(n1).currentTerm, currentTerm)
+    })
+  )
 
 it.effect("a command that needs a full follower waits for it, and the follower logs why", () => {
   const lines: Array<string> = []

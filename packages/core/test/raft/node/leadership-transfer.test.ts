@@ -5,6 +5,7 @@ import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import { clusterTest, serviceClusterTest } from "../../../../../tests/support/ClusterTest.ts"
 import type { JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const othersOf = (cluster: Pick<JournalCluster, "nodeIds">, leader: string) =>
   cluster.nodeIds.filter((nodeId) => nodeId !== leader)
@@ -28,27 +29,28 @@ clusterTest(
     })
 )
 
-clusterTest(
-  "without a requested node a follower becomes leader, and no command is lost or refused",
-  { size: 3 },
-  (cluster) =>
-    Effect.gen(function* () {
-      const leader = yield* cluster.awaitLeader()
-      const busy = yield* Effect.forkChild(
-        Effect.forEach(
-          Array.from({ length: 200 }, (_, i) => `${i}`),
-          (command) =>
-            Effect.andThen(cluster.methods(cluster.nodeIds[0]!).Append({ text: command }), Effect.sleep(1))
-        ),
-        { startImmediately: true }
-      )
-      yield* cluster.advance("50 millis")
-      const next = yield* cluster.drive(cluster.node(leader).transferLeadership())
-      assert.notStrictEqual(next, leader)
-      yield* cluster.drive(Fiber.join(busy))
-      assert.lengthOf(yield* cluster.read((journal) => journal), 200)
-    })
-)
+if (includesSlow)
+  clusterTest(
+    "without a requested node a follower becomes leader, and no command is lost or refused",
+    { size: 3 },
+    (cluster) =>
+      Effect.gen(function* () {
+        const leader = yield* cluster.awaitLeader()
+        const busy = yield* Effect.forkChild(
+          Effect.forEach(
+            Array.from({ length: 200 }, (_, i) => `${i}`),
+            (command) =>
+              Effect.andThen(cluster.methods(cluster.nodeIds[0]!).Append({ text: command }), Effect.sleep(1))
+          ),
+          { startImmediately: true }
+        )
+        yield* cluster.advance("50 millis")
+        const next = yield* cluster.drive(cluster.node(leader).transferLeadership())
+        assert.notStrictEqual(next, leader)
+        yield* cluster.drive(Fiber.join(busy))
+        assert.lengthOf(yield* cluster.read((journal) => journal), 200)
+      })
+  )
 
 clusterTest(
   "a transfer to a stopped node is abandoned within an election timeout, and commands continue",

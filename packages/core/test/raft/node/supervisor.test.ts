@@ -12,6 +12,7 @@ import * as Supervisor from "../../../src/internal/raft/node/Supervisor.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
+import { sample } from "../../../../../tools/vitest/Scale.ts"
 
 it.effect("the reason is logged, then callers are answered, then the resources are released", () => {
   const order: Array<string> = []
@@ -74,7 +75,7 @@ it.effect("a defect in any fiber of a node stops the node with that reason", () 
       [...names],
       ["actor", "applier", "logWriter", "heartbeat", "requestVotes", "snapshotSender", "clientStreams"]
     )
-    for (const name of names) {
+    for (const name of sample([...names])) {
       const [first] = (yield* runWithDefectIn(name)).reasons
       assert.deepInclude<unknown>(first, { _tag: "InvariantBroken", detail: `a bug in ${name}` }, name)
     }

@@ -11,6 +11,7 @@ import { Backlog } from "../../../src/internal/raft/trace/Backlog.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Bank } from "../../support/Bank.ts"
 import { clusterTest, type JournalCluster, virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { includesSlow, scaled } from "../../../../../tools/vitest/Scale.ts"
 
 /** The leader stops sending to a follower that has not acknowledged so many entries. */
 const config = { electionTimeoutMillis: 500, maxInflightEntries: 4 }
@@ -113,8 +114,8 @@ clusterTest(
         endOf(cluster.node(nodeId).committed({ from: LogIndex.zero }))
       )
       let maxLagMillis = 0
-      for (let round = 0; round < 30; round++) {
-        if (round === 15) yield* cluster.drive(cluster.node(leader).transferLeadership())
+      for (let round = 0; round < 2 * scaled(15); round++) {
+        if (round === scaled(15)) yield* cluster.drive(cluster.node(leader).transferLeadership())
         for (let i = 0; i < 10; i++)
           yield* Effect.andThen(cluster.at().Append({ text: "x" }), cluster.advance(5))
         for (const nodeId of cluster.nodeIds) {
@@ -171,19 +172,20 @@ it("a backlog knows the age of its oldest work, and never understates it when it
   assert.isUndefined(backlog.sinceMillis())
 })
 
-it.effect("a restarted node that needs long to catch up says so, and warns of nothing", () => {
-  const lines: Array<string> = []
-  const logger = Logger.make(({ logLevel, message }) => void lines.push(`${logLevel}: ${String(message)}`))
-  return Effect.gen(function* () {
-    const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "catch-up", config })
-    const leader = yield* cluster.awaitLeader()
-    const follower = followerOf(cluster, leader)
-    yield* cluster.kill(follower)
-    for (let i = 0; i < 100; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-    yield* cluster.start(follower)
-    yield* cluster.disk.setWriteLatency(cluster.ownerOf(follower), 200)
-    yield* cluster.advance("30 seconds")
-    assert.match(lines.join("\n"), /^Info: This node is not ready yet: it has not caught up[^]*is healthy/m)
-    assert.isEmpty(lines.filter((line) => !line.startsWith("Info")))
-  }).pipe(Effect.provide(Logger.layer([logger])))
-})
+if (includesSlow)
+  it.effect("a restarted node that needs long to catch up says so, and warns of nothing", () => {
+    const lines: Array<string> = []
+    const logger = Logger.make(({ logLevel, message }) => void lines.push(`${logLevel}: ${String(message)}`))
+    return Effect.gen(function* () {
+      const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "catch-up", config })
+      const leader = yield* cluster.awaitLeader()
+      const follower = followerOf(cluster, leader)
+      yield* cluster.kill(follower)
+      for (let i = 0; i < 100; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+      yield* cluster.start(follower)
+      yield* cluster.disk.setWriteLatency(cluster.ownerOf(follower), 200)
+      yield* cluster.advance("30 seconds")
+      assert.match(lines.join("\n"), /^Info: This node is not ready yet: it has not caught up[^]*is healthy/m)
+      assert.isEmpty(lines.filter((line) => !line.startsWith("Info")))
+    }).pipe(Effect.provide(Logger.layer([logger])))
+  })

@@ -10,6 +10,7 @@ import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
 import { addressOf, clientTest, type TallyCluster } from "../../support/ClientTest.ts"
 import { Tally } from "../../support/Tally.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const propose: ClientRequest = { _tag: "Propose", id: 1, command: encodeText("x") }
 const query: ClientRequest = {
@@ -130,29 +131,30 @@ clientTest(
     })
 )
 
-clientTest(
-  "while one of three nodes is left, errors say that there is no leader, not that the others do not answer",
-  { size: 3 },
-  (cluster, remote) =>
-    Effect.gen(function* () {
-      const leader = yield* cluster.awaitLeader()
-      const [survivor, other] = followersOf(cluster, leader)
-      const client = yield* remote.client({ timeout: 5000 })
-      yield* cluster.drive(client.Append({ text: "before" }))
-      yield* remote.kill(other)
-      yield* remote.kill(leader)
-      const calls = [
-        client.Append({ text: "after" }),
-        client.Count(),
-        Stream.runDrain(client.channel.subscribe({ request: () => new Uint8Array(0) }))
-      ]
-      for (const call of calls) {
-        const { message } = yield* cluster.drive(Effect.flip(call), { within: "30 seconds" })
-        assert.include(message, `${addressOf(survivor)} answers, but knows of no leader`)
-        assert.include(message, "a majority of the members must be up and connected")
-      }
-    })
-)
+if (includesSlow)
+  clientTest(
+    "while one of three nodes is left, errors say that there is no leader, not that the others do not answer",
+    { size: 3 },
+    (cluster, remote) =>
+      Effect.gen(function* () {
+        const leader = yield* cluster.awaitLeader()
+        const [survivor, other] = followersOf(cluster, leader)
+        const client = yield* remote.client({ timeout: 5000 })
+        yield* cluster.drive(client.Append({ text: "before" }))
+        yield* remote.kill(other)
+        yield* remote.kill(leader)
+        const calls = [
+          client.Append({ text: "after" }),
+          client.Count(),
+          Stream.runDrain(client.channel.subscribe({ request: () => new Uint8Array(0) }))
+        ]
+        for (const call of calls) {
+          const { message } = yield* cluster.drive(Effect.flip(call), { within: "30 seconds" })
+          assert.include(message, `${addressOf(survivor)} answers, but knows of no leader`)
+          assert.include(message, "a majority of the members must be up and connected")
+        }
+      })
+  )
 
 clientTest("a node that stops refuses its waiting requests", { size: 3 }, (cluster, remote) =>
   Effect.gen(function* () {

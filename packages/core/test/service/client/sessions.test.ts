@@ -7,6 +7,7 @@ import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
 import { openSession } from "../../support/LocalSessions.ts"
 import { addressOf, clientTest, whileLeaderCrashes } from "../../support/ClientTest.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 clientTest(
   "each command of a session is applied once, although answers are lost",
@@ -35,18 +36,19 @@ clientTest(
     })
 )
 
-clientTest("a session continues after its leader was killed", { size: 3 }, (cluster, remote) =>
-  Effect.gen(function* () {
-    yield* cluster.awaitLeader()
-    const client = yield* remote.client()
-    const session = yield* cluster.drive(openSession(client.channel))
-    const outcomes = yield* whileLeaderCrashes(cluster, remote, session.append)
-    assert.isTrue(outcomes.every(Result.isSuccess))
-    const applied = yield* cluster.read((state) => state, yield* cluster.awaitLeader())
-    assert.strictEqual(applied.length, 200)
-    assert.strictEqual(new Set(applied).size, 200)
-  })
-)
+if (includesSlow)
+  clientTest("a session continues after its leader was killed", { size: 3 }, (cluster, remote) =>
+    Effect.gen(function* () {
+      yield* cluster.awaitLeader()
+      const client = yield* remote.client()
+      const session = yield* cluster.drive(openSession(client.channel))
+      const outcomes = yield* whileLeaderCrashes(cluster, remote, session.append)
+      assert.isTrue(outcomes.every(Result.isSuccess))
+      const applied = yield* cluster.read((state) => state, yield* cluster.awaitLeader())
+      assert.strictEqual(applied.length, 200)
+      assert.strictEqual(new Set(applied).size, 200)
+    })
+  )
 
 clientTest(
   "a client can neither set the limits of its session nor write invalid records to the log",

@@ -10,6 +10,7 @@ import { type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as Feed from "../../../../../tests/support/fixtures/Feed.ts"
 import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { addressOf, type Client, clientTestOf } from "../../support/ClientTest.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const feedTest = clientTestOf(Feed.Feed)
 
@@ -41,30 +42,31 @@ const start = <A, E>(effect: Effect.Effect<A, E>) => Effect.forkChild(effect, { 
 const failureOf = (cluster: FeedCluster, run: Effect.Effect<void, RaftError>) =>
   cluster.drive(Effect.flip(run), { within: "30 seconds" })
 
-feedTest("every item arrives once and in order while nodes are killed", { size: 3 }, (cluster, remote) =>
-  Effect.gen(function* () {
-    yield* cluster.awaitLeader()
-    const client = yield* remote.client()
-    const { requests, run, seen } = subscriber(client)
-    const reading = yield* start(run)
-    const count = 200
-    for (let at = 0; at < count; at++) {
-      // With an unknown outcome a command may be there or not; the subscriber must agree with the state.
-      yield* Effect.result(cluster.drive(client.Append({ text: `${at}` }), { within: "30 seconds" }))
-      if (at % 20 !== 10) continue
-      const killed = cluster.nodeIds[((at / 10 - 1) / 2) % 3]!
-      yield* remote.kill(killed)
-      yield* cluster.advance(at * 5)
-      yield* remote.start(killed)
-    }
-    const written = yield* cluster.read(Feed.textsIn)
-    assert.isAtLeast(written.length, count - 10)
-    yield* cluster.until("all items have arrived", () => seen.length >= written.length)
-    assert.deepStrictEqual(seen, written)
-    assert.isAtLeast(requests.length, 3)
-    yield* Fiber.interrupt(reading)
-  })
-)
+if (includesSlow)
+  feedTest("every item arrives once and in order while nodes are killed", { size: 3 }, (cluster, remote) =>
+    Effect.gen(function* () {
+      yield* cluster.awaitLeader()
+      const client = yield* remote.client()
+      const { requests, run, seen } = subscriber(client)
+      const reading = yield* start(run)
+      const count = 200
+      for (let at = 0; at < count; at++) {
+        // With an unknown outcome a command may be there or not; the subscriber must agree with the state.
+        yield* Effect.result(cluster.drive(client.Append({ text: `${at}` }), { within: "30 seconds" }))
+        if (at % 20 !== 10) continue
+        const killed = cluster.nodeIds[((at / 10 - 1) / 2) % 3]!
+        yield* remote.kill(killed)
+        yield* cluster.advance(at * 5)
+        yield* remote.start(killed)
+      }
+      const written = yield* cluster.read(Feed.textsIn)
+      assert.isAtLeast(written.length, count - 10)
+      yield* cluster.until("all items have arrived", () => seen.length >= written.length)
+      assert.deepStrictEqual(seen, written)
+      assert.isAtLeast(requests.length, 3)
+      yield* Fiber.interrupt(reading)
+    })
+  )
 
 feedTest("a subscription continues at another node when its node stops", { size: 3 }, (cluster, remote) =>
   Effect.gen(function* () {

@@ -143,7 +143,7 @@ describe("closing", () => {
   const closeAt = (all: Effect.Success<ReturnType<typeof startUsed>>, positions: ReadonlyArray<number>) =>
     Effect.forEach(positions, (at) => all[at]!.close, { concurrency: "unbounded", discard: true })
 
-  for (const order of permutations([0, 1, 2, 3])) {
+  for (const order of sample(permutations([0, 1, 2, 3]))) {
     const names = order.map((at) => ["n1", "n2", "n3", "the client"][at]).join(", ")
     test(`ends for ${names}, one after the other`, () =>
       Effect.gen(function* () {
@@ -197,7 +197,7 @@ describe("closing", () => {
     serve: () => Effect.addFinalizer(() => Effect.replicateEffect(Effect.yieldNow, 3))
   })
 
-  for (let turns = 0; turns < 12; turns++)
+  for (const turns of sample(Array.from({ length: 12 }, (_, at) => at)))
     test(`a leader and, ${turns} turns later, its successor leave the other three with a leader`, () =>
       Effect.gen(function* () {
         // Without sessions, whose closing would wait for the end of the transfer.

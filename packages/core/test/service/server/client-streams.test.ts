@@ -11,6 +11,7 @@ import * as Feed from "../../../../../tests/support/fixtures/Feed.ts"
 import type * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { clientTestOf } from "../../support/ClientTest.ts"
 import { specificOf } from "../../../src/RaftError.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const feedTest = clientTestOf(Feed.Feed)
 
@@ -89,27 +90,28 @@ feedTest("no item is taken from the machine while the client does not read", { s
   })
 )
 
-feedTest("streams take turns, and replies are sent in between", { size: 1 }, (cluster) =>
-  Effect.gen(function* () {
-    const count = 5000
-    yield* propose(
-      cluster,
-      Array.from({ length: count }, () => "x")
-    )
-    const greedy = connect(cluster)
-    const modest = connect(cluster)
-    greedy.subscribe(1, 100_000_000)
-    greedy.subscribe(2, 100_000_000)
-    modest.subscribe(3, 200)
-    const command = encodeText("y")
-    greedy.connection.take([{ _tag: "Propose", id: 4, command }])
-    yield* cluster.until("everything is sent", () => greedy.answers.length === 2 * (count + 1) + 1)
-    const tags = itemsIn(greedy.answers)
-    assert.deepStrictEqual(tags.slice(0, 4), ["1:x", "2:x", "1:x", "2:x"])
-    assert.isBelow(tags.indexOf("Done"), count, "the reply came before most items")
-    assert.lengthOf(modest.answers, 4)
-  })
-)
+if (includesSlow)
+  feedTest("streams take turns, and replies are sent in between", { size: 1 }, (cluster) =>
+    Effect.gen(function* () {
+      const count = 5000
+      yield* propose(
+        cluster,
+        Array.from({ length: count }, () => "x")
+      )
+      const greedy = connect(cluster)
+      const modest = connect(cluster)
+      greedy.subscribe(1, 100_000_000)
+      greedy.subscribe(2, 100_000_000)
+      modest.subscribe(3, 200)
+      const command = encodeText("y")
+      greedy.connection.take([{ _tag: "Propose", id: 4, command }])
+      yield* cluster.until("everything is sent", () => greedy.answers.length === 2 * (count + 1) + 1)
+      const tags = itemsIn(greedy.answers)
+      assert.deepStrictEqual(tags.slice(0, 4), ["1:x", "2:x", "1:x", "2:x"])
+      assert.isBelow(tags.indexOf("Done"), count, "the reply came before most items")
+      assert.lengthOf(modest.answers, 4)
+    })
+  )
 
 feedTest("a stream cannot be opened twice, and all end when the node stops", { size: 1 }, (cluster) =>
   Effect.gen(function* () {

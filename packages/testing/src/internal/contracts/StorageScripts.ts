@@ -15,7 +15,7 @@ export interface StorageScript {
 
 /** A payload derived from its index and term, so that a wrong entry is detected. */
 const payloadOf = (index: number, term: number, bytes: number): Uint8Array =>
-  Uint8Array.from({ length: bytes }, (_, at) => (index * 31 + term * 101 + at * 7 + 1) & 0xff)
+  new Uint8Array(bytes).map((_, at) => (index * 31 + term * 101 + at * 7 + 1) & 0xff)
 
 /** `count` commands of one term, starting at `firstIndex`. */
 export const block = (firstIndex: number, term: number, count = 1, payloadBytes = 24): EntryBlock =>
