@@ -1,4 +1,5 @@
 import { configDefaults, defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
+import { BaseSequencer, type TestSpecification } from "vitest/node"
 import { makeProgressReporter } from "./tools/vitest/ProgressReporter.ts"
 import { scale } from "./tools/vitest/Scale.ts"
 import { SummaryReporter } from "./tools/vitest/SummaryReporter.ts"
@@ -10,6 +11,7 @@ const summaryFile = process.env["TEST_SUMMARY_FILE"]
 
 // Without a scale, `pnpm test` runs its short form, and the other commands run at scale 1.
 const isShort = process.env["TEST_SCALE"] === undefined
+const isPnpmTest = process.env["npm_lifecycle_event"] === "test"
 
 // The guides show these under the names that a user would give them. One simulates for long, one opens sockets.
 const longExamples = ["examples/seats/faults.test.ts", "examples/transport/transport.test.ts"]
@@ -77,10 +79,14 @@ const byHand = [
 ]
 
 // `pnpm test` prints its progress and its failures, with the logs of their nodes. The other commands also print their tests' figures.
-const reporters =
-  process.env["npm_lifecycle_event"] === "test"
-    ? ["minimal", makeProgressReporter({ listsSlowFiles: isShort })]
-    : ["default"]
+const reporters = isPnpmTest ? ["minimal", makeProgressReporter({ listsSlowFiles: isShort })] : ["default"]
+
+/** Code runs several times slower until V8 has optimized it, so the longest files would exceed two seconds if they came first. */
+class ShortestFirst extends BaseSequencer {
+  override async sort(files: Array<TestSpecification>) {
+    return (await super.sort(files)).toReversed()
+  }
+}
 
 export default defineConfig({
   test: {
@@ -89,6 +95,7 @@ export default defineConfig({
     // Node loads the sources itself. Vite's module runner reads every import through a getter, which costs a third more CPU time.
     experimental: { viteModuleRunner: false, nodeLoader: false },
     maxWorkers: "100%",
+    sequence: { sequencer: isPnpmTest && isShort ? ShortestFirst : BaseSequencer },
     // Ends what hangs. No test takes so long, not even beside other work on a slow machine.
     testTimeout: 300_000 * Math.min(Math.max(1, scale), 1_000),
     hookTimeout: 300_000,

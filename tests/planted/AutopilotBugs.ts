@@ -49,7 +49,7 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
     find: "if (!membership.voters.some(({ id }) => members.has(id))) return undefined",
     replace: "",
     unseen: "the members are as declared again in the end",
-    test: "node/test/autopilot/members",
+    test: "node/test/autopilot/members.slow",
     title: "declares nobody"
   },
   {
@@ -60,7 +60,7 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
     find: "Steps.findSteps(status, declared())",
     replace: "Steps.findSteps(status, declared()).slice(0, 1)",
     unseen: "the other steps are only taken later",
-    test: "node/test/autopilot/members",
+    test: "node/test/autopilot/members.slow",
     title: "again and again"
   },
   {
@@ -79,7 +79,7 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
     find: "ticket ??= highestTicket + 1",
     replace: "ticket ??= 1",
     unseen: "the second signal must come between an answer and the stop that follows it",
-    test: "node/test/autopilot/stop",
+    test: "node/test/autopilot/stop.slow",
     title: "has just answered"
   },
   {
@@ -90,7 +90,7 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
     find: ".filter((id) => areConnected(answers, next, id))",
     replace: "",
     unseen: "a partition may cost writes anyway",
-    test: "node/test/autopilot/stop",
+    test: "node/test/autopilot/stop.slow",
     title: "reach each other"
   }
 ]

@@ -29,7 +29,7 @@ export const jobBugs: ReadonlyArray<Bug> = [
     find: "...countCrash(item, meta.term), startedTerm",
     replace: "...item, startedTerm",
     unseen: "no simulated job crashes its node",
-    test: "core/test/machines/schedule/crashes",
+    test: "core/test/machines/schedule/crashes.slow",
     title: "a job that crashes every leader"
   },
   {
@@ -39,7 +39,7 @@ export const jobBugs: ReadonlyArray<Bug> = [
     find: "crashes >= item.crashes) return false",
     replace: "crashes >= 0) return false",
     unseen: "no simulated job outlasts four elections",
-    test: "core/test/machines/schedule/crashes",
+    test: "core/test/machines/schedule/crashes.slow",
     title: "a late report takes back"
   },
   {
@@ -49,7 +49,7 @@ export const jobBugs: ReadonlyArray<Bug> = [
     find: "item.dueMillis === dueMillis &&",
     replace: "item.dueMillis >= dueMillis &&",
     unseen: "no simulated operator retries a job",
-    test: "core/test/machines/schedule/crashes",
+    test: "core/test/machines/schedule/crashes.slow",
     title: "reported after an operator's retry"
   }
 ]

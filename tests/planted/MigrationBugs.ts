@@ -26,7 +26,7 @@ export const migrationBugs: ReadonlyArray<Bug> = [
     find: " && previousHash === (hashes.at(-1) ?? 0)",
     replace: "",
     unseen,
-    test: "sqlite/test/sql/migration-list",
+    test: "sqlite/test/sql/migration-list.slow",
     title: "after other predecessors"
   },
   {
@@ -36,7 +36,7 @@ export const migrationBugs: ReadonlyArray<Bug> = [
     find: "hash !== hashes[index]",
     replace: "hash !== listHashes[index]",
     unseen,
-    test: "sqlite/test/sql/migration-list",
+    test: "sqlite/test/sql/migration-list.slow",
     title: "another text is refused"
   },
   {

@@ -31,6 +31,7 @@ import * as ShopRecording from "./formats/ShopRecording.ts"
 import * as Store from "./formats/Store.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as KvCalls from "./formats/KvCalls.ts"
+import { includesSlow } from "../../tools/vitest/Scale.ts"
 
 const releases = path.join(import.meta.dirname, "formats")
 const versions = fs.readdirSync(releases).filter((name) => /^\d/.test(name))
@@ -153,65 +154,73 @@ for (const version of versions) {
     const shop = read("shop/expected.json") as ShopRecording.Expected
 
     // The node itself compares the venue with its digest in store.identity.
-    scenario("the shop starts on its cleanly stopped directory, and has its rows, keys and failed jobs", () =>
-      Effect.flatMap(copyToTemporary(file("shop/data")), (directory) => checkShop(directory, shop))
-    )
+    if (includesSlow)
+      scenario(
+        "the shop starts on its cleanly stopped directory, and has its rows, keys and failed jobs",
+        () => Effect.flatMap(copyToTemporary(file("shop/data")), (directory) => checkShop(directory, shop))
+      )
 
     // CI runs this file on two versions of Node.
-    scenario(
-      `the shop replays a log with a migration on SQLite ${shop.sqlite}, and leaves it intact on any other`,
-      () =>
+    if (includesSlow)
+      scenario(
+        `the shop replays a log with a migration on SQLite ${shop.sqlite}, and leaves it intact on any other`,
+        () =>
+          Effect.gen(function* () {
+            const directory = yield* copyToTemporary(file("shop/data"))
+            const database = path.join(directory, "state.0.db")
+            fs.copyFileSync(file("shop/earlier.db"), database)
+            if (process.versions["sqlite"] === shop.sqlite) return yield* checkShop(directory, shop)
+
+            const { message } = yield* RaftNode.use((node) => node.failure).pipe(
+              Effect.provide(App.layer(directory)),
+              Effect.flip
+            )
+            expect(message).toMatch(new RegExp(`runs migration 2.*with Node.js ${shop.node},`))
+            expect(fs.readFileSync(database).equals(fs.readFileSync(file("shop/earlier.db")))).toBe(true)
+          })
+      )
+
+    if (includesSlow)
+      scenario("the shop starts a day later, and its timers and its cron run", () =>
         Effect.gen(function* () {
           const directory = yield* copyToTemporary(file("shop/data"))
-          const database = path.join(directory, "state.0.db")
-          fs.copyFileSync(file("shop/earlier.db"), database)
-          if (process.versions["sqlite"] === shop.sqlite) return yield* checkShop(directory, shop)
-
-          const { message } = yield* RaftNode.use((node) => node.failure).pipe(
-            Effect.provide(App.layer(directory)),
-            Effect.flip
-          )
-          expect(message).toMatch(new RegExp(`runs migration 2.*with Node.js ${shop.node},`))
-          expect(fs.readFileSync(database).equals(fs.readFileSync(file("shop/earlier.db")))).toBe(true)
+          const { rows } = yield* App.waitUntil(
+            App.contents,
+            ({ rows }) =>
+              rows.includes("note 'report of 2026-03-02'") && !rows.some((row) => /^seat .2/.test(row))
+          ).pipe(Effect.provide(App.layer(directory)), startingAt("2026-03-02T01:31:00Z"))
+          expect(shop.contents.rows.filter((row) => !rows.includes(row))).toEqual([
+            "seat A2 ann",
+            "seat B2 ann"
+          ])
         })
-    )
+      )
 
-    scenario("the shop starts a day later, and its timers and its cron run", () =>
-      Effect.gen(function* () {
-        const directory = yield* copyToTemporary(file("shop/data"))
-        const { rows } = yield* App.waitUntil(
-          App.contents,
-          ({ rows }) =>
-            rows.includes("note 'report of 2026-03-02'") && !rows.some((row) => /^seat .2/.test(row))
-        ).pipe(Effect.provide(App.layer(directory)), startingAt("2026-03-02T01:31:00Z"))
-        expect(shop.contents.rows.filter((row) => !rows.includes(row))).toEqual([
-          "seat A2 ann",
-          "seat B2 ann"
-        ])
-      })
-    )
+    if (includesSlow)
+      scenario(
+        "the shop's backup has the same digests, and is restored with rows, keys and failed jobs",
+        () =>
+          Effect.gen(function* () {
+            expect(yield* ShopRecording.computeDigests(file("shop/shop.backup"))).toEqual(shop.digests)
+            yield* checkShop(yield* restore(file("shop/shop.backup"), App.member), shop)
+          })
+      )
 
-    scenario("the shop's backup has the same digests, and is restored with rows, keys and failed jobs", () =>
-      Effect.gen(function* () {
-        expect(yield* ShopRecording.computeDigests(file("shop/shop.backup"))).toEqual(shop.digests)
-        yield* checkShop(yield* restore(file("shop/shop.backup"), App.member), shop)
-      })
-    )
-
-    scenario(
-      "the shop's archive is replayed to the digests in its segments, and to the state of the backup",
-      () =>
-        Effect.gen(function* () {
-          const backup = path.join(yield* temporaryDirectory, "exported.backup")
-          const { errorLines, outputLines } = yield* exportShop(file("shop/archive"), backup, shop.index)
-          const hasWarned = errorLines.some((line) =>
-            /the cluster ran migration 2 .* its result could differ/.test(String(line))
-          )
-          expect(hasWarned).toBe(process.versions["sqlite"] !== shop.sqlite)
-          expect(outputLines.join("\n")).toMatch(new RegExp(`last checked index\\D+${shop.index}\\b`))
-          expect(yield* ShopRecording.computeDigests(backup)).toEqual(shop.digests)
-        })
-    )
+    if (includesSlow)
+      scenario(
+        "the shop's archive is replayed to the digests in its segments, and to the state of the backup",
+        () =>
+          Effect.gen(function* () {
+            const backup = path.join(yield* temporaryDirectory, "exported.backup")
+            const { errorLines, outputLines } = yield* exportShop(file("shop/archive"), backup, shop.index)
+            const hasWarned = errorLines.some((line) =>
+              /the cluster ran migration 2 .* its result could differ/.test(String(line))
+            )
+            expect(hasWarned).toBe(process.versions["sqlite"] !== shop.sqlite)
+            expect(outputLines.join("\n")).toMatch(new RegExp(`last checked index\\D+${shop.index}\\b`))
+            expect(yield* ShopRecording.computeDigests(backup)).toEqual(shop.digests)
+          })
+      )
   })
 }
 

@@ -7,6 +7,7 @@ import { readdirSync, readFileSync } from "node:fs"
 import { assert, describe, it } from "vitest"
 import * as Address from "../src/Address.ts"
 import * as Story from "../src/Story.ts"
+import { sample } from "../../../tools/vitest/Scale.ts"
 
 const folder = new URL("../stories/", import.meta.url)
 const storyOf = (name: string): Story.Story => ({ name, text: readFileSync(new URL(name, folder), "utf8") })
@@ -26,24 +27,27 @@ const claims: ReadonlyArray<readonly [words: string, isTrue: (node: Recording.Mo
 ]
 
 describe("the stories", () => {
-  it.each(readdirSync(folder))("%s can be read section by section, and changed from any moment", (name) => {
-    const story = storyOf(name)
-    const played = Story.play(story, [])
-    assert.isNotEmpty(played.title)
-    for (const { commands, fromMillis, prose, toMillis } of played.sections) {
-      assert.isNotEmpty(prose)
-      assert.isNotEmpty(commands)
-      assert.isBelow(fromMillis, toMillis)
+  it.each(sample(readdirSync(folder)))(
+    "%s can be read section by section, and changed from any moment",
+    (name) => {
+      const story = storyOf(name)
+      const played = Story.play(story, [])
+      assert.isNotEmpty(played.title)
+      for (const { commands, fromMillis, prose, toMillis } of played.sections) {
+        assert.isNotEmpty(prose)
+        assert.isNotEmpty(commands)
+        assert.isBelow(fromMillis, toMillis)
+      }
+      for (let atMillis = 0; atMillis < played.recording.endMillis; atMillis += stepMillis) {
+        const { recording } = Story.play(story, Story.commandsUntil(played, atMillis))
+        assert.deepStrictEqual(
+          clusterAt(recording, recording.endMillis - 1),
+          clusterAt(played.recording, atMillis),
+          `at ${atMillis}`
+        )
+      }
     }
-    for (let atMillis = 0; atMillis < played.recording.endMillis; atMillis += stepMillis) {
-      const { recording } = Story.play(story, Story.commandsUntil(played, atMillis))
-      assert.deepStrictEqual(
-        clusterAt(recording, recording.endMillis - 1),
-        clusterAt(played.recording, atMillis),
-        `at ${atMillis}`
-      )
-    }
-  })
+  )
 
   it.each(readdirSync(folder))("%s rests in each step on what its text says", (name) => {
     const { recording, sections } = Story.play(storyOf(name), [])

@@ -76,33 +76,35 @@ describe("a lease", () => {
       })
     )
 
-  it.effect("whose grant waited for a leader longer than it lasts is not lost", () =>
-    Effect.gen(function* () {
-      const { advance, kv, network, nodeIds } = yield* KvNodes.make("lease")
-      network.partition(nodeIds.map((nodeId) => [nodeId]))
-      yield* advance("5 seconds")
-      const granted = yield* Effect.forkChild(kv().lease("1 second"), { startImmediately: true })
-      yield* advance("1100 millis")
-      network.heal()
-      yield* advance("1500 millis")
-      const loss = yield* watchLoss(yield* Fiber.join(granted))
-      yield* advance("10 seconds")
-      assert.isUndefined(loss())
-    })
-  )
+  if (includesSlow)
+    it.effect("whose grant waited for a leader longer than it lasts is not lost", () =>
+      Effect.gen(function* () {
+        const { advance, kv, network, nodeIds } = yield* KvNodes.make("lease")
+        network.partition(nodeIds.map((nodeId) => [nodeId]))
+        yield* advance("5 seconds")
+        const granted = yield* Effect.forkChild(kv().lease("1 second"), { startImmediately: true })
+        yield* advance("1100 millis")
+        network.heal()
+        yield* advance("1500 millis")
+        const loss = yield* watchLoss(yield* Fiber.join(granted))
+        yield* advance("10 seconds")
+        assert.isUndefined(loss())
+      })
+    )
 
-  it.effect("is not lost with a renewal that gets no answer: it is interrupted before the next one", () =>
-    Effect.gen(function* () {
-      const { advance, drive, kv } = yield* KvNodes.make("lease")
-      const { leases } = kv()
-      let isHanging = true
-      const hang = Effect.onInterrupt(Effect.never, () => Effect.sync(() => (isHanging = false)))
-      const renew = (id: bigint) => Effect.suspend(() => (isHanging ? hang : leases.renew(id)))
-      const loss = yield* watchLoss(yield* drive(LeaseHolder.hold({ ...leases, renew }, "5 seconds")))
-      yield* advance("20 seconds")
-      assert.isUndefined(loss())
-    })
-  )
+  if (includesSlow)
+    it.effect("is not lost with a renewal that gets no answer: it is interrupted before the next one", () =>
+      Effect.gen(function* () {
+        const { advance, drive, kv } = yield* KvNodes.make("lease")
+        const { leases } = kv()
+        let isHanging = true
+        const hang = Effect.onInterrupt(Effect.never, () => Effect.sync(() => (isHanging = false)))
+        const renew = (id: bigint) => Effect.suspend(() => (isHanging ? hang : leases.renew(id)))
+        const loss = yield* watchLoss(yield* drive(LeaseHolder.hold({ ...leases, renew }, "5 seconds")))
+        yield* advance("20 seconds")
+        assert.isUndefined(loss())
+      })
+    )
 
   it.effect("is not lost with renewals that fail during elections: they are retried at once", () =>
     Effect.gen(function* () {

@@ -90,20 +90,21 @@ describe("a lock", () => {
     })
   )
 
-  it.effect("is taken and passed on by clients that cannot open more streams", () =>
-    Effect.gen(function* () {
-      const { advance, events, kv, task } = yield* start
-      const refused = Stream.fail(because(new Overloaded({ bound: "maxStreams", limit: 1024 })))
-      const full = { ...kv(), entries: () => refused, follow: () => refused, watch: () => refused }
-      for (const name of ["one", "two"]) {
-        const locked = Effect.provideService(Lock.withLock("deploy")(task(name, 5)), Kv, full)
-        yield* Effect.forkChild(locked, { startImmediately: true })
-        yield* advance("100 millis")
-      }
-      yield* advance("20 seconds")
-      assert.deepStrictEqual(events, ["one begins", "one ends", "two begins", "two ends"])
-    })
-  )
+  if (includesSlow)
+    it.effect("is taken and passed on by clients that cannot open more streams", () =>
+      Effect.gen(function* () {
+        const { advance, events, kv, task } = yield* start
+        const refused = Stream.fail(because(new Overloaded({ bound: "maxStreams", limit: 1024 })))
+        const full = { ...kv(), entries: () => refused, follow: () => refused, watch: () => refused }
+        for (const name of ["one", "two"]) {
+          const locked = Effect.provideService(Lock.withLock("deploy")(task(name, 5)), Kv, full)
+          yield* Effect.forkChild(locked, { startImmediately: true })
+          yield* advance("100 millis")
+        }
+        yield* advance("20 seconds")
+        assert.deepStrictEqual(events, ["one begins", "one ends", "two begins", "two ends"])
+      })
+    )
 
   if (includesSlow)
     it.effect("passes on when its holder is cut off, after the holder was interrupted", () =>
@@ -127,35 +128,38 @@ describe("a lock", () => {
       })
     )
 
-  it.effect("protects its data from a holder that was suspended and continues too late", () =>
-    Effect.gen(function* () {
-      const { advance, kv, run } = yield* start
-      const clock = new NodeClock(yield* Clock.Clock, 0)
-      const writes: Array<readonly [string, boolean]> = []
-      /** Nothing interrupts this task, like a request that was already sent. */
-      const write = (name: string) => (held: Lock.Held) =>
-        kv()
-          .txn({ if: [held.condition], then: [Txn.put("version", new TextEncoder().encode(name))] })
-          .pipe(
-            Effect.tap(({ succeeded }) => Effect.sync(() => void writes.push([name, succeeded]))),
-            Effect.delay("1 second"),
-            Effect.uninterruptible
-          )
-      const suspended = Lock.withLock("deploy")(write("old")).pipe(Effect.provideService(Clock.Clock, clock))
-      yield* run(Effect.exit(suspended))
-      yield* advance("100 millis")
-      clock.pause()
-      yield* run(Lock.withLock("deploy")(write("new")))
-      yield* advance("1 minute")
-      assert.deepStrictEqual(writes, [["new", true]])
-      clock.resume()
-      yield* advance("2 seconds")
-      assert.deepStrictEqual(writes, [
-        ["new", true],
-        ["old", false]
-      ])
-    })
-  )
+  if (includesSlow)
+    it.effect("protects its data from a holder that was suspended and continues too late", () =>
+      Effect.gen(function* () {
+        const { advance, kv, run } = yield* start
+        const clock = new NodeClock(yield* Clock.Clock, 0)
+        const writes: Array<readonly [string, boolean]> = []
+        /** Nothing interrupts this task, like a request that was already sent. */
+        const write = (name: string) => (held: Lock.Held) =>
+          kv()
+            .txn({ if: [held.condition], then: [Txn.put("version", new TextEncoder().encode(name))] })
+            .pipe(
+              Effect.tap(({ succeeded }) => Effect.sync(() => void writes.push([name, succeeded]))),
+              Effect.delay("1 second"),
+              Effect.uninterruptible
+            )
+        const suspended = Lock.withLock("deploy")(write("old")).pipe(
+          Effect.provideService(Clock.Clock, clock)
+        )
+        yield* run(Effect.exit(suspended))
+        yield* advance("100 millis")
+        clock.pause()
+        yield* run(Lock.withLock("deploy")(write("new")))
+        yield* advance("1 minute")
+        assert.deepStrictEqual(writes, [["new", true]])
+        clock.resume()
+        yield* advance("2 seconds")
+        assert.deepStrictEqual(writes, [
+          ["new", true],
+          ["old", false]
+        ])
+      })
+    )
 
   it.effect.each(["deleted", "written"])(
     "passes on when its key is %s, and interrupts its holder",

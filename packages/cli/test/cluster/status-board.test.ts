@@ -11,6 +11,7 @@ import * as Colours from "../../src/output/Colours.ts"
 import type { NodeProcess } from "../../src/cluster/NodeProcess.ts"
 import * as Ports from "../../src/cluster/Ports.ts"
 import * as StatusBoard from "../../src/cluster/StatusBoard.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const plan = {
   id: "n1",
@@ -140,15 +141,16 @@ it("a cluster without a leader says which of its nodes were killed", () => {
   )
 })
 
-it.effect("a node that restarts while its status is requested is polled again", () =>
-  Effect.gen(function* () {
-    const life = yield* SubscriptionRef.make<Life>({ _tag: "Running", process })
-    // A real member has cycles too, so Effect computes its hash anew each time.
-    const member = { plan, life }
-    Object.assign(member, { cycle: member })
-    const views = yield* StatusBoard.observe([member as unknown as Member])
-    yield* SubscriptionRef.set(life, { _tag: "Running", process: { ...process, pid: 43 } })
-    yield* TestClock.adjust("1 minute")
-    expect(yield* views).toMatchObject([{ life: { process: { pid: 43 } } }])
-  }).pipe(Effect.provideService(FetchHttpClient.Fetch, () => new Promise(() => {})))
-)
+if (includesSlow)
+  it.effect("a node that restarts while its status is requested is polled again", () =>
+    Effect.gen(function* () {
+      const life = yield* SubscriptionRef.make<Life>({ _tag: "Running", process })
+      // A real member has cycles too, so Effect computes its hash anew each time.
+      const member = { plan, life }
+      Object.assign(member, { cycle: member })
+      const views = yield* StatusBoard.observe([member as unknown as Member])
+      yield* SubscriptionRef.set(life, { _tag: "Running", process: { ...process, pid: 43 } })
+      yield* TestClock.adjust("1 minute")
+      expect(yield* views).toMatchObject([{ life: { process: { pid: 43 } } }])
+    }).pipe(Effect.provideService(FetchHttpClient.Fetch, () => new Promise(() => {})))
+  )

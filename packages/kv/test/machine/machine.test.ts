@@ -4,7 +4,7 @@ import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
-import { sample, scaled } from "../../../../tools/vitest/Scale.ts"
+import { includesSlow, sample, scaled } from "../../../../tools/vitest/Scale.ts"
 import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"
 import type { KvCommand, KvState } from "../../src/KvMachine.ts"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
@@ -182,35 +182,36 @@ describe("the machine", () => {
     assert.strictEqual(restored.view().size, keys)
   })
 
-  it("writes between the chunks of a snapshot do not change it, nor do writes to a machine that was restored from it", () => {
-    const rng = makeRng(7)
-    const keys = scaled(4000, 1000)
-    let position = 0
-    const write = (instance: ReturnType<typeof Fixture.make>, key: number) =>
-      instance.apply(
-        { _tag: "Put", key: `k${key}`, value: new Uint8Array(1000).fill(position % 251) },
-        metaAt(position++)
-      )
-    const instance = Fixture.make()
-    for (let key = 0; key < keys; key++) write(instance, key)
-    const before = Buffer.concat(Array.from(instance.snapshot()))
-    const taken: Array<Uint8Array> = []
-    for (const chunk of instance.snapshot()) {
-      taken.push(chunk)
-      for (let writes = 0; writes < 2000; writes++) write(instance, rng.below(keys))
-    }
-    assert.isTrue(Buffer.concat(taken).equals(before))
+  if (includesSlow)
+    it("writes between the chunks of a snapshot do not change it, nor do writes to a machine that was restored from it", () => {
+      const rng = makeRng(7)
+      const keys = scaled(4000, 1000)
+      let position = 0
+      const write = (instance: ReturnType<typeof Fixture.make>, key: number) =>
+        instance.apply(
+          { _tag: "Put", key: `k${key}`, value: new Uint8Array(1000).fill(position % 251) },
+          metaAt(position++)
+        )
+      const instance = Fixture.make()
+      for (let key = 0; key < keys; key++) write(instance, key)
+      const before = Buffer.concat(Array.from(instance.snapshot()))
+      const taken: Array<Uint8Array> = []
+      for (const chunk of instance.snapshot()) {
+        taken.push(chunk)
+        for (let writes = 0; writes < 2000; writes++) write(instance, rng.below(keys))
+      }
+      assert.isTrue(Buffer.concat(taken).equals(before))
 
-    // As large as the pages in which a machine keeps what is written to it.
-    const pageBytes = 64 * 1024
-    const chunks = Array.from({ length: Math.ceil(before.byteLength / pageBytes) }, (_, at) =>
-      Uint8Array.from(before.subarray(at * pageBytes, (at + 1) * pageBytes))
-    )
-    const restored = Fixture.make()
-    restoreFrom(restored, chunks)
-    for (let writes = 0; writes < 10 * keys; writes++) write(restored, writes % keys)
-    assert.isTrue(Buffer.concat(chunks).equals(before))
-  })
+      // As large as the pages in which a machine keeps what is written to it.
+      const pageBytes = 64 * 1024
+      const chunks = Array.from({ length: Math.ceil(before.byteLength / pageBytes) }, (_, at) =>
+        Uint8Array.from(before.subarray(at * pageBytes, (at + 1) * pageBytes))
+      )
+      const restored = Fixture.make()
+      restoreFrom(restored, chunks)
+      for (let writes = 0; writes < 10 * keys; writes++) write(restored, writes % keys)
+      assert.isTrue(Buffer.concat(chunks).equals(before))
+    })
 
   it("copies with the same contents have the same digest, whatever their history is", () => {
     const digestOf = (copy: ReturnType<typeof Fixture.make>): number => {

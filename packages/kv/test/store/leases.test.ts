@@ -4,7 +4,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
 import * as Leases from "../../src/internal/store/Leases.ts"
-import { scaled } from "../../../../tools/vitest/Scale.ts"
+import { includesSlow, scaled } from "../../../../tools/vitest/Scale.ts"
 
 const restored = (store: KvStore): KvStore => {
   const reading = new KvSnapshot.Decoder()
@@ -117,19 +117,20 @@ describe("leases", () => {
     assert.isAbove(restores, scaled(100))
   })
 
-  it("that end together with many keys are removed in several steps", () => {
-    const store = new KvStore()
-    const meta = { timestampMillis: 2000, uptimeMillis: 2000, termStartMillis: 0 }
-    for (const id of [1n, 2n, 3n]) {
-      store.leases.grant(id, 1000, 0)
-      for (let at = 0; at < 7000; at++) store.put(`${id}/${at}`, value, 4, id)
-    }
-    const idsOf = (leases: ReadonlyArray<Leases.Lease>) => leases.map(({ id }) => id)
-    const first = store.leases.ended(meta)
-    assert.deepStrictEqual(idsOf(first), [1n, 2n])
-    for (const lease of first) store.endLease(lease, 5)
-    assert.deepStrictEqual(idsOf(store.leases.ended(meta)), [3n])
-  })
+  if (includesSlow)
+    it("that end together with many keys are removed in several steps", () => {
+      const store = new KvStore()
+      const meta = { timestampMillis: 2000, uptimeMillis: 2000, termStartMillis: 0 }
+      for (const id of [1n, 2n, 3n]) {
+        store.leases.grant(id, 1000, 0)
+        for (let at = 0; at < 7000; at++) store.put(`${id}/${at}`, value, 4, id)
+      }
+      const idsOf = (leases: ReadonlyArray<Leases.Lease>) => leases.map(({ id }) => id)
+      const first = store.leases.ended(meta)
+      assert.deepStrictEqual(idsOf(first), [1n, 2n])
+      for (const lease of first) store.endLease(lease, 5)
+      assert.deepStrictEqual(idsOf(store.leases.ended(meta)), [3n])
+    })
 
   it("refuse a key for a lease that does not exist or is full", () => {
     const leases = new Leases.Leases()

@@ -5,7 +5,7 @@
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import type { Subscription } from "@effect-raft/core/internal/machines/model/Handler"
-import { scaled } from "../../../../tools/vitest/Scale.ts"
+import { sample, scaled } from "../../../../tools/vitest/Scale.ts"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
 import type { Entry } from "../../src/internal/store/Entry.ts"
 import * as KeyRange from "../../src/internal/store/KeyRange.ts"
@@ -220,7 +220,7 @@ const total = (clients: ReadonlyArray<Client>, count: keyof Client["counts"]) =>
   clients.reduce((sum, { counts }) => sum + counts[count], 0)
 
 describe("watches", () => {
-  it.each([0, 2000, 20_000, 1_000_000])(
+  it.each(sample([0, 2000, 20_000, 1_000_000]))(
     "deliver all changes in order, with a history of %i bytes",
     (historyBytes) => {
       const clients = run(historyBytes + 1, historyBytes, 60)

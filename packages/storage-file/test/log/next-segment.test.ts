@@ -15,6 +15,7 @@ import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import { bytesToTry, directory, prefixOf, scanOf, withStore } from "../support/Stores.ts"
 import { watched } from "../support/WatchedFiles.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 type Files = MemoryLogFileSystem.MemoryLogFileSystem
 
@@ -281,27 +282,28 @@ describe("a log whose next segment was begun", () => {
     })
   )
 
-  it.effect("loses nothing silently if one bit of its first records has changed", () =>
-    Effect.gen(function* () {
-      const { after, before } = yield* turned
-      const { records } = scanOf("00000002.wal", after[1])
-      const tried = bytesToTry({ edges: [0, 512, offsetOf(records[0]!.at)], to: 1800 })
-      for (const first of [after[0], before[0]]) {
-        let detected = 0
-        for (const at of tried) {
-          const damaged = after[1].slice()
-          damaged[at] = damaged[at]! ^ (1 << (at % 8))
-          const result = yield* Effect.result(found(filesOf(first, damaged)))
-          if (Result.isSuccess(result)) assert.strictEqual(result.success.prefix, 4, `byte ${at}`)
-          else {
-            detected++
-            assert.strictEqual(result.failure.reason._tag, "DamagedStore")
+  if (includesSlow)
+    it.effect("loses nothing silently if one bit of its first records has changed", () =>
+      Effect.gen(function* () {
+        const { after, before } = yield* turned
+        const { records } = scanOf("00000002.wal", after[1])
+        const tried = bytesToTry({ edges: [0, 512, offsetOf(records[0]!.at)], to: 1800 })
+        for (const first of [after[0], before[0]]) {
+          let detected = 0
+          for (const at of tried) {
+            const damaged = after[1].slice()
+            damaged[at] = damaged[at]! ^ (1 << (at % 8))
+            const result = yield* Effect.result(found(filesOf(first, damaged)))
+            if (Result.isSuccess(result)) assert.strictEqual(result.success.prefix, 4, `byte ${at}`)
+            else {
+              detected++
+              assert.strictEqual(result.failure.reason._tag, "DamagedStore")
+            }
           }
+          assert.isAtLeast(detected, tried.length / 2)
         }
-        assert.isAtLeast(detected, tried.length / 2)
-      }
-    })
-  )
+      })
+    )
 
   it.effect("is damaged if the full segment is sealed and the next one is empty", () =>
     Effect.gen(function* () {

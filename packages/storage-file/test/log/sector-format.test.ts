@@ -6,6 +6,7 @@ import * as SectorFormat from "../../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { fileOf } from "../support/Stores.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const { endOf, offsetOf, sectorBytes, sectorOf } = SectorFormat
 
@@ -85,13 +86,14 @@ describe("SectorFormat", () => {
     assert.strictEqual(records.at(-1), 0)
   })
 
-  it("uses the same memory for all batches", () => {
-    const layOut = SectorFormat.makeLayout()
-    const used = new Set<ArrayBufferLike>()
-    for (let round = 0; round < 5; round++) {
-      for (const buffer of write(layOut, [record(2_000_000 + round * 100_000)], sectorBytes).buffers)
-        used.add(buffer)
-    }
-    assert.strictEqual(used.size, 1)
-  })
+  if (includesSlow)
+    it("uses the same memory for all batches", () => {
+      const layOut = SectorFormat.makeLayout()
+      const used = new Set<ArrayBufferLike>()
+      for (let round = 0; round < 5; round++) {
+        for (const buffer of write(layOut, [record(2_000_000 + round * 100_000)], sectorBytes).buffers)
+          used.add(buffer)
+      }
+      assert.strictEqual(used.size, 1)
+    })
 })

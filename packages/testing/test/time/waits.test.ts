@@ -41,19 +41,22 @@ const movers: ReadonlyArray<readonly [string, (cluster: Cluster) => Effect.Effec
 ]
 
 describe.each(sample(movers))("while %s lets ten seconds pass", (_, move) => {
-  it.effect("forked callers go on, and each call takes as long as it would alone", () =>
-    Effect.gen(function* () {
-      const { cluster, leader } = yield* start
-      const durations: Array<number> = []
-      const call = Effect.map(millisOf(cluster.at(Counter, leader).Add()), (millis) => durations.push(millis))
-      for (const pause of [48, 98]) yield* Effect.forkChild(Effect.forever(Effect.delay(call, pause)))
-      assert.strictEqual(yield* millisOf(move(cluster)), 10_000)
-      // The last calls end at the same moment.
-      yield* cluster.advance(0)
-      assert.strictEqual(durations.length, 200 + 100)
-      assert.deepEqual(new Set(durations), new Set([2]))
-    })
-  )
+  if (includesSlow)
+    it.effect("forked callers go on, and each call takes as long as it would alone", () =>
+      Effect.gen(function* () {
+        const { cluster, leader } = yield* start
+        const durations: Array<number> = []
+        const call = Effect.map(millisOf(cluster.at(Counter, leader).Add()), (millis) =>
+          durations.push(millis)
+        )
+        for (const pause of [48, 98]) yield* Effect.forkChild(Effect.forever(Effect.delay(call, pause)))
+        assert.strictEqual(yield* millisOf(move(cluster)), 10_000)
+        // The last calls end at the same moment.
+        yield* cluster.advance(0)
+        assert.strictEqual(durations.length, 200 + 100)
+        assert.deepEqual(new Set(durations), new Set([2]))
+      })
+    )
 
   it.effect(
     "until, drive and advance end at their own moments, and a wait that is in vain at its deadline",

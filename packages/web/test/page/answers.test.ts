@@ -7,6 +7,7 @@ import { reuseResult } from "../../src/internal/page/Reuse.ts"
 import { dropSocket, socket, useScriptedSockets } from "../support/Board.ts"
 import { chat, listOpen, makeRegistry, watch } from "../support/Chat.ts"
 import { advance, ScriptedSocket, toApiError } from "../support/ScriptedSocket.ts"
+import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 useScriptedSockets()
 
@@ -115,16 +116,17 @@ it.each([
   assert.deepEqual((await watch(registry, count("a"))).seen, ["loading"])
 })
 
-it("only the latest 256 queries that were left stay live", async () => {
-  const registry = makeRegistry()
-  for (let room = 0; room < 260; room++) {
-    const { leave } = await watch(registry, count(`${room}`))
-    await socket().answer("Count", room)
-    leave()
-  }
-  await advance()
-  assert.deepEqual([listOpen("Count").length, listOpen("Count")[0]], [256, { room: "4" }])
-})
+if (includesSlow)
+  it("only the latest 256 queries that were left stay live", async () => {
+    const registry = makeRegistry()
+    for (let room = 0; room < 260; room++) {
+      const { leave } = await watch(registry, count(`${room}`))
+      await socket().answer("Count", room)
+      leave()
+    }
+    await advance()
+    assert.deepEqual([listOpen("Count").length, listOpen("Count")[0]], [256, { room: "4" }])
+  })
 
 it("a component keeps its previous answer, which stays live, until the next payload has a result", async () => {
   const [registry, keep] = [makeRegistry(), MachineAtoms.keepPrevious()]

@@ -11,6 +11,7 @@ import * as Backup from "../../../src/Backup.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { Orders } from "../../support/Orders.ts"
 import { specificOf } from "../../../src/RaftError.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const counter = <Self>(name: string) =>
   StateMachine.Service<Self>()(name, {
@@ -26,35 +27,36 @@ const both = [Apples, Pears] as const
 const often = { snapshotEveryEntries: 5, snapshotTrailingEntries: 1 }
 
 describe("machines in one log", () => {
-  it.effect("have their own states, also after restarts and snapshot transfers", () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make([Apples, Pears, Orders], { config: often })
-      const leader = yield* cluster.awaitLeader()
-      const behind = cluster.nodeIds.find((id) => id !== leader)!
-      yield* cluster.kill(behind)
-      yield* cluster.client(Orders).Plan({ name: "later", after: 60_000 })
-      for (let round = 0; round < 10; round++) {
-        yield* cluster.client(Apples).Add({ by: 1 })
-        yield* cluster.client(Pears).Add({ by: 10 })
-      }
-      yield* cluster.advance("3 seconds")
-      yield* cluster.start(behind)
-      yield* cluster.advance("1 second")
-      assert.include(cluster.trace().join("\n"), "InstallSnapshot")
-      for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
-      for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
-      yield* cluster.advance("1 minute")
-      for (const nodeId of cluster.nodeIds)
-        assert.deepEqual(
-          [
-            cluster.stateOf(Apples, nodeId),
-            cluster.stateOf(Pears, nodeId),
-            cluster.stateOf(Orders, nodeId).length
-          ],
-          [10, 100, 1]
-        )
-    })
-  )
+  if (includesSlow)
+    it.effect("have their own states, also after restarts and snapshot transfers", () =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make([Apples, Pears, Orders], { config: often })
+        const leader = yield* cluster.awaitLeader()
+        const behind = cluster.nodeIds.find((id) => id !== leader)!
+        yield* cluster.kill(behind)
+        yield* cluster.client(Orders).Plan({ name: "later", after: 60_000 })
+        for (let round = 0; round < 10; round++) {
+          yield* cluster.client(Apples).Add({ by: 1 })
+          yield* cluster.client(Pears).Add({ by: 10 })
+        }
+        yield* cluster.advance("3 seconds")
+        yield* cluster.start(behind)
+        yield* cluster.advance("1 second")
+        assert.include(cluster.trace().join("\n"), "InstallSnapshot")
+        for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
+        for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
+        yield* cluster.advance("1 minute")
+        for (const nodeId of cluster.nodeIds)
+          assert.deepEqual(
+            [
+              cluster.stateOf(Apples, nodeId),
+              cluster.stateOf(Pears, nodeId),
+              cluster.stateOf(Orders, nodeId).length
+            ],
+            [10, 100, 1]
+          )
+      })
+    )
 
   it.effect("each see only their own commands in `committed`", () =>
     Effect.gen(function* () {

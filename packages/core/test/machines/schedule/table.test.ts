@@ -9,6 +9,7 @@ import { Planner } from "../../../src/internal/machines/schedule/Planner.ts"
 import { ScheduleTable } from "../../../src/internal/machines/schedule/ScheduleTable.ts"
 import { QuotaExceeded } from "../../../src/RaftError.ts"
 import { Orders } from "../../support/Orders.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const items = Array.from({ length: 3_000 }, (_, at) =>
   makeItem({
@@ -79,16 +80,17 @@ it("a snapshot comes in chunks, ignores later changes, and is restored in steps 
   expect(restored.scan({ state: "Failed" }, 5)).toMatchObject([{ id: "0", lastError: "é" }])
 })
 
-it("the schedule of a machine with its own quota is full at 8 MiB, but accepts a replacement", () => {
-  const table = new ScheduleTable()
-  const planner = new Planner({ ...Orders.internals.machine, hasMemoryQuota: false }, table)
-  const plan = (key: string) => planner.schedule("Fire", { name: "a".repeat(65_000) }, { key })
-  planner.begin({ index: 7, timestampMillis: 1000, machineVersion: 0 } as ApplyMeta, false)
-  for (let at = 0; at < 128; at++) plan(`${at}`)
-  expect(() => plan("more")).toThrow(QuotaExceeded)
-  plan("0")
-  planner.cancel("1")
-  plan("more")
-  planner.end(true)
-  expect(table.size).toBe(128)
-})
+if (includesSlow)
+  it("the schedule of a machine with its own quota is full at 8 MiB, but accepts a replacement", () => {
+    const table = new ScheduleTable()
+    const planner = new Planner({ ...Orders.internals.machine, hasMemoryQuota: false }, table)
+    const plan = (key: string) => planner.schedule("Fire", { name: "a".repeat(65_000) }, { key })
+    planner.begin({ index: 7, timestampMillis: 1000, machineVersion: 0 } as ApplyMeta, false)
+    for (let at = 0; at < 128; at++) plan(`${at}`)
+    expect(() => plan("more")).toThrow(QuotaExceeded)
+    plan("0")
+    planner.cancel("1")
+    plan("more")
+    planner.end(true)
+    expect(table.size).toBe(128)
+  })

@@ -5,7 +5,7 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
-import { scaled } from "../../../../../tools/vitest/Scale.ts"
+import { includesSlow, scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { NodeId } from "../../../src/Identity.ts"
 import { Orders } from "../../support/Orders.ts"
 import * as WrongClockRuns from "../../support/WrongClockRuns.ts"
@@ -130,8 +130,9 @@ it.effect(
   )
 )
 
-it("simulated clusters with wrong clocks stay safe and elect a leader", () =>
-  WrongClockRuns.run({ first: 1, last: scaled(10) }))
+if (includesSlow)
+  it("simulated clusters with wrong clocks stay safe and elect a leader", () =>
+    WrongClockRuns.run({ first: 1, last: scaled(10) }))
 
 it.effect("the leader of two voters hands over when it stops, even if the last entry is a day old", () =>
   Effect.gen(function* () {

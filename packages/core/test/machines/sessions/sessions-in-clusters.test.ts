@@ -321,49 +321,51 @@ clusterTest(
     })
 )
 
-clusterTest(
-  "commands of many sessions are applied once and in order, although messages are lost and leaders crash",
-  {
-    size: 5,
-    network: LinkFaults.unreliable,
-    config: { requestTimeoutMillis: 500, snapshotEveryEntries: 20, snapshotTrailingEntries: 5 }
-  },
-  (cluster) =>
-    Effect.gen(function* () {
-      yield* elect(cluster)
-      const appends = 20
-      const client = (name: number) =>
-        Effect.gen(function* () {
-          // Each try goes to another node.
-          let turn = name
-          const somewhere = () => cluster.hosted(cluster.nodeIds[(turn += 1) % 5]!).channel
-          const session = yield* openSession({
-            proposeRecord: (record) => Effect.suspend(() => downIsNoLeader(somewhere().proposeRecord(record)))
-          })
-          for (let i = 0; i < appends; i++) yield* session.append(`${name}.${i}`)
-        }).pipe(Effect.scoped)
-      const clients = yield* Effect.forkChild(
-        Effect.forEach([0, 1, 2, 3], client, { concurrency: "unbounded" }),
-        { startImmediately: true }
-      )
-      for (let kill = 0; kill < 4; kill++) {
-        const leader = yield* cluster.awaitLeader()
-        yield* cluster.advance("700 millis")
-        yield* cluster.kill(leader)
-        yield* cluster.advance("300 millis")
-        yield* cluster.start(leader)
-      }
-      yield* cluster.drive(Fiber.join(clients), { within: "2 minutes" })
-      const log = yield* cluster.read(journal)
-      assert.strictEqual(log.length, 4 * appends)
-      for (let name = 0; name < 4; name++) {
-        assert.deepStrictEqual(
-          log.filter((text) => text.startsWith(`${name}.`)),
-          Array.from({ length: appends }, (_, i) => `${name}.${i}`)
+if (includesSlow)
+  clusterTest(
+    "commands of many sessions are applied once and in order, although messages are lost and leaders crash",
+    {
+      size: 5,
+      network: LinkFaults.unreliable,
+      config: { requestTimeoutMillis: 500, snapshotEveryEntries: 20, snapshotTrailingEntries: 5 }
+    },
+    (cluster) =>
+      Effect.gen(function* () {
+        yield* elect(cluster)
+        const appends = 20
+        const client = (name: number) =>
+          Effect.gen(function* () {
+            // Each try goes to another node.
+            let turn = name
+            const somewhere = () => cluster.hosted(cluster.nodeIds[(turn += 1) % 5]!).channel
+            const session = yield* openSession({
+              proposeRecord: (record) =>
+                Effect.suspend(() => downIsNoLeader(somewhere().proposeRecord(record)))
+            })
+            for (let i = 0; i < appends; i++) yield* session.append(`${name}.${i}`)
+          }).pipe(Effect.scoped)
+        const clients = yield* Effect.forkChild(
+          Effect.forEach([0, 1, 2, 3], client, { concurrency: "unbounded" }),
+          { startImmediately: true }
         )
-      }
-    })
-)
+        for (let kill = 0; kill < 4; kill++) {
+          const leader = yield* cluster.awaitLeader()
+          yield* cluster.advance("700 millis")
+          yield* cluster.kill(leader)
+          yield* cluster.advance("300 millis")
+          yield* cluster.start(leader)
+        }
+        yield* cluster.drive(Fiber.join(clients), { within: "2 minutes" })
+        const log = yield* cluster.read(journal)
+        assert.strictEqual(log.length, 4 * appends)
+        for (let name = 0; name < 4; name++) {
+          assert.deepStrictEqual(
+            log.filter((text) => text.startsWith(`${name}.`)),
+            Array.from({ length: appends }, (_, i) => `${name}.${i}`)
+          )
+        }
+      })
+  )
 
 /** A client that knows many nodes continues with the next one if a node is down. */
 const downIsNoLeader = <A>(call: Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> =>

@@ -19,6 +19,7 @@ import {
   type JournalCluster,
   serviceClusterTest
 } from "../../../../../tests/support/ClusterTest.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const firstIndex = LogIndex.plus(LogIndex.zero, 1)
 
@@ -321,30 +322,31 @@ clusterTest("a forwarded proposal ends with the node that waits for it", { size:
   })
 )
 
-clusterTest("a proposal that is about to be forwarded ends with its node", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    for (let steps = 3; steps <= 8; steps++) {
-      const leader = yield* cluster.awaitLeader()
-      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      yield* cluster.at(follower).Append({ text: "before" })
-      const preempted = Effect.provideService(Scheduler.MaxOpsBeforeYield, steps)
-      // One after the other, so that the node stops between any two steps of a call.
-      const calls = yield* Effect.forEach(
-        Array.from({ length: 30 }, (_, times) => Effect.repeat(Effect.yieldNow, { times })),
-        (delay) =>
-          Effect.forkChild(
-            Effect.andThen(delay, preempted(ending(cluster.methods(follower).Append({ text: "x" }))))
-          )
-      )
-      yield* Effect.repeat(Effect.yieldNow, { times: 15 })
-      yield* preempted(cluster.stop(follower))
-      yield* cluster.until("all calls end", () => calls.every((call) => call.pollUnsafe() !== undefined), {
-        within: "100 millis"
-      })
-      yield* cluster.start(follower)
-    }
-  })
-)
+if (includesSlow)
+  clusterTest("a proposal that is about to be forwarded ends with its node", { size: 3 }, (cluster) =>
+    Effect.gen(function* () {
+      for (let steps = 3; steps <= 8; steps++) {
+        const leader = yield* cluster.awaitLeader()
+        const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+        yield* cluster.at(follower).Append({ text: "before" })
+        const preempted = Effect.provideService(Scheduler.MaxOpsBeforeYield, steps)
+        // One after the other, so that the node stops between any two steps of a call.
+        const calls = yield* Effect.forEach(
+          Array.from({ length: 30 }, (_, times) => Effect.repeat(Effect.yieldNow, { times })),
+          (delay) =>
+            Effect.forkChild(
+              Effect.andThen(delay, preempted(ending(cluster.methods(follower).Append({ text: "x" }))))
+            )
+        )
+        yield* Effect.repeat(Effect.yieldNow, { times: 15 })
+        yield* preempted(cluster.stop(follower))
+        yield* cluster.until("all calls end", () => calls.every((call) => call.pollUnsafe() !== undefined), {
+          within: "100 millis"
+        })
+        yield* cluster.start(follower)
+      }
+    })
+  )
 
 clusterTest("a call that waits for a leader ends with its node", { size: 3 }, (cluster) =>
   Effect.gen(function* () {

@@ -31,7 +31,7 @@ for (const [kind, network] of Object.entries({ reliable, unreliable, longReorder
       Effect.gen(function* () {
         yield* cluster.awaitLeader()
         const answered: Array<string> = []
-        for (let i = 0; i < scaled(40, 10); i++) {
+        for (let i = 0; i < scaled(40); i++) {
           const [writer, reader] = yield* Random.shuffle(cluster.nodeIds)
           const written = yield* Effect.result(cluster.at(writer).Append({ text: `${i}` }))
           if (Result.isSuccess(written)) answered.push(`${i}`)
@@ -43,7 +43,7 @@ for (const [kind, network] of Object.entries({ reliable, unreliable, longReorder
             )
           }
         }
-        assert.isAtLeast(answered.length, scaled(40, 10) / 2)
+        assert.isAtLeast(answered.length, scaled(40) / 2)
       })
   )
 }

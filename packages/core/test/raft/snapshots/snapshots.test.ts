@@ -18,6 +18,7 @@ import {
   often,
   proposeMany
 } from "../../support/SnapshotKit.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 clusterTest(
   "a single node that restarts serves all committed commands without a new write",
@@ -111,26 +112,27 @@ clusterTest(
 
 const full = new Set<string>()
 
-clusterTest(
-  "nodes without space for a snapshot continue, also after a restart, and take one when there is space",
-  { size: 3, config: often, disk: disksWithoutSpace(full) },
-  (cluster) =>
-    Effect.gen(function* () {
-      for (const nodeId of cluster.nodeIds) full.add(nodeId)
-      const { leader } = yield* elect(cluster)
-      yield* proposeMany(cluster, 12, leader)
-      yield* cluster.advance("15 seconds")
-      for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
-      yield* cluster.at().Append({ text: "after the restart" })
-      yield* cluster.advance("15 seconds")
-      yield* cluster.at().Append({ text: "later" })
-      for (const nodeId of cluster.nodeIds) assert.strictEqual(baseOf(cluster, nodeId), 0)
+if (includesSlow)
+  clusterTest(
+    "nodes without space for a snapshot continue, also after a restart, and take one when there is space",
+    { size: 3, config: often, disk: disksWithoutSpace(full) },
+    (cluster) =>
+      Effect.gen(function* () {
+        for (const nodeId of cluster.nodeIds) full.add(nodeId)
+        const { leader } = yield* elect(cluster)
+        yield* proposeMany(cluster, 12, leader)
+        yield* cluster.advance("15 seconds")
+        for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
+        yield* cluster.at().Append({ text: "after the restart" })
+        yield* cluster.advance("15 seconds")
+        yield* cluster.at().Append({ text: "later" })
+        for (const nodeId of cluster.nodeIds) assert.strictEqual(baseOf(cluster, nodeId), 0)
 
-      full.clear()
-      yield* cluster.advance("30 seconds")
-      for (const nodeId of cluster.nodeIds) assert.isAtLeast(baseOf(cluster, nodeId), 14)
-    })
-)
+        full.clear()
+        yield* cluster.advance("30 seconds")
+        for (const nodeId of cluster.nodeIds) assert.isAtLeast(baseOf(cluster, nodeId), 14)
+      })
+  )
 
 clusterTest("a leader whose disk hangs is replaced, and clients continue", { size: 3 }, (cluster) =>
   Effect.gen(function* () {

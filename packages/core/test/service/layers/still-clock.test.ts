@@ -5,7 +5,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import { Context, Deferred, Effect, Exit, Fiber, Layer, Logger, Schema, Scope, Stream } from "effect"
 import { TestClock } from "effect/testing"
-import { sample } from "../../../../../tools/vitest/Scale.ts"
+import { includesSlow, sample } from "../../../../../tools/vitest/Scale.ts"
 import {
   Leadership,
   RaftClientTransport,
@@ -132,114 +132,115 @@ describe("the first call", () => {
     ))
 })
 
-describe("closing", () => {
-  /** Each has a session, which it tries to close. */
-  const startUsed = Effect.fnUntraced(function* (size: number, config?: RaftConfig.RaftConfig) {
-    const all = [...(yield* startNodes(size, config)), yield* startClient(idsOf(size))]
-    for (const { counter } of all) yield* counter.Increment()
-    return all
-  })
+if (includesSlow)
+  describe("closing", () => {
+    /** Each has a session, which it tries to close. */
+    const startUsed = Effect.fnUntraced(function* (size: number, config?: RaftConfig.RaftConfig) {
+      const all = [...(yield* startNodes(size, config)), yield* startClient(idsOf(size))]
+      for (const { counter } of all) yield* counter.Increment()
+      return all
+    })
 
-  const closeAt = (all: Effect.Success<ReturnType<typeof startUsed>>, positions: ReadonlyArray<number>) =>
-    Effect.forEach(positions, (at) => all[at]!.close, { concurrency: "unbounded", discard: true })
+    const closeAt = (all: Effect.Success<ReturnType<typeof startUsed>>, positions: ReadonlyArray<number>) =>
+      Effect.forEach(positions, (at) => all[at]!.close, { concurrency: "unbounded", discard: true })
 
-  for (const order of sample(permutations([0, 1, 2, 3]))) {
-    const names = order.map((at) => ["n1", "n2", "n3", "the client"][at]).join(", ")
-    test(`ends for ${names}, one after the other`, () =>
-      Effect.gen(function* () {
-        const all = yield* startUsed(3)
-        for (const at of order) yield* all[at]!.close
-      }))
-
-    test(`ends for ${names}, all at once`, () => Effect.flatMap(startUsed(3), (all) => closeAt(all, order)))
-
-    test(`ends for ${names}, two at a time`, () =>
-      Effect.gen(function* () {
-        const all = yield* startUsed(3)
-        yield* closeAt(all, order.slice(0, 2))
-        yield* closeAt(all, order.slice(2))
-      }))
-  }
-
-  for (const order of sample(permutations([0, 1, 2, 3, 4])))
-    test(`ends for five nodes that begin a moment apart, in the order ${order.join()}`, () =>
-      Effect.gen(function* () {
-        const all = yield* startUsed(5)
-        for (const [turns, at] of order.entries()) {
-          yield* Effect.forkScoped(all[at]!.close, { uninterruptible: true })
-          yield* Effect.replicateEffect(Effect.yieldNow, order[turns]! * 3)
-        }
-        yield* all[5]!.close
-      }))
-
-  for (const [size, leaseReads] of [
-    [3, true],
-    [5, false]
-  ] as const)
-    for (const order of sample(permutations([0, 1, 2, 3])))
-      test(`ends after a failed assertion, with ${size} nodes and leaseReads: ${leaseReads}, in the order ${order.join()}`, () =>
+    for (const order of permutations([0, 1, 2, 3])) {
+      const names = order.map((at) => ["n1", "n2", "n3", "the client"][at]).join(", ")
+      test(`ends for ${names}, one after the other`, () =>
         Effect.gen(function* () {
-          const all = yield* startUsed(size, { leaseReads })
-          for (const { crash } of [...order.map((at) => all[at]!), ...all.toReversed()]) yield* crash
+          const all = yield* startUsed(3)
+          for (const at of order) yield* all[at]!.close
         }))
 
-  test("a leader alone hands over, and the others and the client continue", () =>
-    Effect.gen(function* () {
-      const [leader, ...others] = yield* startUsed(3)
-      yield* leader!.close
-      for (const { counter } of others) yield* counter.Increment()
-      assert.strictEqual(yield* others[0]!.counter.Total(), 7)
-    }))
+      test(`ends for ${names}, all at once`, () => Effect.flatMap(startUsed(3), (all) => closeAt(all, order)))
 
-  /** Like one with sockets, it takes a while to close. Meanwhile its node still gets messages. */
-  const slowListener = Layer.succeed(RaftClientTransport.RaftClientListener, {
-    address: null,
-    serve: () => Effect.addFinalizer(() => Effect.replicateEffect(Effect.yieldNow, 3))
-  })
+      test(`ends for ${names}, two at a time`, () =>
+        Effect.gen(function* () {
+          const all = yield* startUsed(3)
+          yield* closeAt(all, order.slice(0, 2))
+          yield* closeAt(all, order.slice(2))
+        }))
+    }
 
-  for (const turns of sample(Array.from({ length: 12 }, (_, at) => at)))
-    test(`a leader and, ${turns} turns later, its successor leave the other three with a leader`, () =>
+    for (const order of sample(permutations([0, 1, 2, 3, 4])))
+      test(`ends for five nodes that begin a moment apart, in the order ${order.join()}`, () =>
+        Effect.gen(function* () {
+          const all = yield* startUsed(5)
+          for (const [turns, at] of order.entries()) {
+            yield* Effect.forkScoped(all[at]!.close, { uninterruptible: true })
+            yield* Effect.replicateEffect(Effect.yieldNow, order[turns]! * 3)
+          }
+          yield* all[5]!.close
+        }))
+
+    for (const [size, leaseReads] of [
+      [3, true],
+      [5, false]
+    ] as const)
+      for (const order of sample(permutations([0, 1, 2, 3])))
+        test(`ends after a failed assertion, with ${size} nodes and leaseReads: ${leaseReads}, in the order ${order.join()}`, () =>
+          Effect.gen(function* () {
+            const all = yield* startUsed(size, { leaseReads })
+            for (const { crash } of [...order.map((at) => all[at]!), ...all.toReversed()]) yield* crash
+          }))
+
+    test("a leader alone hands over, and the others and the client continue", () =>
       Effect.gen(function* () {
-        // Without sessions, whose closing would wait for the end of the transfer.
-        const members = Object.fromEntries(idsOf(5).map((id) => [id, id]))
-        const all = yield* Effect.forEach(idsOf(5), (nodeId) =>
-          start(Layer.provide(CounterV1.layer({ nodeId, members }), slowListener))
-        )
-        yield* all[2]!.counter.Total()
-        yield* TestClock.adjust("1 second")
-        const leaving = yield* Effect.forkChild(all[0]!.close, { startImmediately: true })
-        yield* Effect.replicateEffect(Effect.yieldNow, turns)
-        yield* all[1]!.close
-        yield* Fiber.join(leaving)
-        assert.strictEqual(yield* all[2]!.counter.Increment(), 1)
+        const [leader, ...others] = yield* startUsed(3)
+        yield* leader!.close
+        for (const { counter } of others) yield* counter.Increment()
+        assert.strictEqual(yield* others[0]!.counter.Total(), 7)
       }))
 
-  test("a client that pauses between two attempts to connect ends", () =>
-    Effect.gen(function* () {
-      const all = yield* startUsed(3)
-      yield* closeAt(all, [0, 1, 2])
-      yield* Effect.forkChild(all[3]!.counter.Total())
-      yield* TestClock.adjust("1 second")
-      yield* all[3]!.close
-    }))
+    /** Like one with sockets, it takes a while to close. Meanwhile its node still gets messages. */
+    const slowListener = Layer.succeed(RaftClientTransport.RaftClientListener, {
+      address: null,
+      serve: () => Effect.addFinalizer(() => Effect.replicateEffect(Effect.yieldNow, 3))
+    })
 
-  test("a node interrupts its running job and its leader task", () =>
-    Effect.gen(function* () {
-      const [job, task] = [yield* Deferred.make<void>(), yield* Deferred.make<void>()]
-      const run = (begun: Deferred.Deferred<void>) =>
-        Effect.andThen(Deferred.succeed(begun, undefined), Effect.sleep("1 hour"))
-      const app = Layer.merge(
-        CounterV1.layerJobs({ Report: () => run(job) }),
-        Layer.effectDiscard(Effect.forkScoped(Leadership.run(() => run(task))))
-      )
-      const all = yield* Effect.forEach(idsOf(3), (id) =>
-        start(Layer.provideMerge(Layer.fresh(app), layerNode(id, 3)))
-      )
-      yield* all[0]!.counter.Order()
-      yield* Effect.all([Deferred.await(job), Deferred.await(task)])
-      for (const { close } of all) yield* close
-    }))
-})
+    for (let turns = 0; turns < 12; turns++)
+      test(`a leader and, ${turns} turns later, its successor leave the other three with a leader`, () =>
+        Effect.gen(function* () {
+          // Without sessions, whose closing would wait for the end of the transfer.
+          const members = Object.fromEntries(idsOf(5).map((id) => [id, id]))
+          const all = yield* Effect.forEach(idsOf(5), (nodeId) =>
+            start(Layer.provide(CounterV1.layer({ nodeId, members }), slowListener))
+          )
+          yield* all[2]!.counter.Total()
+          yield* TestClock.adjust("1 second")
+          const leaving = yield* Effect.forkChild(all[0]!.close, { startImmediately: true })
+          yield* Effect.replicateEffect(Effect.yieldNow, turns)
+          yield* all[1]!.close
+          yield* Fiber.join(leaving)
+          assert.strictEqual(yield* all[2]!.counter.Increment(), 1)
+        }))
+
+    test("a client that pauses between two attempts to connect ends", () =>
+      Effect.gen(function* () {
+        const all = yield* startUsed(3)
+        yield* closeAt(all, [0, 1, 2])
+        yield* Effect.forkChild(all[3]!.counter.Total())
+        yield* TestClock.adjust("1 second")
+        yield* all[3]!.close
+      }))
+
+    test("a node interrupts its running job and its leader task", () =>
+      Effect.gen(function* () {
+        const [job, task] = [yield* Deferred.make<void>(), yield* Deferred.make<void>()]
+        const run = (begun: Deferred.Deferred<void>) =>
+          Effect.andThen(Deferred.succeed(begun, undefined), Effect.sleep("1 hour"))
+        const app = Layer.merge(
+          CounterV1.layerJobs({ Report: () => run(job) }),
+          Layer.effectDiscard(Effect.forkScoped(Leadership.run(() => run(task))))
+        )
+        const all = yield* Effect.forEach(idsOf(3), (id) =>
+          start(Layer.provideMerge(Layer.fresh(app), layerNode(id, 3)))
+        )
+        yield* all[0]!.counter.Order()
+        yield* Effect.all([Deferred.await(job), Deferred.await(task)])
+        for (const { close } of all) yield* close
+      }))
+  })
 
 describe("a command with failFast", () => {
   const failFast = { failFast: true }

@@ -4,6 +4,7 @@ import * as Result from "effect/Result"
 import { type Database, inMemory } from "../../../src/internal/sql/Database.ts"
 import { evaluation } from "../../../src/internal/sql/Evaluation.ts"
 import { evaluate, execute, replay, watch } from "../../support/Commands.ts"
+import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const schema = `
   CREATE TABLE source (value); INSERT INTO source VALUES (1);
@@ -25,27 +26,28 @@ const findDifferences = (database: Database, writes: Uint8Array) => {
 const withValue = (value: string, more = "") => inMemory([schema, `UPDATE source SET value = ${value}`, more])
 const source = "(SELECT value FROM source)"
 
-it.each([
-  ["1", "1.0"],
-  ["1", "'1'"],
-  ["1", "4294967297"],
-  ["9007199254740992", "9007199254740993"],
-  ["0.3", "0.1 + 0.2"],
-  ["NULL", "''"],
-  ["''", "x''"],
-  ["'x'", "'X'"],
-  ["'a' || char(0) || 'b'", "'a' || char(0) || 'c'"],
-  ["hex(zeroblob(99)) || 'a'", "hex(zeroblob(99)) || 'b'"],
-  ["x'00ff'", "x'00fe'"]
-])("writing %s differs from writing %s", (one, other) => {
-  for (const text of [`INSERT INTO t (b) VALUES (${source})`, `UPDATE t SET b = ${source}`]) {
-    const writes = record(withValue(one), text)
-    expect(findDifferences(withValue(one), writes)).toEqual([])
-    expect(findDifferences(withValue(other), writes)).toEqual([
-      `the statement "${text}" wrote different rows or values than on the leader`
-    ])
-  }
-})
+if (includesSlow)
+  it.each([
+    ["1", "1.0"],
+    ["1", "'1'"],
+    ["1", "4294967297"],
+    ["9007199254740992", "9007199254740993"],
+    ["0.3", "0.1 + 0.2"],
+    ["NULL", "''"],
+    ["''", "x''"],
+    ["'x'", "'X'"],
+    ["'a' || char(0) || 'b'", "'a' || char(0) || 'c'"],
+    ["hex(zeroblob(99)) || 'a'", "hex(zeroblob(99)) || 'b'"],
+    ["x'00ff'", "x'00fe'"]
+  ])("writing %s differs from writing %s", (one, other) => {
+    for (const text of [`INSERT INTO t (b) VALUES (${source})`, `UPDATE t SET b = ${source}`]) {
+      const writes = record(withValue(one), text)
+      expect(findDifferences(withValue(one), writes)).toEqual([])
+      expect(findDifferences(withValue(other), writes)).toEqual([
+        `the statement "${text}" wrote different rows or values than on the leader`
+      ])
+    }
+  })
 
 it.each(["DELETE FROM t", "DELETE FROM keyed", "UPDATE t SET b = 'y'", "UPDATE keyed SET id = 3"])(
   "%s differs if it finds a different row",

@@ -17,7 +17,6 @@ import * as TestClock from "effect/testing/TestClock"
 import { Kv } from "../src/Kv.ts"
 import * as KvImport from "../src/internal/KvImport.ts"
 import { KvMachine } from "../src/KvMachine.ts"
-import { sample } from "../../../tools/vitest/Scale.ts"
 
 const [hourMillis, value] = [3_600_000, new Uint8Array(1)]
 
@@ -63,25 +62,25 @@ const layerRestored = (bytes: ReadonlyArray<Uint8Array>) =>
   )
 
 describe.each(["a backup", "an import"] as const)("a lease in %s", (source) => {
-  it.effect.each(
-    sample([
-      [24, 13_000],
-      // The log's time runs at half speed while it is ahead of the wall clock.
-      [-24, 24_000]
-    ] as const)
-  )("has the rest of its time after a restore %i hours later, and then ends", ([hours, endMillis]) =>
-    Effect.gen(function* () {
-      const nowMillis = yield* TestClock.withLive(Clock.currentTimeMillis)
-      yield* TestClock.setTime(nowMillis)
-      const bytes = yield* backups[source]
-      yield* TestClock.setTime(nowMillis + hours * hourMillis)
-      yield* Effect.gen(function* () {
-        const kv = yield* Kv
-        yield* TestClock.adjust(9_900)
-        assert.isTrue(Option.isSome(yield* kv.get("a")), "it has ended early")
-        yield* TestClock.adjust(endMillis - 9_900)
-        assert.isTrue(Option.isNone(yield* kv.get("a")), "it has not ended")
-      }).pipe(Effect.provide(layerRestored(bytes)))
-    })
+  it.effect.each([
+    [24, 13_000],
+    // The log's time runs at half speed while it is ahead of the wall clock.
+    [-24, 24_000]
+  ] as const)(
+    "has the rest of its time after a restore %i hours later, and then ends",
+    ([hours, endMillis]) =>
+      Effect.gen(function* () {
+        const nowMillis = yield* TestClock.withLive(Clock.currentTimeMillis)
+        yield* TestClock.setTime(nowMillis)
+        const bytes = yield* backups[source]
+        yield* TestClock.setTime(nowMillis + hours * hourMillis)
+        yield* Effect.gen(function* () {
+          const kv = yield* Kv
+          yield* TestClock.adjust(9_900)
+          assert.isTrue(Option.isSome(yield* kv.get("a")), "it has ended early")
+          yield* TestClock.adjust(endMillis - 9_900)
+          assert.isTrue(Option.isNone(yield* kv.get("a")), "it has not ended")
+        }).pipe(Effect.provide(layerRestored(bytes)))
+      })
   )
 })

@@ -13,7 +13,6 @@ import { Database } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 import { define, First, Indexed, Unique } from "../support/Notes.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
-import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const quietly = Effect.provideService(References.MinimumLogLevel, "None")
 
@@ -148,32 +147,30 @@ describe("a release with several migrations", () => {
   const withLarge = (count: number) =>
     define(...Array.from({ length: count }, () => `INSERT INTO notes VALUES ('${"x".repeat(200_000)}')`))
 
-  if (includesSlow)
-    it.effect("is refused if they exceed one entry, and succeeds in the steps that the error gives", () =>
-      Effect.gen(function* () {
-        const { cluster, follower, notes, other } = yield* start()
-        expect((yield* Effect.flip(cluster.deploy(follower, withLarge(3)))).message).toMatch(
-          /migrations 2 to 4 were not run.*524288 bytes.*\(1\) Deploy a release whose list ends with migration 3/
-        )
-        expect(yield* notes.Count()).toBe(2)
-        yield* cluster.isolate(other)
-        for (const count of [2, 3]) yield* cluster.deploy(follower, withLarge(count))
-        // A node that has missed both steps finds them in the log.
-        yield* cluster.deploy(other, withLarge(3))
-        yield* cluster.heal
-        expect(yield* cluster.at(withLarge(3), other).Count()).toBe(5)
-      }).pipe(quietly)
-    )
+  it.effect("is refused if they exceed one entry, and succeeds in the steps that the error gives", () =>
+    Effect.gen(function* () {
+      const { cluster, follower, notes, other } = yield* start()
+      expect((yield* Effect.flip(cluster.deploy(follower, withLarge(3)))).message).toMatch(
+        /migrations 2 to 4 were not run.*524288 bytes.*\(1\) Deploy a release whose list ends with migration 3/
+      )
+      expect(yield* notes.Count()).toBe(2)
+      yield* cluster.isolate(other)
+      for (const count of [2, 3]) yield* cluster.deploy(follower, withLarge(count))
+      // A node that has missed both steps finds them in the log.
+      yield* cluster.deploy(other, withLarge(3))
+      yield* cluster.heal
+      expect(yield* cluster.at(withLarge(3), other).Count()).toBe(5)
+    }).pipe(quietly)
+  )
 
-  if (includesSlow)
-    it.effect("may take several entries in a new cluster, but not once that serves", () =>
-      Effect.gen(function* () {
-        const Large = withLarge(7)
-        const cluster = yield* RaftTest.make(Large)
-        expect(yield* cluster.client(Large).Count()).toBe(7)
-        expect(yield* Effect.flip(cluster.deploy("n1", withLarge(10)))).toMatchObject({ lastThatFits: 10 })
-      }).pipe(quietly)
-    )
+  it.effect("may take several entries in a new cluster, but not once that serves", () =>
+    Effect.gen(function* () {
+      const Large = withLarge(7)
+      const cluster = yield* RaftTest.make(Large)
+      expect(yield* cluster.client(Large).Count()).toBe(7)
+      expect(yield* Effect.flip(cluster.deploy("n1", withLarge(10)))).toMatchObject({ lastThatFits: 10 })
+    }).pipe(quietly)
+  )
 })
 
 it.effect("a machine that is being added waits for all members, which are ready meanwhile", () =>

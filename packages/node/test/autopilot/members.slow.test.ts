@@ -15,7 +15,6 @@ import * as Autopilot from "../../src/Autopilot.ts"
 import { metrics } from "../../src/internal/autopilot/Metrics.ts"
 import * as Steps from "../../src/internal/autopilot/Steps.ts"
 import * as Piloted from "../support/Piloted.ts"
-import { includesSlow, sample } from "../../../../tools/vitest/Scale.ts"
 
 const { first } = Piloted
 
@@ -42,16 +41,15 @@ describe("with a fixed list of members", () => {
       }).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
   )
 
-  if (includesSlow)
-    it.effect("a silent member stays, and so do an operator's changes", () =>
-      Effect.gen(function* () {
-        const { atLeader, cluster, members } = yield* Piloted.make({ size: 5 })
-        yield* atLeader((node) => node.changeMembership({ _tag: "Remove", nodeId: "n5" }))
-        yield* cluster.kill("n4")
-        yield* cluster.advance("1 minute")
-        assert.strictEqual(yield* members, "n1 n2 n3 n4")
-      })
-    )
+  it.effect("a silent member stays, and so do an operator's changes", () =>
+    Effect.gen(function* () {
+      const { atLeader, cluster, members } = yield* Piloted.make({ size: 5 })
+      yield* atLeader((node) => node.changeMembership({ _tag: "Remove", nodeId: "n5" }))
+      yield* cluster.kill("n4")
+      yield* cluster.advance("1 minute")
+      assert.strictEqual(yield* members, "n1 n2 n3 n4")
+    })
+  )
 
   it.effect("a node that an operator has removed is not ready", () =>
     Effect.gen(function* () {
@@ -141,22 +139,21 @@ describe("with a fixed list of members", () => {
 })
 
 describe("with a source", () => {
-  if (includesSlow)
-    it.effect("the cluster grows, shrinks, and grows again on the old data, without a failed write", () =>
-      Effect.gen(function* () {
-        const { cluster, declare, members, startWriter } = yield* Piloted.make({
-          spares: 2,
-          declared: first(3)
-        })
-        const writes = yield* startWriter("n1")
-        for (const count of [5, 3, 5, 1]) {
-          yield* Effect.andThen(declare(first(count)), cluster.advance("7 seconds"))
-          assert.strictEqual(yield* members, first(count).join(" "))
-        }
-        assert.strictEqual(writes.failed, 0)
-        assert.isAbove(writes.succeeded, 100)
+  it.effect("the cluster grows, shrinks, and grows again on the old data, without a failed write", () =>
+    Effect.gen(function* () {
+      const { cluster, declare, members, startWriter } = yield* Piloted.make({
+        spares: 2,
+        declared: first(3)
       })
-    )
+      const writes = yield* startWriter("n1")
+      for (const count of [5, 3, 5, 1]) {
+        yield* Effect.andThen(declare(first(count)), cluster.advance("7 seconds"))
+        assert.strictEqual(yield* members, first(count).join(" "))
+      }
+      assert.strictEqual(writes.failed, 0)
+      assert.isAbove(writes.succeeded, 100)
+    })
+  )
 
   it.effect(
     "a member is not ready from when it is no longer declared, unless the declaration is not followed",
@@ -216,32 +213,29 @@ describe("with a source", () => {
     })
   )
 
-  if (includesSlow)
-    it.effect("a voter that is replaced by another node stays until its successor votes", () =>
-      Effect.gen(function* () {
-        const { cluster, declare, members } = yield* Piloted.make({ spares: 1, declared: first(3) })
-        yield* cluster.disk("n4").setWriteLatency("2 seconds")
-        yield* declare(["n1", "n2", "n4"])
-        for (let count = 0; count < 200; count++) {
-          yield* cluster.advance("100 millis")
-          assert.notStrictEqual(yield* members, "n1 n2 | n4")
-        }
-        assert.strictEqual(yield* members, "n1 n2 n4")
-      })
-    )
+  it.effect("a voter that is replaced by another node stays until its successor votes", () =>
+    Effect.gen(function* () {
+      const { cluster, declare, members } = yield* Piloted.make({ spares: 1, declared: first(3) })
+      yield* cluster.disk("n4").setWriteLatency("2 seconds")
+      yield* declare(["n1", "n2", "n4"])
+      for (let count = 0; count < 200; count++) {
+        yield* cluster.advance("100 millis")
+        assert.notStrictEqual(yield* members, "n1 n2 | n4")
+      }
+      assert.strictEqual(yield* members, "n1 n2 n4")
+    })
+  )
 
-  it.effect.each(
-    sample([
-      { what: "declares nobody", declared: [], activity: "no member is declared" },
-      { what: "declares only strangers", declared: ["a", "b", "c"], activity: "Check the names" },
-      {
-        what: "declares an invalid name",
-        declared: ["n1", "n 2"],
-        activity: "cannot read the declared members"
-      },
-      { what: "has no answer", declared: undefined, activity: "cannot read the declared members: it is down" }
-    ])
-  )("one that $what adds and removes nobody, but a node is still rebuilt", ({ activity, declared }) =>
+  it.effect.each([
+    { what: "declares nobody", declared: [], activity: "no member is declared" },
+    { what: "declares only strangers", declared: ["a", "b", "c"], activity: "Check the names" },
+    {
+      what: "declares an invalid name",
+      declared: ["n1", "n 2"],
+      activity: "cannot read the declared members"
+    },
+    { what: "has no answer", declared: undefined, activity: "cannot read the declared members: it is down" }
+  ])("one that $what adds and removes nobody, but a node is still rebuilt", ({ activity, declared }) =>
     Effect.gen(function* () {
       const { activityOf, cluster, declare, members } = yield* Piloted.make({ declared: first(3) })
       yield* Effect.andThen(declare(declared), cluster.advance("7 seconds"))

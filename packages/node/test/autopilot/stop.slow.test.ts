@@ -2,7 +2,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Piloted from "../support/Piloted.ts"
-import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const { first } = Piloted
 
@@ -35,23 +34,22 @@ describe("a node that is asked to stop", () => {
     })
   )
 
-  if (includesSlow)
-    it.effect.each(["n1", "n2"])("stays while another is down, and goes when that has caught up: %s", (id) =>
-      Effect.gen(function* () {
-        const { activityOf, autopilot, cluster, gone, startWriter, terminate } = yield* make()
-        const other = id === "n1" ? "n2" : "n1"
-        yield* cluster.kill("n3")
-        const writes = yield* startWriter(other)
-        yield* Effect.andThen(terminate(id), cluster.advance("30 seconds"))
-        assert.deepStrictEqual(gone, [])
-        assert.strictEqual(yield* cluster.awaitLeader(), other)
-        assert.include(yield* activityOf(id), "n3 is not connected")
-        assert.isTrue((yield* autopilot(id).status).isStopping)
-        yield* Effect.andThen(cluster.start("n3"), cluster.advance("2 seconds"))
-        assert.deepStrictEqual([gone, writes.failed], [[id], 0])
-        assert.isAbove(writes.succeeded, 300)
-      })
-    )
+  it.effect.each(["n1", "n2"])("stays while another is down, and goes when that has caught up: %s", (id) =>
+    Effect.gen(function* () {
+      const { activityOf, autopilot, cluster, gone, startWriter, terminate } = yield* make()
+      const other = id === "n1" ? "n2" : "n1"
+      yield* cluster.kill("n3")
+      const writes = yield* startWriter(other)
+      yield* Effect.andThen(terminate(id), cluster.advance("30 seconds"))
+      assert.deepStrictEqual(gone, [])
+      assert.strictEqual(yield* cluster.awaitLeader(), other)
+      assert.include(yield* activityOf(id), "n3 is not connected")
+      assert.isTrue((yield* autopilot(id).status).isStopping)
+      yield* Effect.andThen(cluster.start("n3"), cluster.advance("2 seconds"))
+      assert.deepStrictEqual([gone, writes.failed], [[id], 0])
+      assert.isAbove(writes.succeeded, 300)
+    })
+  )
 
   it.effect("goes when its delay is over", () =>
     Effect.gen(function* () {
@@ -163,20 +161,19 @@ describe("a node that is asked to stop", () => {
 })
 
 describe("nodes that are asked to stop together", () => {
-  if (includesSlow)
-    it.effect("leave a majority, although their notices cross", () =>
-      Effect.gen(function* () {
-        const { cluster, gone, startWriter, terminate } = yield* make({ size: 5 })
-        yield* cluster.setLinks({ requestDelay: [5, 20] })
-        const writes = yield* startWriter("n5")
-        for (const id of first(4)) yield* terminate(id, 200)
-        yield* cluster.advance("10 seconds")
-        assert.lengthOf(gone, 2)
-        for (const id of gone.slice()) yield* cluster.start(id)
-        yield* cluster.advance("5 seconds")
-        assert.deepStrictEqual([gone.toSorted(), writes.failed], [first(4), 0])
-      })
-    )
+  it.effect("leave a majority, although their notices cross", () =>
+    Effect.gen(function* () {
+      const { cluster, gone, startWriter, terminate } = yield* make({ size: 5 })
+      yield* cluster.setLinks({ requestDelay: [5, 20] })
+      const writes = yield* startWriter("n5")
+      for (const id of first(4)) yield* terminate(id, 200)
+      yield* cluster.advance("10 seconds")
+      assert.lengthOf(gone, 2)
+      for (const id of gone.slice()) yield* cluster.start(id)
+      yield* cluster.advance("5 seconds")
+      assert.deepStrictEqual([gone.toSorted(), writes.failed], [first(4), 0])
+    })
+  )
 
   it.effect("leave a majority if one has just answered the other", () =>
     Effect.gen(function* () {

@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import { includesSlow, scaled } from "../../../../tools/vitest/Scale.ts"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as KvError from "../../src/KvError.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"
 import type { Entry } from "../../src/internal/store/Entry.ts"
@@ -80,50 +80,49 @@ it.effect("a watch gets every change once and in order while nodes crash", () =>
   })
 )
 
-if (includesSlow)
-  it.effect("a subscriber has the entries of each revision, also where the history does not reach", () =>
-    Effect.gen(function* () {
-      const nodes = yield* VirtualNodes.make("follow", 1000)
-      yield* nodes.awaitLeader()
-      const entries = new Map<string, Entry>()
-      const seen: Array<{ readonly revision: number; readonly entries: ReadonlyArray<Entry> }> = []
-      let resets = 0
-      const update = (event: Reset | Changes) => {
-        if (event._tag === "Reset") {
-          resets++
-          entries.clear()
-          for (const entry of event.entries) entries.set(entry.key, entry)
-        } else {
-          for (const change of event.changes)
-            if (change._tag === "Put") entries.set(change.entry.key, change.entry)
-            else entries.delete(change.key)
-        }
-        seen.push({ revision: event.revision, entries: Array.from(entries.values()) })
+it.effect("a subscriber has the entries of each revision, also where the history does not reach", () =>
+  Effect.gen(function* () {
+    const nodes = yield* VirtualNodes.make("follow", 1000)
+    yield* nodes.awaitLeader()
+    const entries = new Map<string, Entry>()
+    const seen: Array<{ readonly revision: number; readonly entries: ReadonlyArray<Entry> }> = []
+    let resets = 0
+    const update = (event: Reset | Changes) => {
+      if (event._tag === "Reset") {
+        resets++
+        entries.clear()
+        for (const entry of event.entries) entries.set(entry.key, entry)
+      } else {
+        for (const change of event.changes)
+          if (change._tag === "Put") entries.set(change.entry.key, change.entry)
+          else entries.delete(change.key)
       }
-      yield* start(
-        (yield* nodes.kv).follow({ prefix: "a/" }).pipe(
-          // So slow that it falls behind.
-          Stream.runForEach((event) =>
-            Effect.delay(
-              Effect.sync(() => update(event)),
-              50
-            )
+      seen.push({ revision: event.revision, entries: Array.from(entries.values()) })
+    }
+    yield* start(
+      (yield* nodes.kv).follow({ prefix: "a/" }).pipe(
+        // So slow that it falls behind.
+        Stream.runForEach((event) =>
+          Effect.delay(
+            Effect.sync(() => update(event)),
+            50
           )
         )
       )
-      yield* writeWhileNodesCrash(nodes)
-      yield* nodes.propose(put("a/last"))
-      yield* nodes.until("it has caught up", () => seen.at(-1)?.revision === lastRevisionOf(nodes))
-      assert.isAbove(resets, 1)
-      assert.isAbove(seen.length - resets, 20)
-      const model = modelOf(nodes)
-      for (const { entries, revision } of seen)
-        assert.deepStrictEqual(
-          entries.toSorted((one, other) => (one.key < other.key ? -1 : 1)),
-          model.entriesAt(KeyRange.from({ prefix: "a/" }), revision)
-        )
-    })
-  )
+    )
+    yield* writeWhileNodesCrash(nodes)
+    yield* nodes.propose(put("a/last"))
+    yield* nodes.until("it has caught up", () => seen.at(-1)?.revision === lastRevisionOf(nodes))
+    assert.isAbove(resets, 1)
+    assert.isAbove(seen.length - resets, 20)
+    const model = modelOf(nodes)
+    for (const { entries, revision } of seen)
+      assert.deepStrictEqual(
+        entries.toSorted((one, other) => (one.key < other.key ? -1 : 1)),
+        model.entriesAt(KeyRange.from({ prefix: "a/" }), revision)
+      )
+  })
+)
 
 /** Reads a large range in steps, and calls `between` after the first entries. */
 const listWhile = (nodes: Nodes, between: Effect.Effect<void, unknown>) =>
@@ -188,30 +187,29 @@ it.effect("the entries of a range fail with Compacted if no other node has them"
   })
 )
 
-if (includesSlow)
-  it.effect("a watch finds the only node that still has its history", () =>
-    Effect.gen(function* () {
-      const nodes = yield* VirtualNodes.make("history elsewhere", 100_000_000)
-      const keeper = yield* nodes.awaitLeader()
-      const others = nodes.nodeIds.filter((nodeId) => nodeId !== keeper)
-      yield* nodes.propose(put("a"))
-      // Enough for a snapshot, with which a restarted node begins its history.
-      for (let at = 0; at < 40; at++) yield* nodes.propose(put("b", 500_000))
+it.effect("a watch finds the only node that still has its history", () =>
+  Effect.gen(function* () {
+    const nodes = yield* VirtualNodes.make("history elsewhere", 100_000_000)
+    const keeper = yield* nodes.awaitLeader()
+    const others = nodes.nodeIds.filter((nodeId) => nodeId !== keeper)
+    yield* nodes.propose(put("a"))
+    // Enough for a snapshot, with which a restarted node begins its history.
+    for (let at = 0; at < 40; at++) yield* nodes.propose(put("b", 500_000))
+    yield* nodes.advance("1 second")
+    for (const nodeId of others) {
+      yield* nodes.kill(nodeId)
+      yield* nodes.start(nodeId)
       yield* nodes.advance("1 second")
-      for (const nodeId of others) {
-        yield* nodes.kill(nodeId)
-        yield* nodes.start(nodeId)
-        yield* nodes.advance("1 second")
-        const local = (yield* nodes.kvAt(nodeId)).watch("a", { after: 0 })
-        assert.strictEqual((yield* nodes.drive(Effect.flip(Stream.runDrain(local)))).reason._tag, "Compacted")
-      }
-      // Each client begins at a random node.
-      for (let clients = 0; clients < scaled(8, 4); clients++) {
-        const watch = (yield* nodes.kv).watch("a", { after: 0 })
-        assert.lengthOf(yield* nodes.drive(Stream.runCollect(Stream.take(watch, 1))), 1)
-      }
-    })
-  )
+      const local = (yield* nodes.kvAt(nodeId)).watch("a", { after: 0 })
+      assert.strictEqual((yield* nodes.drive(Effect.flip(Stream.runDrain(local)))).reason._tag, "Compacted")
+    }
+    // Each client begins at a random node.
+    for (let clients = 0; clients < scaled(8, 4); clients++) {
+      const watch = (yield* nodes.kv).watch("a", { after: 0 })
+      assert.lengthOf(yield* nodes.drive(Stream.runCollect(Stream.take(watch, 1))), 1)
+    }
+  })
+)
 
 it.effect("a watch after a revision that the cluster has not reached fails, remotely and on a node", () =>
   Effect.gen(function* () {
@@ -287,28 +285,27 @@ it.effect("a watch on a node without a leader fails, and can continue after its 
   })
 )
 
-if (includesSlow)
-  it.effect("a watch that is not read does not delay hundreds of others on its connection", () =>
-    Effect.gen(function* () {
-      const nodes = yield* VirtualNodes.make("one connection")
-      yield* nodes.awaitLeader()
-      const kv = yield* nodes.kv
-      yield* start(Stream.runForEach(kv.watch({ prefix: "" }, { after: 0 }), () => Effect.never))
-      const seen = new Set<number>()
-      const numbers = Array.from({ length: 300 }, (_, at) => at)
-      for (const number of numbers)
-        yield* start(
-          Stream.runForEach(kv.watch(`a/${number}`, { after: 0 }), () =>
-            Effect.sync(() => void seen.add(number))
-          )
+it.effect("a watch that is not read does not delay hundreds of others on its connection", () =>
+  Effect.gen(function* () {
+    const nodes = yield* VirtualNodes.make("one connection")
+    yield* nodes.awaitLeader()
+    const kv = yield* nodes.kv
+    yield* start(Stream.runForEach(kv.watch({ prefix: "" }, { after: 0 }), () => Effect.never))
+    const seen = new Set<number>()
+    const numbers = Array.from({ length: 300 }, (_, at) => at)
+    for (const number of numbers)
+      yield* start(
+        Stream.runForEach(kv.watch(`a/${number}`, { after: 0 }), () =>
+          Effect.sync(() => void seen.add(number))
         )
-      // More than the node sends to a consumer that does not read.
-      yield* nodes.drive(
-        Effect.forEach(numbers, (number) => kv.put(`a/${number}`, new Uint8Array(5000)), { concurrency: 100 })
       )
-      yield* nodes.until("all others have their change", () => seen.size === numbers.length)
-    })
-  )
+    // More than the node sends to a consumer that does not read.
+    yield* nodes.drive(
+      Effect.forEach(numbers, (number) => kv.put(`a/${number}`, new Uint8Array(5000)), { concurrency: 100 })
+    )
+    yield* nodes.until("all others have their change", () => seen.size === numbers.length)
+  })
+)
 
 it.effect(
   "a node that lists as many large ranges as it can refuses the next one, until one of them ends",

@@ -7,9 +7,8 @@ import * as Stream from "effect/Stream"
 import { makeProposer } from "../../support/LocalSessions.ts"
 import * as Feed from "../../../../../tests/support/fixtures/Feed.ts"
 import { addressOf, clientTestOf } from "../../support/ClientTest.ts"
-import { sample } from "../../../../../tools/vitest/Scale.ts"
 
-for (const steps of sample([3, 4, 7, 16])) {
+for (const steps of [3, 4, 7, 16]) {
   clientTestOf(Feed.Feed)(
     `commands and items arrive once while connections break and fibers switch every ${steps} steps`,
     { size: 3, config: { maxClientRequests: 4 } },

@@ -6,7 +6,6 @@ import * as Latch from "effect/Latch"
 import { crashError, deposedError } from "../../../src/internal/machines/schedule/ScheduleRules.ts"
 import { PermanentFailure } from "../../../src/StateMachine.ts"
 import { makeJobs, Tasks, withLog, type Work } from "../../support/Tasks.ts"
-import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const start = Effect.fnUntraced(function* (names: ReadonlyArray<string>, work: Work) {
   const { layer, runs } = makeJobs(work)
@@ -60,26 +59,25 @@ const depose = Effect.fnUntraced(function* (
   yield* Effect.andThen(cluster.advance(lateBy), cluster.heal)
 })
 
-if (includesSlow)
-  it.effect.each([0, 3_000])(
-    "elections that a leader reports %d ms late are no crashes, but use up the attempts",
-    (lateBy) =>
-      withLog((lines) =>
-        Effect.gen(function* () {
-          const { cluster, items, runs } = yield* start(["a"], () => Effect.never)
-          for (let round = 0; round < 5; round++) {
-            expect(yield* items).toMatchObject([round < 4 ? { state: "Running" } : {}])
-            yield* Effect.andThen(depose(cluster, lateBy), cluster.advance("10 seconds"))
-          }
-          // After a late report of the last attempt, the next one is already under way.
-          assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3", ...(lateBy > 0 ? ["a 4"] : [])])
-          assert.deepEqual(yield* cluster.client(Tasks).state(), [
-            `a: ${lateBy > 0 ? crashError : deposedError}`
-          ])
-          assert.notInclude(lines.join("\n"), "alone")
-        })
-      )()
-  )
+it.effect.each([0, 3_000])(
+  "elections that a leader reports %d ms late are no crashes, but use up the attempts",
+  (lateBy) =>
+    withLog((lines) =>
+      Effect.gen(function* () {
+        const { cluster, items, runs } = yield* start(["a"], () => Effect.never)
+        for (let round = 0; round < 5; round++) {
+          expect(yield* items).toMatchObject([round < 4 ? { state: "Running" } : {}])
+          yield* Effect.andThen(depose(cluster, lateBy), cluster.advance("10 seconds"))
+        }
+        // After a late report of the last attempt, the next one is already under way.
+        assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3", ...(lateBy > 0 ? ["a 4"] : [])])
+        assert.deepEqual(yield* cluster.client(Tasks).state(), [
+          `a: ${lateBy > 0 ? crashError : deposedError}`
+        ])
+        assert.notInclude(lines.join("\n"), "alone")
+      })
+    )()
+)
 
 it.effect("a late report takes back only its own crash, and the later ones still fail the job", () =>
   Effect.gen(function* () {

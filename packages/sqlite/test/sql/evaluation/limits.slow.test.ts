@@ -6,7 +6,6 @@ import * as Fiber from "effect/Fiber"
 import { Database } from "../../../src/internal/sql/Database.ts"
 import type { Sql } from "../../../src/SqlMachine.ts"
 import { onAll, start } from "../../support/EvaluatedNotes.ts"
-import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const recurse = (sql: Sql): number => sql.all`SELECT 1`.length + recurse(sql)
 
@@ -32,18 +31,17 @@ const runaways: ReadonlyArray<readonly [string, string, (sql: Sql) => unknown]> 
   ["returns a reply of another type", "does not match the schema", () => 1]
 ]
 
-if (includesSlow)
-  for (const [what, detail, runaway] of runaways)
-    it.effect(`a handler that ${what} fails alone, and no node stops`, () =>
-      Effect.gen(function* () {
-        const { add, cluster, proposeAll, texts } = yield* start({ runaway })
-        const [, failure] = yield* proposeAll(add("a"), add("runaway"), add("b"))
-        expect(failure).toMatchObject({ _tag: "CommandFailed", isApplied: false })
-        expect(failure).toHaveProperty("detail", expect.stringContaining(detail))
-        expect(yield* texts).toEqual(onAll("a,b"))
-        expect(cluster.nodeIds.filter((id) => cluster.local(id).running.stopped())).toEqual([])
-      })
-    )
+for (const [what, detail, runaway] of runaways)
+  it.effect(`a handler that ${what} fails alone, and no node stops`, () =>
+    Effect.gen(function* () {
+      const { add, cluster, proposeAll, texts } = yield* start({ runaway })
+      const [, failure] = yield* proposeAll(add("a"), add("runaway"), add("b"))
+      expect(failure).toMatchObject({ _tag: "CommandFailed", isApplied: false })
+      expect(failure).toHaveProperty("detail", expect.stringContaining(detail))
+      expect(yield* texts).toEqual(onAll("a,b"))
+      expect(cluster.nodeIds.filter((id) => cluster.local(id).running.stopped())).toEqual([])
+    })
+  )
 
 it.effect("the failure that the leader logs and returns has the stack of the handler", () =>
   Effect.gen(function* () {

@@ -15,7 +15,6 @@ import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const migrations = ["CREATE TABLE notes (text TEXT NOT NULL) STRICT"]
 const insert = (sql: SqlMachine.Sql, text: string) => {
@@ -145,46 +144,44 @@ it.effect("an old leader runs what it decodes exactly, and hands over for a new 
   })
 )
 
-if (includesSlow)
-  it.effect(
-    "two releases that each lack a command of the other take turns with backoff, and no call fails",
-    () =>
-      Effect.gen(function* () {
-        const { cluster, notes, term } = yield* start("n3")
-        const before = yield* term
-        const calls = [
-          Old.internals.makeMethods(cluster.channel("n2")).Dropped(),
-          (yield* cluster.connect("n3")).Added()
-        ]
-        const repeated = calls.map((call) => Effect.replicateEffect(Effect.delay(call, 50), 50))
-        yield* cluster.drive(Effect.all(repeated, { concurrency: 2 }))
-        assert.lengthOf(yield* notes, 100)
-        assert.isBelow((yield* term) - before, 16)
-      })
-  )
+it.effect(
+  "two releases that each lack a command of the other take turns with backoff, and no call fails",
+  () =>
+    Effect.gen(function* () {
+      const { cluster, notes, term } = yield* start("n3")
+      const before = yield* term
+      const calls = [
+        Old.internals.makeMethods(cluster.channel("n2")).Dropped(),
+        (yield* cluster.connect("n3")).Added()
+      ]
+      const repeated = calls.map((call) => Effect.replicateEffect(Effect.delay(call, 50), 50))
+      yield* cluster.drive(Effect.all(repeated, { concurrency: 2 }))
+      assert.lengthOf(yield* notes, 100)
+      assert.isBelow((yield* term) - before, 16)
+    })
+)
 
-if (includesSlow)
-  it.effect(
-    "through a rollout and a rollback of the other nodes, each call of a new node arrives once and whole",
-    () =>
-      Effect.gen(function* () {
-        const { cluster, deploy, lead, notes } = yield* start("n3")
-        const { Add } = yield* cluster.connect("n3")
-        const texts = Array.from({ length: 200 }, (_, at) => `${at}`)
-        const calls = yield* Effect.forkChild(
-          Effect.forEach(texts, (text) => Effect.delay(Add({ note: { text, tag: "#" } }), 100), {
-            concurrency: 4
-          })
-        )
-        for (const release of [New, Old])
-          for (const nodeId of ["n1", "n2"]) yield* Effect.andThen(deploy(nodeId, release), lead(nodeId))
-        yield* cluster.drive(Fiber.join(calls))
-        assert.sameMembers(
-          [...(yield* notes)],
-          texts.map((text) => `${text}#`)
-        )
-      })
-  )
+it.effect(
+  "through a rollout and a rollback of the other nodes, each call of a new node arrives once and whole",
+  () =>
+    Effect.gen(function* () {
+      const { cluster, deploy, lead, notes } = yield* start("n3")
+      const { Add } = yield* cluster.connect("n3")
+      const texts = Array.from({ length: 200 }, (_, at) => `${at}`)
+      const calls = yield* Effect.forkChild(
+        Effect.forEach(texts, (text) => Effect.delay(Add({ note: { text, tag: "#" } }), 100), {
+          concurrency: 4
+        })
+      )
+      for (const release of [New, Old])
+        for (const nodeId of ["n1", "n2"]) yield* Effect.andThen(deploy(nodeId, release), lead(nodeId))
+      yield* cluster.drive(Fiber.join(calls))
+      assert.sameMembers(
+        [...(yield* notes)],
+        texts.map((text) => `${text}#`)
+      )
+    })
+)
 
 it.effect("remote clients of both releases reach a leader that understands them", () =>
   Effect.gen(function* () {
@@ -334,21 +331,20 @@ it.effect(
     })
 )
 
-if (includesSlow)
-  it.effect("scheduled items wait for their release, and after a rollback are failed with a warning", () => {
-    const logged: Array<string> = []
-    const countWarnings = () =>
-      logged.filter((line) => line.includes("is incompatible with this release")).length
-    return Effect.gen(function* () {
-      const { cluster, deploy, lead, notes } = yield* start("n3")
-      yield* cluster.at("n3").Plan()
-      yield* Effect.andThen(lead("n1"), cluster.advance("12 seconds"))
-      assert.deepEqual([yield* notes, countWarnings()], [[], 0])
-      yield* Effect.andThen(deploy("n3", Old), cluster.advance("3 seconds"))
-      assert.deepEqual([yield* notes, countWarnings()], [["a"], 2])
-      yield* Effect.all([deploy("n3", New), lead("n3"), cluster.advance("1 second")])
-      assert.deepEqual(yield* notes, ["a"])
-      const misfit = { lastError: expect.stringContaining("is incompatible with this release") as string }
-      expect(yield* cluster.node("n3").scheduled()).toMatchObject([misfit, misfit])
-    }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void logged.push(String(message)))])))
-  })
+it.effect("scheduled items wait for their release, and after a rollback are failed with a warning", () => {
+  const logged: Array<string> = []
+  const countWarnings = () =>
+    logged.filter((line) => line.includes("is incompatible with this release")).length
+  return Effect.gen(function* () {
+    const { cluster, deploy, lead, notes } = yield* start("n3")
+    yield* cluster.at("n3").Plan()
+    yield* Effect.andThen(lead("n1"), cluster.advance("12 seconds"))
+    assert.deepEqual([yield* notes, countWarnings()], [[], 0])
+    yield* Effect.andThen(deploy("n3", Old), cluster.advance("3 seconds"))
+    assert.deepEqual([yield* notes, countWarnings()], [["a"], 2])
+    yield* Effect.all([deploy("n3", New), lead("n3"), cluster.advance("1 second")])
+    assert.deepEqual(yield* notes, ["a"])
+    const misfit = { lastError: expect.stringContaining("is incompatible with this release") as string }
+    expect(yield* cluster.node("n3").scheduled()).toMatchObject([misfit, misfit])
+  }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void logged.push(String(message)))])))
+})

@@ -12,7 +12,6 @@ import { type Of, RaftNode } from "../../../src/RaftNode.ts"
 import * as RaftStorage from "../../../src/RaftStorage.ts"
 import * as RaftTransport from "../../../src/RaftTransport.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
-import { sample } from "../../../../../tools/vitest/Scale.ts"
 
 /** The time that the handlers have added to the node's clock. */
 let workedMillis = 0
@@ -53,28 +52,23 @@ const ownReads: Record<string, Effect.Effect<unknown, RaftError, Busy | RaftNode
   )
 }
 
-it.effect.each(sample(Object.keys(ownReads)))(
-  "while queries are refused, %s succeeds ahead of them",
-  (name) =>
-    Effect.gen(function* () {
-      const busy = yield* Busy
-      yield* TestClock.adjust("5 seconds")
-      yield* busy.Add()
-      // Fifteen seconds of work, of which the node does what fits into four request timeouts.
-      const queries = Array.from({ length: 1500 }, () => busy.Expensive(undefined, { consistency: "stale" }))
-      const rush = yield* Effect.forkChild(
-        Effect.all(queries, { concurrency: "unbounded", mode: "result" }),
-        {
-          startImmediately: true
-        }
-      )
-      const beganMillis = workedMillis
-      yield* ownReads[name]!
-      assert.isBelow(workedMillis - beganMillis, 50 * queryMillis)
-      const results = yield* Fiber.join(rush)
-      const outcomes = results.map((result) =>
-        result._tag === "Success" ? "answered" : result.failure.reason._tag
-      )
-      assert.deepStrictEqual(new Set(outcomes), new Set(["answered", "Overloaded"]))
-    }).pipe(Effect.provide(singleNode), Effect.updateService(Clock.Clock, withWork))
+it.effect.each(Object.keys(ownReads))("while queries are refused, %s succeeds ahead of them", (name) =>
+  Effect.gen(function* () {
+    const busy = yield* Busy
+    yield* TestClock.adjust("5 seconds")
+    yield* busy.Add()
+    // Fifteen seconds of work, of which the node does what fits into four request timeouts.
+    const queries = Array.from({ length: 1500 }, () => busy.Expensive(undefined, { consistency: "stale" }))
+    const rush = yield* Effect.forkChild(Effect.all(queries, { concurrency: "unbounded", mode: "result" }), {
+      startImmediately: true
+    })
+    const beganMillis = workedMillis
+    yield* ownReads[name]!
+    assert.isBelow(workedMillis - beganMillis, 50 * queryMillis)
+    const results = yield* Fiber.join(rush)
+    const outcomes = results.map((result) =>
+      result._tag === "Success" ? "answered" : result.failure.reason._tag
+    )
+    assert.deepStrictEqual(new Set(outcomes), new Set(["answered", "Overloaded"]))
+  }).pipe(Effect.provide(singleNode), Effect.updateService(Clock.Clock, withWork))
 )

@@ -8,7 +8,6 @@ import * as TestClock from "effect/testing/TestClock"
 import * as Archive from "../../src/Archive.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
 import { Chain, layer, layerDigest, listHistories, logTo } from "../support/Archiving.ts"
-import { sample } from "../../../../tools/vitest/Scale.ts"
 
 const start = Effect.fnUntraced(function* (settings: Archive.Settings = {}) {
   const store = yield* ObjectStore.makeMemory
@@ -57,14 +56,12 @@ const exportState = Effect.fnUntraced(
   Effect.provide(layerDigest)
 )
 
-it.effect.each(
-  sample([
-    ["one write at the same index and time", [[9]], {}],
-    ["a segment that ends elsewhere", [[9, 9]], {}],
-    ["a longer log", [[9, 9], [9], [9, 9, 9, 9, 9]], {}],
-    ["a longer log with backups", [[9, 9], [9], [9, 9, 9, 9, 9], [9]], { backupAfterSegments: 2 }]
-  ] as const)
-)(
+it.effect.each([
+  ["one write at the same index and time", [[9]], {}],
+  ["a segment that ends elsewhere", [[9, 9]], {}],
+  ["a longer log", [[9, 9], [9], [9, 9, 9, 9, 9]], {}],
+  ["a longer log with backups", [[9, 9], [9], [9, 9, 9, 9, 9], [9]], { backupAfterSegments: 2 }]
+] as const)(
   "after a clone has archived %s, the node reports a fork, and each branch exports its own state",
   ([, segments, settings]) =>
     Effect.gen(function* () {

@@ -15,7 +15,6 @@ import * as RaftTest from "../../src/RaftTest.ts"
 import * as Notebook from "../support/Notebook.ts"
 import { outcomeOf } from "../support/Notebook.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
-import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const bug = Effect.suspend(() => Effect.die(new Error("my own bug")))
 
@@ -177,16 +176,12 @@ describe("the apply loop of a service", () => {
   const onN3 = (effect: Effect.Effect<unknown, unknown>) => (nodeId: string) =>
     nodeId === "n3" ? effect : Effect.void
 
-  if (includesSlow)
-    it.effect("that throws on one follower fails the test with that error, unless the test expects it", () =>
-      Effect.gen(function* () {
-        assert.match(
-          yield* run({ onCommand: onN3(bug) }),
-          /app of n3 has a fiber that died: Error: my own bug/
-        )
-        assert.strictEqual(yield* run({ onCommand: onN3(bug) }, {}, "my own bug"), "passes")
-      })
-    )
+  it.effect("that throws on one follower fails the test with that error, unless the test expects it", () =>
+    Effect.gen(function* () {
+      assert.match(yield* run({ onCommand: onN3(bug) }), /app of n3 has a fiber that died: Error: my own bug/)
+      assert.strictEqual(yield* run({ onCommand: onN3(bug) }, {}, "my own bug"), "passes")
+    })
+  )
 
   it.effect("that ends with an ordinary error fails the test with that error", () =>
     Effect.map(run({ onCommand: onN3(Effect.fail("undecodable")) }), (outcome) =>
@@ -194,25 +189,22 @@ describe("the apply loop of a service", () => {
     )
   )
 
-  if (includesSlow)
-    it.effect(
-      "that catches its cause fails the test too, and with the option failure the test has the cause",
-      () =>
-        Effect.gen(function* () {
-          const caught = () => {
-            const stopped = Deferred.makeUnsafe<never, unknown>()
-            const around: Notebook.Options["around"] = (loop) =>
-              Effect.catchCause(loop, (cause) => Deferred.failCause(stopped, cause))
-            const failure = Raft.use(({ nodeId }) =>
-              nodeId === "n3" ? Deferred.await(stopped) : Effect.never
-            )
-            return [{ onCommand: onN3(bug), around }, { failure }] as const
-          }
-          assert.match(yield* run(caught()[0]), /no fiber left that reads applyCh.\n.* the `failure` option/)
-          assert.match(yield* run(...caught()), /app of n3 has a fiber that died: Error: my own bug/)
-          assert.strictEqual(yield* run(...caught(), "my own bug"), "passes")
-        })
-    )
+  it.effect(
+    "that catches its cause fails the test too, and with the option failure the test has the cause",
+    () =>
+      Effect.gen(function* () {
+        const caught = () => {
+          const stopped = Deferred.makeUnsafe<never, unknown>()
+          const around: Notebook.Options["around"] = (loop) =>
+            Effect.catchCause(loop, (cause) => Deferred.failCause(stopped, cause))
+          const failure = Raft.use(({ nodeId }) => (nodeId === "n3" ? Deferred.await(stopped) : Effect.never))
+          return [{ onCommand: onN3(bug), around }, { failure }] as const
+        }
+        assert.match(yield* run(caught()[0]), /no fiber left that reads applyCh.\n.* the `failure` option/)
+        assert.match(yield* run(...caught()), /app of n3 has a fiber that died: Error: my own bug/)
+        assert.strictEqual(yield* run(...caught(), "my own bug"), "passes")
+      })
+  )
 
   type Around = NonNullable<Notebook.Options["around"]>
   it.effect.each<readonly [string, Around]>([
@@ -225,16 +217,15 @@ describe("the apply loop of a service", () => {
     )
   )
 
-  if (includesSlow)
-    it.effect("that is slow or paused has not failed", () =>
-      Effect.gen(function* () {
-        assert.strictEqual(yield* run({ onCommand: onN3(Effect.sleep("50 seconds")) }), "passes")
-        assert.strictEqual(yield* run({ onCommand: onN3(Latch.makeUnsafe().await) }), "passes")
-        const around: Around = (loop) =>
-          Effect.flatMap(Effect.forkChild(loop), (fiber) =>
-            Effect.andThen(Effect.delay(Fiber.interrupt(fiber), 10), Effect.never)
-          )
-        assert.strictEqual(yield* run({ around }), "passes")
-      })
-    )
+  it.effect("that is slow or paused has not failed", () =>
+    Effect.gen(function* () {
+      assert.strictEqual(yield* run({ onCommand: onN3(Effect.sleep("50 seconds")) }), "passes")
+      assert.strictEqual(yield* run({ onCommand: onN3(Latch.makeUnsafe().await) }), "passes")
+      const around: Around = (loop) =>
+        Effect.flatMap(Effect.forkChild(loop), (fiber) =>
+          Effect.andThen(Effect.delay(Fiber.interrupt(fiber), 10), Effect.never)
+        )
+      assert.strictEqual(yield* run({ around }), "passes")
+    })
+  )
 })

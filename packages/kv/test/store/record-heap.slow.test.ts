@@ -4,7 +4,7 @@
  */
 import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
-import { includesSlow, scaled } from "../../../../tools/vitest/Scale.ts"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
 import type { HashIndex } from "../../src/internal/store/HashIndex.ts"
 import { KeyProbe } from "../../src/internal/store/KvKey.ts"
@@ -99,55 +99,53 @@ describe("RecordHeap", () => {
     assert.isAtLeast(buffers(60 * 40, true), 37)
   })
 
-  if (includesSlow)
-    it("reuses pages whose values were all overwritten, except those of a fork", () => {
-      const buffersOf = (forks: "None" | "Kept" | "Ended" | "EndedLater") => {
-        const records = new KvStore()
-        const found = new Set<ArrayBufferLike>()
-        let underWay: Records | undefined
-        for (let i = 0; i < scaled(20_000, 5000); i++) {
-          put(records, `k${i % 1000}`, i)
-          found.add(bufferOf(records.current.index, `k${i % 1000}`))
-          // As many writes while there is a fork as without one.
-          if (i % 500 === 250 && underWay !== undefined) records.endFork(underWay)
-          if (forks === "None" || i % 500 > 0) continue
-          const fork = records.fork()
-          if (forks === "Ended") records.endFork(fork)
-          if (forks === "EndedLater") underWay = fork
-        }
-        return found.size
-      }
-      // 1,000 values fill 17 pages, and twice as many may be in use.
-      assert.isAtMost(buffersOf("None"), 42)
-      assert.isAtMost(buffersOf("Ended"), 42)
-      assert.isAtMost(buffersOf("EndedLater"), 50)
-      assert.isAtLeast(buffersOf("Kept"), scaled(300, 75))
-    })
-
-  if (includesSlow)
-    it("needs at most about twice the memory of its records, whatever is overwritten and deleted", () => {
+  it("reuses pages whose values were all overwritten, except those of a fork", () => {
+    const buffersOf = (forks: "None" | "Kept" | "Ended" | "EndedLater") => {
       const records = new KvStore()
-      const rng = makeRng(5)
-      const live = new Map<string, number>()
-      const check = () => {
-        const liveBytes = Array.from(live.values()).reduce((total, bytes) => total + recordBytes(bytes), 0)
-        assert.isAtMost(heldBytes(records.current.index), 2 * liveBytes + 16 * pageBytes)
+      const found = new Set<ArrayBufferLike>()
+      let underWay: Records | undefined
+      for (let i = 0; i < scaled(20_000, 5000); i++) {
+        put(records, `k${i % 1000}`, i)
+        found.add(bufferOf(records.current.index, `k${i % 1000}`))
+        // As many writes while there is a fork as without one.
+        if (i % 500 === 250 && underWay !== undefined) records.endFork(underWay)
+        if (forks === "None" || i % 500 > 0) continue
+        const fork = records.fork()
+        if (forks === "Ended") records.endFork(fork)
+        if (forks === "EndedLater") underWay = fork
       }
-      for (let revision = 1; revision <= 40_000; revision++) {
-        const key = `key ${rng.below(3000)}`
-        const bytes = [40, 300, 4000, 9000][rng.below(4)]!
-        put(records, key, revision, bytes)
-        live.set(key, bytes)
-        if (revision % 8000 === 0) check()
-      }
-      for (let i = 0; i < 3000; i++) {
-        if (i % 17 === 0) continue
-        records.delete(`key ${i}`, 40_001)
-        live.delete(`key ${i}`)
-      }
-      assert.strictEqual(records.current.size, live.size)
-      check()
-    })
+      return found.size
+    }
+    // 1,000 values fill 17 pages, and twice as many may be in use.
+    assert.isAtMost(buffersOf("None"), 42)
+    assert.isAtMost(buffersOf("Ended"), 42)
+    assert.isAtMost(buffersOf("EndedLater"), 50)
+    assert.isAtLeast(buffersOf("Kept"), scaled(300, 75))
+  })
+
+  it("needs at most about twice the memory of its records, whatever is overwritten and deleted", () => {
+    const records = new KvStore()
+    const rng = makeRng(5)
+    const live = new Map<string, number>()
+    const check = () => {
+      const liveBytes = Array.from(live.values()).reduce((total, bytes) => total + recordBytes(bytes), 0)
+      assert.isAtMost(heldBytes(records.current.index), 2 * liveBytes + 16 * pageBytes)
+    }
+    for (let revision = 1; revision <= 40_000; revision++) {
+      const key = `key ${rng.below(3000)}`
+      const bytes = [40, 300, 4000, 9000][rng.below(4)]!
+      put(records, key, revision, bytes)
+      live.set(key, bytes)
+      if (revision % 8000 === 0) check()
+    }
+    for (let i = 0; i < 3000; i++) {
+      if (i % 17 === 0) continue
+      records.delete(`key ${i}`, 40_001)
+      live.delete(`key ${i}`)
+    }
+    assert.strictEqual(records.current.size, live.size)
+    check()
+  })
 
   it("loses no record if moved records have to move again", () => {
     for (const [keys, bytes] of [

@@ -21,7 +21,6 @@ import * as Workflow from "effect/workflow/Workflow"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftPersistedQueue from "../../src/RaftPersistedQueue.ts"
 import * as VirtualRunner from "../support/VirtualRunner.ts"
-import { sample } from "../../../../tools/vitest/Scale.ts"
 
 /** A node needs the rest of the five seconds to transfer its leadership and close its session. */
 const budgetMillis = 3000
@@ -71,15 +70,13 @@ const Shelf = Entity.make("Shelf", [Rpc.make("Pack", { payload: {}, primaryKey: 
 const withOrder = <R>(machine: Layer.Layer<ClusterMachine>, order: Layer.Layer<never, never, R>) =>
   order.pipe(Layer.provideMerge(VirtualRunner.layer("one", machine)))
 
-it.effect.each(
-  sample([
-    { when: "a step ends", stepMillis: 1000, restMillis: 0, lostMillis: 0 },
-    { when: "the workflow ends", stepMillis: 0, restMillis: 1000, lostMillis: 0 },
-    { when: "it waits to save a reply", stepMillis: 1000, restMillis: 0, lostMillis: 2000 },
-    { when: "it cannot renew its locks", stepMillis: 1000, restMillis: 0, lostMillis: 24_000 },
-    { when: "its locks have expired", stepMillis: 1000, restMillis: 0, lostMillis: 63_000 }
-  ])
-)("a runner without a quorum stops while $when, and the workflow resumes later", (times) =>
+it.effect.each([
+  { when: "a step ends", stepMillis: 1000, restMillis: 0, lostMillis: 0 },
+  { when: "the workflow ends", stepMillis: 0, restMillis: 1000, lostMillis: 0 },
+  { when: "it waits to save a reply", stepMillis: 1000, restMillis: 0, lostMillis: 2000 },
+  { when: "it cannot renew its locks", stepMillis: 1000, restMillis: 0, lostMillis: 24_000 },
+  { when: "its locks have expired", stepMillis: 1000, restMillis: 0, lostMillis: 63_000 }
+])("a runner without a quorum stops while $when, and the workflow resumes later", (times) =>
   Effect.gen(function* () {
     const { machine, quorum, start } = yield* setUp
     let compensations = 0

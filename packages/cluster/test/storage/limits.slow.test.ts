@@ -25,7 +25,6 @@ import * as RaftMessageStorage from "../../src/internal/storage/RaftMessageStora
 import { LocalRunner } from "../../src/internal/storage/LocalRunner.ts"
 import { acknowledge, address, chunk, exit, id, request } from "../support/Messages.ts"
 import * as VirtualRunner from "../support/VirtualRunner.ts"
-import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const maxBytes = 10_000
 
@@ -204,50 +203,48 @@ it.effect("a transaction whose replies are too large for the log answers with a 
   })
 )
 
-if (includesSlow)
-  it.effect("a runner asks for many replies and entities in several queries", () => {
-    const { layer, queries } = observed()
-    return Effect.gen(function* () {
-      const messages = yield* storage({}, layer)
-      const envelope = request(address("entity 29999"))
-      yield* messages.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
-      const addresses = Array.from({ length: 30_000 }, (_, i) =>
-        EntityAddress.make({
-          shardId: ShardId.make("default", 1),
-          entityType: EntityType.make("Counter"),
-          entityId: EntityId.make(`entity ${i}`)
-        })
-      )
-      const found = yield* messages.unprocessedMessages(["default:1"], 0, { addresses })
-      assert.deepStrictEqual(
-        found.map((message) => message.envelope),
-        [envelope]
-      )
-      yield* messages.saveReply(exit(envelope))
-      const others = Array.from({ length: 60_000 }, () => id())
-      assert.lengthOf(yield* messages.repliesFor([id(), ...others, envelope.requestId]), 1)
-      for (const query of queries) assert.isBelow(JSON.stringify(query).length, 1024 * 1024)
-    })
+it.effect("a runner asks for many replies and entities in several queries", () => {
+  const { layer, queries } = observed()
+  return Effect.gen(function* () {
+    const messages = yield* storage({}, layer)
+    const envelope = request(address("entity 29999"))
+    yield* messages.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
+    const addresses = Array.from({ length: 30_000 }, (_, i) =>
+      EntityAddress.make({
+        shardId: ShardId.make("default", 1),
+        entityType: EntityType.make("Counter"),
+        entityId: EntityId.make(`entity ${i}`)
+      })
+    )
+    const found = yield* messages.unprocessedMessages(["default:1"], 0, { addresses })
+    assert.deepStrictEqual(
+      found.map((message) => message.envelope),
+      [envelope]
+    )
+    yield* messages.saveReply(exit(envelope))
+    const others = Array.from({ length: 60_000 }, () => id())
+    assert.lengthOf(yield* messages.repliesFor([id(), ...others, envelope.requestId]), 1)
+    for (const query of queries) assert.isBelow(JSON.stringify(query).length, 1024 * 1024)
   })
+})
 
-if (includesSlow)
-  it.effect("a runner gets all of the requests that it asks for by their ids, although they are large", () =>
-    Effect.gen(function* () {
-      const messages = yield* storage({}, ClusterMachine.layerMemory)
-      const ids: Array<Snowflake.Snowflake> = []
-      for (let i = 0; i < 12; i++) {
-        const envelope = request(address(), "Add", "x".repeat(900 * 1024))
-        yield* messages.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
-        ids.push(Snowflake.Snowflake(envelope.requestId))
-      }
-      const [first, ...rest] = [...ids, Snowflake.Snowflake(id())]
-      const found = yield* messages.unprocessedMessagesById([first, ...rest], 0)
-      assert.deepStrictEqual(
-        found.map(({ envelope }) => (envelope._tag === "Request" ? envelope.requestId : "")),
-        ids.map(String)
-      )
-    })
-  )
+it.effect("a runner gets all of the requests that it asks for by their ids, although they are large", () =>
+  Effect.gen(function* () {
+    const messages = yield* storage({}, ClusterMachine.layerMemory)
+    const ids: Array<Snowflake.Snowflake> = []
+    for (let i = 0; i < 12; i++) {
+      const envelope = request(address(), "Add", "x".repeat(900 * 1024))
+      yield* messages.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
+      ids.push(Snowflake.Snowflake(envelope.requestId))
+    }
+    const [first, ...rest] = [...ids, Snowflake.Snowflake(id())]
+    const found = yield* messages.unprocessedMessagesById([first, ...rest], 0)
+    assert.deepStrictEqual(
+      found.map(({ envelope }) => (envelope._tag === "Request" ? envelope.requestId : "")),
+      ids.map(String)
+    )
+  })
+)
 
 it.effect("a runner names only the last acknowledgement of a stream when it reads", () => {
   const { layer, queries } = observed()
@@ -269,22 +266,21 @@ it.effect("a runner names only the last acknowledgement of a stream when it read
   })
 })
 
-if (includesSlow)
-  it("a runner can name 300,000 messages that it has read and not answered in one query", () => {
-    const { query } = ClusterMachine.internals.machine
-    const read = {
-      _tag: "Unprocessed",
-      runner: "one",
-      shards: ["default:1"],
-      entities: null,
-      nowMillis: 0,
-      known: Array.from({ length: 300_000 }, (_, i) => 1e7 + 5 * i),
-      limit: 1
-    }
-    const bytes = query.encode(read)
-    assert.isBelow(bytes.byteLength, 1024 * 1024)
-    assert.deepStrictEqual(query.decode(bytes), read)
-  })
+it("a runner can name 300,000 messages that it has read and not answered in one query", () => {
+  const { query } = ClusterMachine.internals.machine
+  const read = {
+    _tag: "Unprocessed",
+    runner: "one",
+    shards: ["default:1"],
+    entities: null,
+    nowMillis: 0,
+    known: Array.from({ length: 300_000 }, (_, i) => 1e7 + 5 * i),
+    limit: 1
+  }
+  const bytes = query.encode(read)
+  assert.isBelow(bytes.byteLength, 1024 * 1024)
+  assert.deepStrictEqual(query.decode(bytes), read)
+})
 
 it.effect("finished workflows can be kept for ever", () =>
   Effect.gen(function* () {

@@ -13,7 +13,6 @@ import * as Stream from "effect/Stream"
 import { dropPages, makeClub, newBook, oldBook } from "../support/Club.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
 import { PeerMessage } from "@effect-raft/core/unstable"
-import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const makeCounter = (step: number) =>
   StateMachine.Service<"Counter">()("test/Counter", {
@@ -109,32 +108,31 @@ const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>
   }
 })
 
-if (includesSlow)
-  it.effect("after a rollback, each restarted node is ready and answers reads until the migration ends", () =>
-    Effect.gen(function* () {
-      const { begin, cluster, expectServing, finish, isReady, restart } = yield* setUp()
-      yield* begin
-      for (const nodeId of voters) {
-        yield* restart(nodeId)
-        yield* expectServing(...voters)
-      }
-      expect(cluster.local(n1).running.health.current()).toMatchObject({
-        state: "Migrating",
-        isUnchecked: true
-      })
-      const answers = yield* Effect.forkChild(
-        Stream.runCollect(Stream.take(cluster.methods(n1).Look.changes(), 2))
-      )
-      for (let steps = 0; steps < 120; steps++) {
-        yield* cluster.advance("250 millis")
-        expect(voters.filter(isReady)).toEqual(voters)
-      }
-      yield* finish
-      expect(yield* cluster.drive(Fiber.join(answers))).toEqual([oldBook, newBook])
-      yield* cluster.until("all are checked", () => voters.every(isReady), { within: "1 second" })
-      yield* cluster.client.Buy({ count: 1 })
+it.effect("after a rollback, each restarted node is ready and answers reads until the migration ends", () =>
+  Effect.gen(function* () {
+    const { begin, cluster, expectServing, finish, isReady, restart } = yield* setUp()
+    yield* begin
+    for (const nodeId of voters) {
+      yield* restart(nodeId)
+      yield* expectServing(...voters)
+    }
+    expect(cluster.local(n1).running.health.current()).toMatchObject({
+      state: "Migrating",
+      isUnchecked: true
     })
-  )
+    const answers = yield* Effect.forkChild(
+      Stream.runCollect(Stream.take(cluster.methods(n1).Look.changes(), 2))
+    )
+    for (let steps = 0; steps < 120; steps++) {
+      yield* cluster.advance("250 millis")
+      expect(voters.filter(isReady)).toEqual(voters)
+    }
+    yield* finish
+    expect(yield* cluster.drive(Fiber.join(answers))).toEqual([oldBook, newBook])
+    yield* cluster.until("all are checked", () => voters.every(isReady), { within: "1 second" })
+    yield* cluster.client.Buy({ count: 1 })
+  })
+)
 
 it.effect("when all nodes lose power in a migration, the new leader and its followers are ready", () =>
   Effect.gen(function* () {
