@@ -12,7 +12,7 @@ const node = (nodeId: keyof typeof members) =>
   Layer.provide(Counter.layer({ nodeId, members }), [transport(members[nodeId]), RaftStorage.layerMemory])
 
 const program = Effect.gen(function* () {
-  const counter = yield* Counter // the last of the three, leader or not
+  const counter = yield* Counter // n3's counter; any node accepts calls
   yield* counter.Increment({ by: 2 })
   yield* Console.log(yield* counter.Total())
 })

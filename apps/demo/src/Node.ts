@@ -1,4 +1,4 @@
-/** A node is made of three layers: the key-value store on Raft, a transport and a storage. */
+/** A node is made of three layers: the key-value store on Raft, a transport and storage. */
 import { RaftStorage, RaftTransport } from "@effect-raft/core"
 import { Kv, maxCommandBytes } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"

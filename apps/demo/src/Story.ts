@@ -22,15 +22,15 @@ export const tell = Effect.fnUntraced(function* (entries: Entries) {
 
   // Two of three nodes are a majority, so they elect a leader and accept writes.
   const successor = yield* awaitLeader(survivors)
-  const news: Entries = new Map([
+  const missed: Entries = new Map([
     [`missed-by/${leader.id}`, new TextEncoder().encode("written while it was down")]
   ])
-  yield* write(successor, news)
+  yield* write(successor, missed)
   yield* narrate("", `${(yield* Clock.currentTimeMillis) - killedMillis} ms after the kill`)
 
   // The old leader replays its log, and the new leader sends it the entries it missed.
   const restarted = yield* start(leader.id)
-  for (const node of [...survivors, restarted]) yield* check(node, new Map([...entries, ...news]))
+  for (const node of [...survivors, restarted]) yield* check(node, new Map([...entries, ...missed]))
 }, Effect.scoped)
 
 const narrate = (step: string, text: string) => Console.log(`${step.padEnd(7)} ${text}`)

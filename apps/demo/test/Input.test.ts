@@ -37,7 +37,7 @@ it.effect.each([
   [
     "whose value is too large",
     `b=${"v".repeat(defaultMaxValueBytes + 1)}`,
-    "cannot be stored: the value takes"
+    "cannot be stored: the value is"
   ]
 ] as const)("a line %s is refused with its number", ([, line, problem]) =>
   Effect.gen(function* () {

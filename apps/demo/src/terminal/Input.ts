@@ -65,5 +65,5 @@ const parse = Effect.fnUntraced(function* (input: Buffer) {
 
 const validateSize = ({ length }: Uint8Array) =>
   length > defaultMaxValueBytes
-    ? `the value takes ${length} bytes, at most ${defaultMaxValueBytes} are allowed`
+    ? `the value is ${length} bytes; the limit is ${defaultMaxValueBytes}`
     : undefined

@@ -49,7 +49,7 @@ export const start = Effect.fnUntraced(function* (
   })
   const { url } = Context.getUnsafe(context, Server)
   yield* Effect.logInfo(
-    `Development node at ${url} (the dashboard, with Dashboard.layer), data in ${directory}`
+    `Development node at ${url} (Dashboard.layer serves a dashboard there), data in ${directory}`
   )
   return context
 })
