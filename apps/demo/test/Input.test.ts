@@ -34,11 +34,7 @@ it.effect.each([
   ["without a key", "=1", "is not key=value"],
   ["whose key is not UTF-8", "\xff=1", "is not key=value"],
   ["whose key is too long", `${"k".repeat(4_097)}=1`, "cannot be stored: a key can be at most 4096 bytes"],
-  [
-    "whose value is too large",
-    `b=${"v".repeat(defaultMaxValueBytes + 1)}`,
-    "cannot be stored: the value is"
-  ]
+  ["whose value is too large", `b=${"v".repeat(defaultMaxValueBytes + 1)}`, "cannot be stored: the value is"]
 ] as const)("a line %s is refused with its number", ([, line, problem]) =>
   Effect.gen(function* () {
     const error = yield* Effect.flip(read(chunk(`a=1\n\n${line}\n`)))
