@@ -19,7 +19,9 @@ export const makeProgressReporter = (options: { readonly listsSlowFiles: boolean
       finished = 0
       timer = setInterval(() => print(`${finished} of ${length} files done`), progressIntervalMillis)
     },
-    onTestModuleEnd: () => void finished++,
+    onTestModuleEnd: () => {
+      finished += 1
+    },
     onTestRunEnd: (modules) => {
       clearInterval(timer)
       if (options.listsSlowFiles && modules.length > 0) print(describeSlowFiles(modules))
