@@ -52,7 +52,8 @@ export default defineConfig({
     "unicorn/consistent-function-scoping": "off",
     // The compiler's noImplicitReturns knows an exhaustive switch; this rule does not.
     "typescript/consistent-return": "off",
-    // A class can be a service key with statics: `class Counter extends StateMachine.Service<Counter>()(...)`.
+    // A class can be a service key with statics: `class Counter extends
+    // StateMachine.Service<Counter>()(...)`.
     "typescript/no-extraneous-class": "off",
     // Sorting a fresh array in place is fine, `new Array(n)` is how the hot path gets a sized one, and
     // `...["--flag", value]` keeps a flag and its value on one line.
@@ -68,9 +69,11 @@ export default defineConfig({
     "no-underscore-dangle": "off"
   },
   overrides: [
-    // The direction of imports. An override replaces the options of an earlier one, so each repeats what still applies.
+    // The direction of imports. An override replaces the options of an earlier one, so each repeats what
+    // still applies.
     {
-      // No relative import into another package, and none of the package's own barrel. (Beside it, that is a cycle.)
+      // No relative import into another package, and none of the package's own barrel. (Beside it, that is a
+      // cycle.)
       files: ["{packages,apps,tools}/*/src/**"],
       rules: {
         "no-restricted-imports": ["error", { patterns: [{ group: ["**/src/**", "**/../index.ts"] }] }]
@@ -161,7 +164,8 @@ export default defineConfig({
       rules: { "no-restricted-globals": ["error", "performance"] }
     },
     {
-      // No package imports an app, an example or the tests of another package. What tests share is in tests/support.
+      // No package imports an app, an example or the tests of another package. What tests share is in
+      // tests/support.
       files: ["{packages,apps,tools}/*/test/**", "tests/support/**"],
       rules: {
         "no-restricted-imports": [

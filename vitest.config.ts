@@ -4,16 +4,17 @@ import { makeProgressReporter } from "./tools/vitest/ProgressReporter.ts"
 import { scale } from "./tools/vitest/Scale.ts"
 import { SummaryReporter } from "./tools/vitest/SummaryReporter.ts"
 
-// A file's name says to which project it belongs, and `.ci/run` has a step with the name of each project; `tools/check/test-files.ts`
-// checks that. The packages are linked by source, so nothing is built before. `TEST_SUMMARY_FILE` names a file that gets the counts
-// and the failures.
+// A file's name says to which project it belongs, and `.ci/run` has a step with the name of each project;
+// `tools/check/test-files.ts` checks that. The packages are linked by source, so nothing is built before.
+// `TEST_SUMMARY_FILE` names a file that gets the counts and the failures.
 const summaryFile = process.env["TEST_SUMMARY_FILE"]
 
 // Without a scale, `pnpm test` runs its short form, and the other commands run at scale 1.
 const isShort = process.env["TEST_SCALE"] === undefined
 const isPnpmTest = process.env["npm_lifecycle_event"] === "test"
 
-// The guides show these under the names that a user would give them. One simulates for long, one opens sockets.
+// The guides show these under the names that a user would give them. One simulates for long, one opens
+// sockets.
 const longExamples = ["examples/seats/faults.test.ts", "examples/transport/transport.test.ts"]
 
 const bundle = "tools/vitest/Bundle.ts"
@@ -42,7 +43,8 @@ const gate = [
 ]
 
 const longRun = [
-  // One at a time: their nodes have the default timeouts, which assume that a node gets CPU time when it needs some.
+  // One at a time: their nodes have the default timeouts, which assume that a node gets CPU time when it
+  // needs some.
   project("faults", ["**/*.faults.test.ts"], { globalSetup: [bundle], maxWorkers: 1 }),
   project("e2e", ["**/*.e2e.test.ts", ...longExamples], { globalSetup: [bundle] }),
   // One browser at a time: the tests measure the frame rate.
@@ -78,10 +80,14 @@ const byHand = [
   project("hunt", ["**/*.hunt.ts"])
 ]
 
-// `pnpm test` prints its progress and its failures, with the logs of their nodes. The other commands also print their tests' figures.
+// `pnpm test` prints its progress and its failures, with the logs of their nodes. The other commands also
+// print their tests' figures.
 const reporters = isPnpmTest ? ["minimal", makeProgressReporter({ listsSlowFiles: isShort })] : ["default"]
 
-/** Code runs several times slower until V8 has optimized it, so the longest files would exceed two seconds if they came first. */
+/**
+ * Code runs several times slower until V8 has optimized it, so the longest files would exceed two seconds if
+ * they came first.
+ */
 class ShortestFirst extends BaseSequencer {
   override async sort(files: Array<TestSpecification>) {
     return (await super.sort(files)).toReversed()
@@ -92,7 +98,8 @@ export default defineConfig({
   test: {
     // The files of a worker share its modules: loading `effect` for each of them took two thirds of the time.
     isolate: false,
-    // Node loads the sources itself. Vite's module runner reads every import through a getter, which costs a third more CPU time.
+    // Node loads the sources itself. Vite's module runner reads every import through a getter, which costs a
+    // third more CPU time.
     experimental: { viteModuleRunner: false, nodeLoader: false },
     maxWorkers: "100%",
     sequence: { sequencer: isPnpmTest && isShort ? ShortestFirst : BaseSequencer },

@@ -5,7 +5,10 @@ import { Bid, Lot, LotClosed, LotExists, LotId, NoSuchLot, Sale, TooLow } from "
 
 export class Banned extends Schema.TaggedError<Banned>()("Banned", {}) {}
 
-/** The third release: `Auctions` without `AuctionsV0`. It is the same version, so every command has the same result. */
+/**
+ * The third release: `Auctions` without `AuctionsV0`. It is the same version, so every command has the same
+ * result.
+ */
 export class AuctionsAlone extends StateMachine.Service<AuctionsAlone>()("house/Auctions", {
   version: 1,
   state: Schema.Struct({

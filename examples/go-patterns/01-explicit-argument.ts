@@ -1,11 +1,11 @@
 /**
  * Give each task its own argument.
  *
- * Go: a goroutine runs later than its `go` statement. Before Go 1.22 all turns of a loop shared one variable, so
- * `go func() { rpc(i) }()` read its last value five times. An argument is evaluated at once.
+ * Go: a goroutine runs later than its `go` statement. Before Go 1.22 all turns of a loop shared one variable,
+ * so `go func() { rpc(i) }()` read its last value five times. An argument is evaluated at once.
  *
- * Effect: a forked fiber starts when its parent waits, so this mistake happens every time: see `sharedVariable`.
- * `Effect.forEach` calls a function with each element.
+ * Effect: a forked fiber starts when its parent waits, so this mistake happens every time: see
+ * `sharedVariable`. `Effect.forEach` calls a function with each element.
  */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"

@@ -1,11 +1,11 @@
 /**
  * Start several tasks, and continue when all have finished.
  *
- * Go: a `sync.WaitGroup` counts the goroutines. Each needs `Add` before it starts and `Done` at its end. If one is
- * missing, the program waits forever or continues too early.
+ * Go: a `sync.WaitGroup` counts the goroutines. Each needs `Add` before it starts and `Done` at its end. If
+ * one is missing, the program waits forever or continues too early.
  *
- * Effect: `Effect.forEach` with a concurrency starts the tasks, waits and collects the answers. If a task fails,
- * the others are interrupted, and the failure is the result.
+ * Effect: `Effect.forEach` with a concurrency starts the tasks, waits and collects the answers. If a task
+ * fails, the others are interrupted, and the failure is the result.
  */
 import * as Effect from "effect/Effect"
 import { runAlone } from "./runAlone.ts"

@@ -1,11 +1,11 @@
 /**
  * Do something periodically, until another task says stop.
  *
- * Go: both sides share a flag, which needs a lock or an atomic variable. The goroutine looks at it only after its
- * sleep.
+ * Go: both sides share a flag, which needs a lock or an atomic variable. The goroutine looks at it only after
+ * its sleep.
  *
- * Effect: the fiber belongs to a Scope. Closing the Scope interrupts it while it sleeps, and waits until it has
- * ended. The time comes from the Clock, so in a test the five seconds pass at once.
+ * Effect: the fiber belongs to a Scope. Closing the Scope interrupts it while it sleeps, and waits until it
+ * has ended. The time comes from the Clock, so in a test the five seconds pass at once.
  */
 import * as Effect from "effect/Effect"
 import * as Ref from "effect/Ref"

@@ -1,12 +1,12 @@
 /**
  * Move coins between two accounts, so that their sum never changes.
  *
- * Go: a lock around each assignment prevents data races, but between the two halves another goroutine sees a wrong
- * sum. A lock must be held as long as the sum is wrong.
+ * Go: a lock around each assignment prevents data races, but between the two halves another goroutine sees a
+ * wrong sum. A lock must be held as long as the sum is wrong.
  *
- * Effect: other fibers run only at a `yield*`, so one assignment needs no lock. A `Semaphore` with one permit is
- * Go's mutex. It is simpler to replace the whole state in one step, because no other fiber can run in between. The
- * actor of effect-raft does this.
+ * Effect: other fibers run only at a `yield*`, so one assignment needs no lock. A `Semaphore` with one permit
+ * is Go's mutex. It is simpler to replace the whole state in one step, because no other fiber can run in
+ * between. The actor of effect-raft does this.
  */
 import * as Effect from "effect/Effect"
 import * as Ref from "effect/Ref"

@@ -1,11 +1,11 @@
 /**
  * Ask ten nodes for their vote. Stop at five votes, or when all have answered.
  *
- * Go: the goroutines count under a lock, and wake the waiting one with a condition variable. Those that are still
- * asking when the election is decided continue.
+ * Go: the goroutines count under a lock, and wake the waiting one with a condition variable. Those that are
+ * still asking when the election is decided continue.
  *
- * Effect: every answer goes into a queue, and one fiber counts, so the counters need no lock. The requests belong
- * to a Scope that closes with the decision, which interrupts the others.
+ * Effect: every answer goes into a queue, and one fiber counts, so the counters need no lock. The requests
+ * belong to a Scope that closes with the decision, which interrupts the others.
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"

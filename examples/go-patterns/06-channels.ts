@@ -1,11 +1,11 @@
 /**
  * Send values to another task, with and without a buffer.
  *
- * Go: a send on an unbuffered channel returns when a receiver has taken the value. On a buffered channel it waits
- * only while the buffer is full.
+ * Go: a send on an unbuffered channel returns when a receiver has taken the value. On a buffered channel it
+ * waits only while the buffer is full.
  *
- * Effect: a bounded `Queue` is the buffered channel. For the unbuffered one, the message contains a `Deferred`,
- * which the receiver completes. In effect-raft the proposals of clients are answered like this.
+ * Effect: a bounded `Queue` is the buffered channel. For the unbuffered one, the message contains a
+ * `Deferred`, which the receiver completes. In effect-raft the proposals of clients are answered like this.
  */
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"

@@ -1,11 +1,11 @@
 /**
  * Four tasks produce jobs, and one consumes them.
  *
- * Go: the channel is the only thing that they share, so no lock is needed. The producers run until the process
- * ends.
+ * Go: the channel is the only thing that they share, so no lock is needed. The producers run until the
+ * process ends.
  *
- * Effect: the same with a bounded `Queue`, whose producers wait while it is full. When the consumer has enough,
- * the Scope closes and the producers end.
+ * Effect: the same with a bounded `Queue`, whose producers wait while it is full. When the consumer has
+ * enough, the Scope closes and the producers end.
  */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"

@@ -1,12 +1,12 @@
 /**
  * Two nodes ask each other for something at the same moment.
  *
- * Go: a goroutine that holds a lock while it waits for an answer can wait for ever: the handler of the other's
- * request needs that lock. So it unlocks before the call, and looks again at the state afterwards.
+ * Go: a goroutine that holds a lock while it waits for an answer can wait for ever: the handler of the
+ * other's request needs that lock. So it unlocks before the call, and looks again at the state afterwards.
  *
- * Effect: the state belongs to an actor, which waits only for its mailbox. Another fiber sends the request, and
- * its answer comes back as a message. So a node that waits for an answer still replies. `holdingLocks` shows
- * the mistake.
+ * Effect: the state belongs to an actor, which waits only for its mailbox. Another fiber sends the request,
+ * and its answer comes back as a message. So a node that waits for an answer still replies. `holdingLocks`
+ * shows the mistake.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -1,11 +1,11 @@
 /**
  * Ignore a reply that comes too late.
  *
- * Go: while a goroutine waits for a vote, the node may have begun another term. So after each call it compares the
- * term in which it asked with the current one. Without this, an old vote counts.
+ * Go: while a goroutine waits for a vote, the node may have begun another term. So after each call it
+ * compares the term in which it asked with the current one. Without this, an old vote counts.
  *
- * Effect: a reply is an event with the term of its request, and one function compares the terms of all events.
- * Only this function makes new states, so the comparison cannot be forgotten.
+ * Effect: a reply is an event with the term of its request, and one function compares the terms of all
+ * events. Only this function makes new states, so the comparison cannot be forgotten.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -1,11 +1,11 @@
 /**
  * Stop a node completely.
  *
- * Go: `Kill` sets a flag, and every goroutine must look at it. One that sleeps looks later, and one that waits for
- * an answer never does.
+ * Go: `Kill` sets a flag, and every goroutine must look at it. One that sleeps looks later, and one that
+ * waits for an answer never does.
  *
- * Effect: all fibers of a node belong to its Scope. Closing it interrupts each of them where it waits, and then
- * closes what they have opened. When `close` returns, nothing of the node is left.
+ * Effect: all fibers of a node belong to its Scope. Closing it interrupts each of them where it waits, and
+ * then closes what they have opened. When `close` returns, nothing of the node is left.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

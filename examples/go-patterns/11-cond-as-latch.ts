@@ -1,12 +1,13 @@
 /**
  * Wake a task when a condition becomes true.
  *
- * Go: `cond.Wait` unlocks the mutex and suspends in one atomic step, so no `Broadcast` can fall between the check
- * and the wait.
+ * Go: `cond.Wait` unlocks the mutex and suspends in one atomic step, so no `Broadcast` can fall between the
+ * check and the wait.
  *
- * Effect: there is no mutex, and the runtime may preempt a fiber between its check and its `yield*`. `Latch.release`
- * wakes only fibers that already wait, so that wake-up is lost. `Latch.open` stays open: close the latch, check, then
- * wait. Only one fiber may close it. Several waiters use a `SubscriptionRef`, whose changes begin with the current value.
+ * Effect: there is no mutex, and the runtime may preempt a fiber between its check and its `yield*`.
+ * `Latch.release` wakes only fibers that already wait, so that wake-up is lost. `Latch.open` stays open:
+ * close the latch, check, then wait. Only one fiber may close it. Several waiters use a `SubscriptionRef`,
+ * whose changes begin with the current value.
  */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
@@ -40,7 +41,9 @@ export const staysOpen: Cond = {
   signal: Latch.open
 }
 
-/** An applier does `steps` of other work and then waits for a commit. Returns whether it missed the commit. */
+/**
+ * An applier does `steps` of other work and then waits for a commit. Returns whether it missed the commit.
+ */
 const missesCommit = Effect.fnUntraced(function* (cond: Cond, steps: number) {
   const committed = yield* Latch.make()
   let commitIndex = 0

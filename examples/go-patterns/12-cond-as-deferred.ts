@@ -1,11 +1,11 @@
 /**
  * Let each caller wait for the result of its own command.
  *
- * Go: all callers wait on one condition variable. Each `Broadcast` wakes all of them, and each checks whether its
- * index was applied or the server was killed.
+ * Go: all callers wait on one condition variable. Each `Broadcast` wakes all of them, and each checks whether
+ * its index was applied or the server was killed.
  *
- * Effect: each caller has a `Deferred`, and the applier completes only that of the index. A `Deferred` keeps its
- * result, so it does not matter whether the caller already waits. It can also carry an error.
+ * Effect: each caller has a `Deferred`, and the applier completes only that of the index. A `Deferred` keeps
+ * its result, so it does not matter whether the caller already waits. It can also carry an error.
  */
 import * as Data from "effect/Data"
 import * as Deferred from "effect/Deferred"

@@ -1,11 +1,12 @@
 /**
  * Start agreement on a command, and learn later whether it was committed.
  *
- * Go: `rf.Start(command)` returns an index, a term and `isLeader` at once. The service reads `applyCh` until that
- * index arrives. If the entry has another term, a new leader has replaced the command.
+ * Go: `rf.Start(command)` returns an index, a term and `isLeader` at once. The service reads `applyCh` until
+ * that index arrives. If the entry has another term, a new leader has replaced the command.
  *
- * Effect: the same with the `Raft` service. `raft.start` fails with `NotLeader` instead of returning false, and
- * `raft.applyCh` is a `Queue`. This example runs three real nodes; `examples/kv-on-raft` is a whole service.
+ * Effect: the same with the `Raft` service. `raft.start` fails with `NotLeader` instead of returning false,
+ * and `raft.applyCh` is a `Queue`. This example runs three real nodes; `examples/kv-on-raft` is a whole
+ * service.
  */
 import * as Raft from "@effect-raft/core/Raft"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"

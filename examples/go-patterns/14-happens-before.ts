@@ -4,8 +4,8 @@
  * Go: goroutines run in parallel. A read is sure to see a write only if a channel, a lock or another
  * synchronization orders the two: the write "happens before" the read. Anything else is a data race.
  *
- * Effect: all fibers share one thread, so a read sees every write that ran earlier, and there are no data races.
- * You still need a `Queue`, a `Deferred` or a join to make it run earlier. Write first, then signal:
+ * Effect: all fibers share one thread, so a read sees every write that ran earlier, and there are no data
+ * races. You still need a `Queue`, a `Deferred` or a join to make it run earlier. Write first, then signal:
  * `Deferred.succeed` can run the waiter before it returns.
  */
 import * as Deferred from "effect/Deferred"

@@ -28,8 +28,8 @@ import * as HappensBefore from "./14-happens-before.ts"
 
 /**
  * Runs a program while the virtual clock jumps from timer to timer; answers its value and its duration. The
- * program begins at a timer too: `adjust` waits for what a timer woke, and for all that this forks, before
- * it moves on, but not for what ran before.
+ * program begins at a timer too: `adjust` waits for what a timer woke, and for all that this forks, before it
+ * moves on, but not for what ran before.
  */
 const timed = Effect.fnUntraced(function* <A, E>(program: Effect.Effect<A, E>) {
   const measured = Effect.gen(function* () {
@@ -309,7 +309,8 @@ describe("13 Start and applyCh", () => {
       const deposed = yield* cluster.awaitLeader()
       const others = cluster.nodeIds.filter((nodeId) => nodeId !== deposed)
       yield* cluster.isolate(deposed)
-      // The next leader puts its no-op at the index of the first command, and its own command at that of the second.
+      // The next leader puts its no-op at the index of the first command, and its own command at that of the
+      // second.
       const lost = yield* cluster.drive(
         Effect.forEach(["a", "b"], (command) => Start.start([cluster.node(deposed)], command))
       )

@@ -1,6 +1,6 @@
 /**
- * Lets a pattern be run by itself: `node examples/go-patterns/05-count-votes.ts`. When the file is
- * imported, as the tests do, nothing runs.
+ * Lets a pattern be run by itself: `node examples/go-patterns/05-count-votes.ts`. When the file is imported,
+ * as the tests do, nothing runs.
  */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Console from "effect/Console"

@@ -1,4 +1,6 @@
-/** The service's client, which the labs call a clerk. It finds a server that answers, and numbers its writes. */
+/**
+ * The service's client, which the labs call a clerk. It finds a server that answers, and numbers its writes.
+ */
 import { Effect, Schedule, Semaphore } from "effect"
 import type { Server, Write } from "./KvServer.ts"
 

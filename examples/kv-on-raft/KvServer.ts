@@ -13,7 +13,10 @@ export const Write = Schema.Struct({
 })
 export type Write = typeof Write.Type
 
-/** This server could not complete the request. A write may still take effect. Retry with the same sequence number. */
+/**
+ * This server could not complete the request. A write may still take effect. Retry with the same sequence
+ * number.
+ */
 export class TryAgain extends Schema.TaggedError<TryAgain>()("TryAgain", { message: Schema.String }) {
   readonly isRetryable = true
 }

@@ -29,7 +29,8 @@ export const layerLevel = (directory: string) =>
       yield* Effect.promise(() => db.open())
       return Database.of({
         get: (key) => Effect.promise(() => db.get(key)),
-        // LevelDB cannot sync its earlier writes: it may have left them in a file that it has closed. So each write is synced.
+        // LevelDB cannot sync its earlier writes: it may have left them in a file that it has closed. So each
+        // write is synced.
         write: (rows) =>
           Effect.promise(() =>
             db.batch(

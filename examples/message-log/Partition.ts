@@ -3,7 +3,10 @@ import { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
 import { Effect, Layer, Option, Schema, Stream } from "effect"
 import { Database, type Row } from "./Database.ts"
 
-/** A producer numbers its messages from 1, and sends one at a time. It repeats the number when it sends a message again. */
+/**
+ * A producer numbers its messages from 1, and sends one at a time. It repeats the number when it sends a
+ * message again.
+ */
 export const Message = Schema.Struct({ producer: Schema.String, sequence: Schema.Int, body: Schema.String })
 export type Message = typeof Message.Type
 
@@ -23,7 +26,10 @@ const lastLine = "end"
 export const layer = Layer.effect(
   OnDiskStateMachine,
   Database.useSync((db) => {
-    /** The result of a command is the offset of its message, or `null` if it is invalid or older than its producer's last one. */
+    /**
+     * The result of a command is the offset of its message, or `null` if it is invalid or older than its
+     * producer's last one.
+     */
     const apply = Effect.fnUntraced(function* (commands: ReadonlyArray<Uint8Array>, position: string) {
       // Each command must see the writes of those before it, although they are not in the database yet.
       const writes = new Map([["position", position]])

@@ -1,4 +1,7 @@
-/** The partition under random faults. The simulator can't wait for LevelDB's promises, so its own disk takes that place. */
+/**
+ * The partition under random faults. The simulator can't wait for LevelDB's promises, so its own disk takes
+ * that place.
+ */
 import { Linearizability, RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import { Effect, Layer, Schedule, Stream } from "effect"

@@ -1,4 +1,7 @@
-/** Starts three processes, kills a leader while producers are sending, and checks that no message is lost or doubled. */
+/**
+ * Starts three processes, kills a leader while producers are sending, and checks that no message is lost or
+ * doubled.
+ */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { Array, Console, Effect, Fiber, FileSystem, Schedule, Schema } from "effect"
@@ -26,7 +29,10 @@ const main = Effect.gen(function* () {
   const processes = { n1: yield* start("n1"), n2: yield* start("n2"), n3: yield* start("n3") }
   const clients = { n1: yield* connect("n1"), n2: yield* connect("n2"), n3: yield* connect("n3") }
 
-  /** A message without an answer may have been stored. It is sent to the next node with the same number, so it is stored only once. */
+  /**
+   * A message without an answer may have been stored. It is sent to the next node with the same number, so it
+   * is stored only once.
+   */
   const produce = (partition: Name) =>
     Effect.forEach(bodies, (body, at) => {
       const request = { params: { partition }, payload: { producer: "demo", sequence: at + 1, body } }

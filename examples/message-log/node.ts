@@ -1,4 +1,7 @@
-/** One of three processes: `node node.ts n1 DIRECTORY`. Each partition is a Raft group, and all of them share one port. */
+/**
+ * One of three processes: `node node.ts n1 DIRECTORY`. Each partition is a Raft group, and all of them share
+ * one port.
+ */
 import { createServer } from "node:http"
 import { OnDiskRaft } from "@effect-raft/core"
 import { Autopilot } from "@effect-raft/node"

@@ -1,4 +1,7 @@
-/** Starts three nodes of a recipe, until Ctrl-C: `node cluster.ts ticks`. A second argument moves their ports from 7000. */
+/**
+ * Starts three nodes of a recipe, until Ctrl-C: `node cluster.ts ticks`. A second argument moves their ports
+ * from 7000.
+ */
 import { Effect } from "effect"
 import { ChildProcess } from "effect/process"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"

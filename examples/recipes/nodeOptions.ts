@@ -1,6 +1,6 @@
 /**
- * The options of the recipes' nodes. `node main.ts n1 7000` runs one of three nodes on this machine. They listen for each
- * other at the ports 7001 to 7003, and for clients at 7011 to 7013.
+ * The options of the recipes' nodes. `node main.ts n1 7000` runs one of three nodes on this machine. They
+ * listen for each other at the ports 7001 to 7003, and for clients at 7011 to 7013.
  */
 export const [nodeId = "n1", basePort = "7000"] = process.argv.slice(2)
 

@@ -1,4 +1,7 @@
-/** One of the shop's three processes: `node node.ts n1`. A further one, such as n4, waits until it is made a member. */
+/**
+ * One of the shop's three processes: `node node.ts n1`. A further one, such as n4, waits until it is made a
+ * member.
+ */
 import { Layer } from "effect"
 import { RaftCluster } from "@effect-raft/cluster"
 import { Dashboard } from "@effect-raft/dashboard"

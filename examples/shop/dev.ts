@@ -1,4 +1,7 @@
-/** `npm run dev`: Vite serves the page with hot reload, and forwards the rest to a node that restarts on edits. */
+/**
+ * `npm run dev`: Vite serves the page with hot reload, and forwards the rest to a node that restarts on
+ * edits.
+ */
 import { spawn } from "node:child_process"
 import { createLogger, createServer } from "vite"
 

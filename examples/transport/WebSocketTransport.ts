@@ -1,10 +1,14 @@
-/** A `RaftTransport` over WebSocket. Each node dials each of its peers, and both ends use every connection. */
+/**
+ * A `RaftTransport` over WebSocket. Each node dials each of its peers, and both ends use every connection.
+ */
 import type { Cause } from "effect"
 import { Effect, FiberMap, FiberSet, Queue, Schedule, Schema } from "effect"
 import { RaftMessage, RaftTransport } from "@effect-raft/core"
 import { WebSocket, WebSocketServer } from "ws"
 
-/** A text frame: the first of a connection, and one more after each `reintroduce`. Messages are binary frames. */
+/**
+ * A text frame: the first of a connection, and one more after each `reintroduce`. Messages are binary frames.
+ */
 const Hello = Schema.fromJsonString(
   Schema.Struct({
     clusterName: Schema.String,
@@ -46,7 +50,10 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
       return hello.nodeId
     })
 
-    /** The fiber of one connection. `dialled` is the peer that this node expects, if it has opened the connection. */
+    /**
+     * The fiber of one connection. `dialled` is the peer that this node expects, if it has opened the
+     * connection.
+     */
     const serve = Effect.fnUntraced(
       function* (socket: WebSocket, dialled?: string) {
         const frames = yield* framesOf(socket)
@@ -97,7 +104,8 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
       }
     })
     yield* setPeers(peers)
-    // The last finalizer runs first, so the handler hears nothing of the connections that close with the node.
+    // The last finalizer runs first, so the handler hears nothing of the connections that close with the
+    // node.
     yield* Effect.addFinalizer(() => Effect.sync(() => void (isOpen = false)))
 
     return {

@@ -1,4 +1,7 @@
-/** One of three processes, which share their work: `node node.ts n1 10.0.0.1 10.0.0.2 10.0.0.3`, then n2 and n3. */
+/**
+ * One of three processes, which share their work: `node node.ts n1 10.0.0.1 10.0.0.2 10.0.0.3`, then n2 and
+ * n3.
+ */
 import { Console, Cron, Effect, Layer, Schedule, Schema } from "effect"
 import { ClusterCron, ClusterSchema, Entity, MessageRetention } from "effect/cluster"
 import { Rpc } from "effect/rpc"

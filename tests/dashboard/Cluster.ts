@@ -13,13 +13,19 @@ const makeFileScope = () => {
   return scope
 }
 
-/** Reserves the ports of `effect-raft up` until the tests of a file have ended. Call it at the top of that file. */
+/**
+ * Reserves the ports of `effect-raft up` until the tests of a file have ended. Call it at the top of that
+ * file.
+ */
 export const reserveBasePort = (nodes: number): Promise<number> => {
   const reserve = Ports.reserve((base) => ClusterPlan.portsFrom(base, nodes))
   return Effect.runPromise(Scope.provide(reserve, makeFileScope()))
 }
 
-/** Runs `effect-raft up` for the tests of a file, which begin when all nodes know a leader. Call it at the top of that file. */
+/**
+ * Runs `effect-raft up` for the tests of a file, which begin when all nodes know a leader. Call it at the top
+ * of that file.
+ */
 export const useCluster = async (nodes: number) => {
   const base = await reserveBasePort(nodes)
   const scope = makeFileScope()

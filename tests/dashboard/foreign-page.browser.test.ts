@@ -1,6 +1,7 @@
 /**
- * A page of another site in a browser that can reach a dashboard. It tries everything by which a page can send something to another
- * server, and changes nothing: neither through the dashboard of `effect-raft up` nor at a node.
+ * A page of another site in a browser that can reach a dashboard. It tries everything by which a page can
+ * send something to another server, and changes nothing: neither through the dashboard of `effect-raft up`
+ * nor at a node.
  */
 import { once } from "node:events"
 import * as http from "node:http"

@@ -1,5 +1,6 @@
 /**
- * Each block of TypeScript in the documentation is code that a test runs, or is marked as a fragment. A block is one of:
+ * Each block of TypeScript in the documentation is code that a test runs, or is marked as a fragment. A block
+ * is one of:
  *
  * - `<!-- example: FILE -->`: that whole file
  * - `<!-- lines of FILE -->`: an excerpt of it

@@ -14,7 +14,10 @@ const noLeader = new RaftError.NoLeader({ waitedMillis: 1 })
 const lostReply = new RaftError.OutcomeUnknown({ detail: "the reply was lost" })
 const forGood = new RaftError.IdempotencyKeyReused()
 
-/** Runs `hold` on a shop whose first calls fail with `reasons`. If the outcome is unknown, the command is applied. */
+/**
+ * Runs `hold` on a shop whose first calls fail with `reasons`. If the outcome is unknown, the command is
+ * applied.
+ */
 const withFaults = Effect.fnUntraced(function* <E>(
   hold: Effect.Effect<string, E, SeatShop>,
   ...reasons: Array<RaftError.SpecificReason>

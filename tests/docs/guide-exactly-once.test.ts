@@ -1,6 +1,6 @@
 /**
- * The examples of docs/guides/machines/remote-clients.md. Its code blocks are
- * copied from this file, and the last test compares them.
+ * The examples of docs/guides/machines/remote-clients.md. Its code blocks are copied from this file, and the
+ * last test compares them.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"

@@ -1,4 +1,6 @@
-/** The application of docs/guides/web/login.md on a real port. The test plays the provider and the browser. */
+/**
+ * The application of docs/guides/web/login.md on a real port. The test plays the provider and the browser.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import { MachineAtoms, MachineWeb, WebServer } from "@effect-raft/web"
 import { assert, it } from "@effect/vitest"

@@ -1,4 +1,7 @@
-/** The examples of docs/guides/machines/rolling-upgrade.md. Its code blocks are copied from this file, and the last test compares them. */
+/**
+ * The examples of docs/guides/machines/rolling-upgrade.md. Its code blocks are copied from this file, and the
+ * last test compares them.
+ */
 import { readFileSync } from "node:fs"
 
 // guide: versions

@@ -1,6 +1,6 @@
 /**
- * The example of docs/guides/machines/testing.md. The code blocks of the guide are copied from this file, and the last test
- * compares them.
+ * The example of docs/guides/machines/testing.md. The code blocks of the guide are copied from this file, and
+ * the last test compares them.
  */
 // guide: machine
 import * as StateMachine from "@effect-raft/core/StateMachine"

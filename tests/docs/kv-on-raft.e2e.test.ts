@@ -1,4 +1,7 @@
-/** The programs of docs/tutorials/build-a-service-on-raft.md as processes, the guide that operates them, and what a bundle of them contains. */
+/**
+ * The programs of docs/tutorials/build-a-service-on-raft.md as processes, the guide that operates them, and
+ * what a bundle of them contains.
+ */
 import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { gzipSync } from "node:zlib"
@@ -46,7 +49,8 @@ Command.scenario("the steps of the tutorial print what it says", () =>
     const { output } = yield* paste(tutorial.next())
     assert.match(output, /^"OK" from port \d+\n"hello"$/)
 
-    // A majority is lost for good. The greeting is in the last batch of the log, which no node has stored as committed.
+    // A majority is lost for good. The greeting is in the last batch of the log, which no node has stored as
+    // committed.
     yield* Shell.kill(nodes)
     const survivor = join(directory, "data/n1")
     const { stdout } = yield* Command.run([

@@ -1,4 +1,7 @@
-/** Follows docs/guides/operate/one-server.md with the template. The three servers share a directory, and so does the archive. */
+/**
+ * Follows docs/guides/operate/one-server.md with the template. The three servers share a directory, and so
+ * does the archive.
+ */
 import * as NodeFs from "node:fs"
 import { parseEnv } from "node:util"
 import { expect } from "@effect/vitest"

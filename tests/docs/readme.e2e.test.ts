@@ -1,4 +1,7 @@
-/** The examples of the READMEs do what the text says. `code-blocks.test.ts` checks that the READMEs show these files. */
+/**
+ * The examples of the READMEs do what the text says. `code-blocks.test.ts` checks that the READMEs show these
+ * files.
+ */
 import { execFileSync } from "node:child_process"
 import { globSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"

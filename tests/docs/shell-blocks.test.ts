@@ -1,6 +1,6 @@
 /**
- * Each shell block in the documentation is run by a test (see Shell.ts), or is marked with `<!-- not run: REASON -->`. Marked
- * blocks use only commands, flags and scripts that exist.
+ * Each shell block in the documentation is run by a test (see Shell.ts), or is marked with `<!-- not run:
+ * REASON -->`. Marked blocks use only commands, flags and scripts that exist.
  */
 import { existsSync, globSync, readFileSync } from "node:fs"
 import { resolve, sep } from "node:path"

@@ -1,4 +1,7 @@
-/** The template of `init`, with the workspace's packages. `packed.e2e.test.ts` installs it from a registry, and opens its page. */
+/**
+ * The template of `init`, with the workspace's packages. `packed.e2e.test.ts` installs it from a registry,
+ * and opens its page.
+ */
 import * as NodeFs from "node:fs"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"

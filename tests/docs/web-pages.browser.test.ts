@@ -16,7 +16,10 @@ import { SeatShop } from "../../docs/snippets/web/SeatShop.ts"
 import * as Chromium from "../../tools/vitest/Chromium.ts"
 import { it } from "../support/Browser.ts"
 
-/** Builds a page that renders components of a guide, each from the file of its name. Returns the layer that serves it. */
+/**
+ * Builds a page that renders components of a guide, each from the file of its name. Returns the layer that
+ * serves it.
+ */
 const buildPage = async (snippets: string, components: Readonly<Record<string, object>>) => {
   const outDir = mkdtempSync(join(tmpdir(), "effect-raft-page-"))
   onTestFinished(() => rmSync(outDir, { recursive: true }))

@@ -1,7 +1,7 @@
 /**
- * Loaded into a node before its own modules (`node --import`): as soon as the file named by `FAILING_DISK` exists,
- * every fsync of the log fails with the error code that the file contains. If that is `HANG`, fsyncs are slow
- * enough to be moved to the thread pool, and there they block a thread for ever.
+ * Loaded into a node before its own modules (`node --import`): as soon as the file named by `FAILING_DISK`
+ * exists, every fsync of the log fails with the error code that the file contains. If that is `HANG`, fsyncs
+ * are slow enough to be moved to the thread pool, and there they block a thread for ever.
  */
 import Fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"

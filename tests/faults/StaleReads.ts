@@ -1,4 +1,7 @@
-/** Loaded into a node before its own modules (`node --import`): each read of a key is answered as before the first write. */
+/**
+ * Loaded into a node before its own modules (`node --import`): each read of a key is answered as before the
+ * first write.
+ */
 import { registerHooks } from "node:module"
 
 const read = "read: (state, { key }) => state.get(key) ?? null"

@@ -1,4 +1,6 @@
-/** Three processes lose all their data, wait beside their archive, and come back with the setting `restore`. */
+/**
+ * Three processes lose all their data, wait beside their archive, and come back with the setting `restore`.
+ */
 import * as NodeFs from "node:fs"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -1,6 +1,6 @@
 /**
- * `backup` of a cluster under load, and `restore` into another cluster: no write acknowledged before the backup is
- * missing.
+ * `backup` of a cluster under load, and `restore` into another cluster: no write acknowledged before the
+ * backup is missing.
  */
 import { describe, expect } from "@effect/vitest"
 import * as Clock from "effect/Clock"

@@ -1,4 +1,7 @@
-/** A node in the directory of its first argument, with the others as further migrations. It exits when they are applied. */
+/**
+ * A node in the directory of its first argument, with the others as further migrations. It exits when they
+ * are applied.
+ */
 import { RaftNode, RaftTransport, StateMachine } from "@effect-raft/core"
 import { FileStorage } from "@effect-raft/storage-file"
 import * as Effect from "effect/Effect"

@@ -1,4 +1,7 @@
-/** The buttons of the dashboard of `effect-raft up`: what they do to real processes, and which requests are refused. */
+/**
+ * The buttons of the dashboard of `effect-raft up`: what they do to real processes, and which requests are
+ * refused.
+ */
 import type { Fault } from "@effect-raft/dashboard/internal/Contract"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"

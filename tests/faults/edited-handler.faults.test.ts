@@ -1,4 +1,7 @@
-/** In memory, a handler that is edited without a new version changes no acknowledged result, and the same fix as a version rolls out. */
+/**
+ * In memory, a handler that is edited without a new version changes no acknowledged result, and the same fix
+ * as a version rolls out.
+ */
 import * as NodePath from "node:path"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
@@ -100,7 +103,9 @@ const underTraffic = Effect.gen(function* () {
     Effect.sync(() => gains.length + 5),
     (count) => until(() => gains.length >= count)
   )
-  /** Restarts one node after the other, until one does not become ready. Returns what `start` has for each. */
+  /**
+   * Restarts one node after the other, until one does not become ready. Returns what `start` has for each.
+   */
   const roll = Effect.fnUntraced(function* (binary: Binary, signal: NodeJS.Signals) {
     const outcomes: Array<string | number> = []
     for (const n of numbers) {

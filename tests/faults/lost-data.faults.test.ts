@@ -1,6 +1,6 @@
 /**
- * Three `serve` processes, one of which has a disk fault: the other nodes keep working, the node rejoins, and no
- * acknowledged write is lost.
+ * Three `serve` processes, one of which has a disk fault: the other nodes keep working, the node rejoins, and
+ * no acknowledged write is lost.
  */
 import { execFileSync } from "node:child_process"
 import * as NodeFs from "node:fs"
@@ -173,7 +173,8 @@ describe("a node", () => {
         yield* start(victim)
         yield* putMany(asked, "two")
         yield* until(hasItself(victim, "two-5"))
-        // A follower may apply entries before it has acknowledged them. Without the third node, a write needs that.
+        // A follower may apply entries before it has acknowledged them. Without the third node, a write needs
+        // that.
         const third = running.get(places.find(({ id }) => id !== leader && id !== victim.id)!.id)!
         third.kill("SIGSTOP")
         yield* Http.put(places.find(({ id }) => id === leader)!.url, "acknowledged", "")

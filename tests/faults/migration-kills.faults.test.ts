@@ -43,7 +43,9 @@ const describeFiles = Effect.fnUntraced(function* (directory: string) {
   return { ...found }
 }, Effect.scoped)
 
-/** Starts a node's process, and waits until its child writes to the WAL. An earlier kill would change no file. */
+/**
+ * Starts a node's process, and waits until its child writes to the WAL. An earlier kill would change no file.
+ */
 const startMigration = Effect.fnUntraced(function* (directory: string, scripts: ReadonlyArray<string>) {
   const program = fileURLToPath(new URL("./club-node.ts", import.meta.url))
   const node = yield* start([directory, ...scripts], "", { program })

@@ -1,4 +1,6 @@
-/** The programs of docs/guides/machines/recipes.md as three processes, whose leader is killed or suspended. */
+/**
+ * The programs of docs/guides/machines/recipes.md as three processes, whose leader is killed or suspended.
+ */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
 import * as Context from "effect/Context"
@@ -108,7 +110,8 @@ scenario("ticks: no turn is begun twice, while the leader is suspended and the n
     // With the election these are about four seconds.
     yield* begin(7)
     suspended.kill("SIGCONT")
-    // A command of the suspended leader that arrives late. Without its token the third leader would repeat turns.
+    // A command of the suspended leader that arrives late. Without its token the third leader would repeat
+    // turns.
     const ticks = Context.get(
       yield* Layer.build(NodeRaft.layerClient(Ticks, { endpoints, ...patient })),
       Ticks

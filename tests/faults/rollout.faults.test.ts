@@ -1,4 +1,7 @@
-/** A SQL machine is deployed like a web server: node by node, under traffic, forwards and back. No call is repeated. */
+/**
+ * A SQL machine is deployed like a web server: node by node, under traffic, forwards and back. No call is
+ * repeated.
+ */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"

@@ -1,4 +1,6 @@
-/** Three `serve` processes: every node has the acknowledged writes and keeps them, whichever node is killed. */
+/**
+ * Three `serve` processes: every node has the acknowledged writes and keeps them, whichever node is killed.
+ */
 import { Status } from "@effect-raft/node/Admin"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"

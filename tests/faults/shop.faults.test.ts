@@ -1,5 +1,6 @@
 /**
- * The ticket shop on three processes under load. Each is killed in turn, and then all at once; `TEST_SCALE=10` does that ten times.
+ * The ticket shop on three processes under load. Each is killed in turn, and then all at once;
+ * `TEST_SCALE=10` does that ten times.
  *
  * How long the work of a killed process waits depends on the machine, so it is printed and not checked.
  */
@@ -70,7 +71,10 @@ const readPaid = (shop: Shop["Service"]) =>
     orders.filter(({ status }) => status === "paid").map(({ orderId }) => orderId)
   )
 
-/** Waits until every hold is released or sold, and returns the seats. Those with a timer in `stillHeld` are left out. */
+/**
+ * Waits until every hold is released or sold, and returns the seats. Those with a timer in `stillHeld` are
+ * left out.
+ */
 const awaitSettled = (shop: Shop["Service"], stillHeld: ReadonlyArray<string | null> = []) =>
   Effect.repeat(
     Effect.map(shop.Seats(), (seats) => seats.filter(({ seat }) => !stillHeld.includes(`hold ${seat}`))),
@@ -88,7 +92,10 @@ interface Backup {
   readonly charges: ReadonlyArray<Call>
 }
 
-/** Restores a backup into one node in this process, lets the shop finish its work, and returns how many orders were unpaid. */
+/**
+ * Restores a backup into one node in this process, lets the shop finish its work, and returns how many orders
+ * were unpaid.
+ */
 const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Backup, port: number) {
   const [directory, address] = [`${file}.restored`, `127.0.0.1:${port}`]
   yield* command("restore", file, "--directory", directory, "--node-id", "n1", "--member", `n1=${address}`)
@@ -98,7 +105,8 @@ const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Back
   )
   const shop = yield* Effect.provide(Shop, node)
   const restored = yield* asAnn(shop.Orders())
-  // A backup between a customer's Hold and Checkout has a hold that lasts for minutes. Its timer must be there.
+  // A backup between a customer's Hold and Checkout has a hold that lasts for minutes. Its timer must be
+  // there.
   const timers = yield* Effect.provide(
     RaftNode.use(({ scheduled }) => scheduled({ limit: 10_000 })),
     node

@@ -1,6 +1,6 @@
 /**
- * A follower behind a slow link, with default settings: while it receives a snapshot and later entries, heartbeats
- * arrive often enough that it does not become a candidate.
+ * A follower behind a slow link, with default settings: while it receives a snapshot and later entries,
+ * heartbeats arrive often enough that it does not become a candidate.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -1,6 +1,6 @@
 /**
- * Three processes answer slow queries from their bundle, while children and nodes are killed, snapshots are installed and
- * releases migrate the table. `TEST_SCALE=5` is the long form.
+ * Three processes answer slow queries from their bundle, while children and nodes are killed, snapshots are
+ * installed and releases migrate the table. `TEST_SCALE=5` is the long form.
  */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
@@ -78,7 +78,8 @@ Command.scenario(
           seen.walBytes = Math.max(seen.walBytes, NodeFs.statSync(file, { throwIfNoEntry: false })?.size ?? 0)
         yield* Effect.sleep(20)
       })
-      // The count only grows. So a read is linearizable if it has all that was certain before it, and nothing that has not begun.
+      // The count only grows. So a read is linearizable if it has all that was certain before it, and nothing
+      // that has not begun.
       const read = Effect.fnUntraced(function* (at: number) {
         const least = seen.certain
         const result = yield* Effect.result(readers[at]!.Report())

@@ -1,4 +1,7 @@
-/** A process that sells seats on the node in the directory of its argument, and prints each order, until it is killed. */
+/**
+ * A process that sells seats on the node in the directory of its argument, and prints each order, until it is
+ * killed.
+ */
 import { RaftTransport, StateMachine } from "@effect-raft/core"
 import { FileStorage } from "@effect-raft/storage-file"
 import * as Effect from "effect/Effect"

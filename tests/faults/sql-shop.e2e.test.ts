@@ -31,7 +31,10 @@ const sellSeats = (count: number) =>
     { concurrency: 4 }
   )
 
-/** Runs the jobs until only the timers of unsold holds are left, checks that the machines agree, and returns the orders. */
+/**
+ * Runs the jobs until only the timers of unsold holds are left, checks that the machines agree, and returns
+ * the orders.
+ */
 const settle = Effect.gen(function* () {
   const node = yield* RaftNode.RaftNode
   yield* waitUntil(node.status, ({ leader }) => leader !== null)

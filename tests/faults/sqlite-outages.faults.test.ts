@@ -16,7 +16,9 @@ import * as Shell from "../support/Shell.ts"
 const program = NodePath.resolve(import.meta.dirname, "files/node.ts")
 const config = { diskQuotaBytes: "2 MiB" }
 
-/** A cluster with five files, and a client that writes all the time. The test fails if one of its writes does. */
+/**
+ * A cluster with five files, and a client that writes all the time. The test fails if one of its writes does.
+ */
 const underWrites = Effect.gen(function* () {
   const places = yield* Serving.placesWithDefaults(3)
   const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
@@ -89,7 +91,8 @@ Command.scenario(
     Effect.gen(function* () {
       const { expectServing, members, nodes, operate, places, ready, start, stop } = yield* underWrites
       const { directory, id } = places[0]!
-      // A backup makes the node apply and commit the inserts. If its next start had to replay one, it would meet the damage too early.
+      // A backup makes the node apply and commit the inserts. If its next start had to replay one, it would
+      // meet the damage too early.
       expect((yield* Http.request("GET", `${places[0]!.url}/backup`)).status).toBe(200)
       yield* stop(0)
       // The page of an index, which neither the writes nor the digests read.

@@ -1,4 +1,6 @@
-/** Images, volumes and containers of Docker or Podman. Each has a random name, and is removed with its scope. */
+/**
+ * Images, volumes and containers of Docker or Podman. Each has a random name, and is removed with its scope.
+ */
 import { spawnSync } from "node:child_process"
 import { randomUUID } from "node:crypto"
 import * as Effect from "effect/Effect"
@@ -49,7 +51,10 @@ export const makeVolume = Effect.acquireRelease(
 
 export type Container = Effect.Success<ReturnType<typeof startContainer>>
 
-/** Starts a container with the restrictions of the guides. `args` are further flags, the image and its arguments. */
+/**
+ * Starts a container with the restrictions of the guides. `args` are further flags, the image and its
+ * arguments.
+ */
 export const startContainer = Effect.fnUntraced(function* (args: ReadonlyArray<string>) {
   const name = makeName()
   const flags = ["--network=host", "--read-only", "--cap-drop=ALL", "--security-opt=no-new-privileges"]

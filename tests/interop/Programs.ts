@@ -43,7 +43,10 @@ export const run = Effect.fnUntraced(function* (name: string, args: ReadonlyArra
   return yield* Effect.fail(`${name} ${args.join(" ")} exited with ${code}: ${stdout()}${stderr()}`)
 }, Effect.scoped)
 
-/** Retries until the effect succeeds with a value that is accepted. After two minutes, it fails with the last result. */
+/**
+ * Retries until the effect succeeds with a value that is accepted. After two minutes, it fails with the last
+ * result.
+ */
 export const eventually = <A, E, R>(
   effect: Effect.Effect<A, E, R>,
   accept: (value: A) => boolean = () => true

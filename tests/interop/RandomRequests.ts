@@ -1,4 +1,6 @@
-/** Random requests over a few keys, so that they meet each other. Revisions and leases are those of real etcd. */
+/**
+ * Random requests over a few keys, so that they meet each other. Revisions and leases are those of real etcd.
+ */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import type { RequestInit } from "@effect-raft/etcd/EtcdClient"
 
@@ -140,7 +142,8 @@ export class RandomRequests {
         return { request: { _tag: "request_range", value: this.range(this.rng.happens(0.2)) } }
       case 1: {
         const span = this.span()
-        // etcd does not see a put within a deletion that has no end. That difference would end most rounds early.
+        // etcd does not see a put within a deletion that has no end. That difference would end most rounds
+        // early.
         if (span.range_end?.[0] === 0) return this.operation(depth)
         return {
           request: { _tag: "request_delete_range", value: { ...span, prev_kv: this.rng.happens(0.5) } }

@@ -16,7 +16,10 @@ import * as ArchivedShop from "../support/fixtures/archive/ArchivedShop.ts"
 import { Shop } from "../support/fixtures/rollout/Shop.ts"
 import * as S3 from "./S3.ts"
 
-/** A bucket keeps the contract of a store, and with a wrong key `serve` will not create a cluster, and does not print the key. */
+/**
+ * A bucket keeps the contract of a store, and with a wrong key `serve` will not create a cluster, and does
+ * not print the key.
+ */
 const checkStore = Effect.fnUntraced(function* (toUrl: (prefix: string) => string) {
   for (const [at, [, check]] of StoreContract.cases.entries())
     yield* check(yield* ObjectStore.open(toUrl(`case-${at}`)))

@@ -1,6 +1,7 @@
 /**
- * Follows docs/guides/operate/deploy.md with the template, Caddy and S3. CI has no Docker, so a container is a process with the files,
- * the environment and the commands that the Dockerfile and the page give it. Neither Caddy nor the client repeats a request.
+ * Follows docs/guides/operate/deploy.md with the template, Caddy and S3. CI has no Docker, so a container is
+ * a process with the files, the environment and the commands that the Dockerfile and the page give it.
+ * Neither Caddy nor the client repeats a request.
  */
 import * as NodeFs from "node:fs"
 import * as NodeTls from "node:tls"
@@ -38,7 +39,10 @@ interface Compose {
   services: { shop: { volumes: ReadonlyArray<string>; environment: { RAFT_OPTIONS: string } } }
 }
 
-/** A host with its certificates. Its containers' paths are in a directory away from the project's `node_modules`. */
+/**
+ * A host with its certificates. Its containers' paths are in a directory away from the project's
+ * `node_modules`.
+ */
 const makeHost = Effect.fnUntraced(function* (
   { directory, localized }: Terminal,
   n: number,
@@ -87,7 +91,9 @@ const makeHost = Effect.fnUntraced(function* (
   return { up }
 })
 
-/** Caddy stays on loopback, and signs its certificate itself. This process trusts it until the scope closes. */
+/**
+ * Caddy stays on loopback, and signs its certificate itself. This process trusts it until the scope closes.
+ */
 const startCaddy = Effect.fnUntraced(function* ({ directory, localized }: Terminal) {
   const options = [
     "admin off",

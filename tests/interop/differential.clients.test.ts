@@ -1,6 +1,6 @@
 /**
- * Sends the same random requests to real etcd and to the store, and compares the responses and the events of watches.
- * `TEST_SCALE=7 SEED=2` changes their number and choice.
+ * Sends the same random requests to real etcd and to the store, and compares the responses and the events of
+ * watches. `TEST_SCALE=7 SEED=2` changes their number and choice.
  *
  * Revisions are compared by their order, because ours have gaps. A round ends when the two states may differ.
  */

@@ -258,7 +258,8 @@ scenario(
       expect(watch.stdout().replaceAll(/progress notify.*\n/g, "")).toBe(
         "PUT\nconfig/a\n1\nPUT\nconfig/b\n2\n"
       )
-      // Each client reconnects after its own backoff. Without history, the waiter can resume only while its key is unchanged.
+      // Each client reconnects after its own backoff. Without history, the waiter can resume only while its
+      // key is unchanged.
       yield* eventually(Http.request("GET", `${follower.place.url}/metrics`), ({ text }) =>
         /^kv_watches\{.*\} 2$/m.test(text)
       )
@@ -270,8 +271,9 @@ scenario(
 
 const resultsOf = (output: string) => output.match(/(PASS|FAIL|Slowest|Stddev).*/g)?.join("\n")
 
-// The check measures only one endpoint. It ends by deleting 10,000 long keys in one request, which blocks all nodes at once, on a
-// busy core for longer than the election timeout. No node may take that for the failure of another.
+// The check measures only one endpoint. It ends by deleting 10,000 long keys in one request, which blocks all
+// nodes at once, on a busy core for longer than the election timeout. No node may take that for the failure
+// of another.
 scenario("etcdctl checks the memory of a cluster, and removes its keys", () =>
   Effect.gen(function* () {
     // With the default timeouts.

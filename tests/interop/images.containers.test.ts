@@ -1,6 +1,7 @@
 /**
- * Builds the image of the store and that of the template, and runs three containers of each: with TLS, a read-only root, no
- * capabilities and 512 MiB of memory. Three loopback addresses stand for the hosts of docker.md and deploy.md.
+ * Builds the image of the store and that of the template, and runs three containers of each: with TLS, a
+ * read-only root, no capabilities and 512 MiB of memory. Three loopback addresses stand for the hosts of
+ * docker.md and deploy.md.
  */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
@@ -66,7 +67,9 @@ const killAndRestart = Effect.fnUntraced(function* (
   yield* awaitAllReady(cluster, containers)
 })
 
-/** Has the files that the commands in docker.md put into `deploy/build`, with the Node that runs this test. */
+/**
+ * Has the files that the commands in docker.md put into `deploy/build`, with the Node that runs this test.
+ */
 const buildStore = Effect.gen(function* () {
   const context = yield* Command.temporaryDirectory
   NodeFs.cpSync(`${Command.root}/deploy/Dockerfile`, `${context}/Dockerfile`)
@@ -117,7 +120,10 @@ Command.scenario(
   timeoutMillis
 )
 
-/** Like `npm run build` and `docker build`. The plugin adds the child's program, as the published package has it. */
+/**
+ * Like `npm run build` and `docker build`. The plugin adds the child's program, as the published package has
+ * it.
+ */
 const buildShop = Effect.fnUntraced(function* (directory: string) {
   const output = {
     dir: `${directory}/bundle`,

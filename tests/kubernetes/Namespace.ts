@@ -1,4 +1,7 @@
-/** A namespace of its own in the Kubernetes cluster that KUBE_CONTEXT names, and a shell whose `kubectl` and `helm` work in it. */
+/**
+ * A namespace of its own in the Kubernetes cluster that KUBE_CONTEXT names, and a shell whose `kubectl` and
+ * `helm` work in it.
+ */
 import { cpSync, mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { delimiter, dirname, join } from "node:path"
@@ -15,7 +18,10 @@ export const variable = (key: string): string => {
   return value
 }
 
-/** Like a project that `effect-raft init` has written, it has the folder `chart`. It also has a kubeconfig with only that context. */
+/**
+ * Like a project that `effect-raft init` has written, it has the folder `chart`. It also has a kubeconfig
+ * with only that context.
+ */
 let directory = ""
 export const pathOf = (file: string) => join(directory, file)
 

@@ -9,7 +9,10 @@ import type { Report } from "./writer.ts"
 
 const { sh } = Namespace
 
-/** Repeats a script until it succeeds with an output that is accepted. Seldom, because the cluster may share the CPU with the test. */
+/**
+ * Repeats a script until it succeeds with an output that is accepted. Seldom, because the cluster may share
+ * the CPU with the test.
+ */
 export const until = (script: string, accept: (output: string) => boolean = () => true) =>
   sh(script).pipe(
     Effect.filterOrFail(accept, (output) => `${script}\nstill prints: ${output}`),
@@ -101,7 +104,10 @@ export const make = (name: string, kind: "shop" | "store") => {
   /** The writes that earlier restores have lost. */
   const lostBefore = new Set<string>()
 
-  /** Ends the writes, and expects the cluster to have all that were acknowledged, except perhaps those at risk. */
+  /**
+   * Ends the writes, and expects the cluster to have all that were acknowledged, except perhaps those at
+   * risk.
+   */
   const checkWrites = Effect.fnUntraced(function* (atRisk: ReadonlyArray<string> = []) {
     yield* ask("stop")
     const { acknowledged, failed, longestPauseMillis, ...report } = JSON.parse(yield* ask("report")) as Report
@@ -124,7 +130,10 @@ export const make = (name: string, kind: "shop" | "store") => {
     )
   })
 
-  /** Runs an event under writes, until `count` pods are healthy again. No write may be lost, and two of three pods must always run. */
+  /**
+   * Runs an event under writes, until `count` pods are healthy again. No write may be lost, and two of three
+   * pods must always run.
+   */
   const underWrites = Effect.fnUntraced(function* <E>(event: Effect.Effect<unknown, E>, count = 3) {
     const line = `{.type} {.object.metadata.name} {.object.status.containerStatuses[0].state.running.startedAt}{"\\n"}`
     const watch = yield* Namespace.start(
@@ -138,7 +147,10 @@ export const make = (name: string, kind: "shop" | "store") => {
     expect(findFewestRunning(watch.stdout())).toBeGreaterThanOrEqual(2)
   }, Effect.scoped)
 
-  /** Runs a disaster and its cure under writes, until writes succeed again. Returns the lost writes, which must be from that time. */
+  /**
+   * Runs a disaster and its cure under writes, until writes succeed again. Returns the lost writes, which
+   * must be from that time.
+   */
   const throughOutage = Effect.fnUntraced(function* <E>(event: Effect.Effect<unknown, E>) {
     const before = new Set(yield* listAcknowledged)
     yield* Effect.andThen(ask("start"), awaitWrites)

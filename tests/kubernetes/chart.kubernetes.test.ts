@@ -1,6 +1,6 @@
 /**
- * The chart on a real Kubernetes, with the template and with the store. README.md says what it needs. The cases of one release build on
- * each other, and each leaves three healthy pods.
+ * The chart on a real Kubernetes, with the template and with the store. README.md says what it needs. The
+ * cases of one release build on each other, and each leaves three healthy pods.
  */
 import { describe, expect } from "@effect/vitest"
 import * as Console from "effect/Console"

@@ -1,4 +1,7 @@
-/** The procedures of the runbook, pasted from its blocks. Each case needs the first one, and leaves three healthy pods. */
+/**
+ * The procedures of the runbook, pasted from its blocks. Each case needs the first one, and leaves three
+ * healthy pods.
+ */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Namespace from "./Namespace.ts"
@@ -8,7 +11,10 @@ import * as Suite from "./Suite.ts"
 const { sh } = Namespace
 const { until } = Release
 
-/** A release that passes its rollout, and crashes once the volume has a certain file. The delay lets `kubectl exec` end first. */
+/**
+ * A release that passes its rollout, and crashes once the volume has a certain file. The delay lets `kubectl
+ * exec` end first.
+ */
 const bug = `import { statSync } from "node:fs"
 const check = () => statSync("/data/poison", { throwIfNoEntry: false })?.mtimeMs < Date.now() - 3000 && process.exit(1)
 check()

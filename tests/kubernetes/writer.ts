@@ -1,10 +1,12 @@
 /**
- * Runs in a pod beside the release, because the test's machine may have no route to the cluster's Services. It needs only Node.
+ * Runs in a pod beside the release, because the test's machine may have no route to the cluster's Services.
+ * It needs only Node.
  *
- *   node writer.ts store|shop URL
+ * node writer.ts store|shop URL
  *
- * It makes ten writes a second, without retries. The test talks to it through the API server's proxy: `/start` and `/stop` begin and end
- * the writes, `/acknowledged` lists their keys, and `/report` reads the data back.
+ * It makes ten writes a second, without retries. The test talks to it through the API server's proxy:
+ * `/start` and `/stop` begin and end the writes, `/acknowledged` lists their keys, and `/report` reads the
+ * data back.
  */
 import { readFileSync } from "node:fs"
 import * as Http from "node:http"

@@ -1,4 +1,7 @@
-/** A process that fills a machine in memory until it is refused, takes a backup, and makes room. It prints each result. */
+/**
+ * A process that fills a machine in memory until it is refused, takes a backup, and makes room. It prints
+ * each result.
+ */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { Console, Effect, HashMap, Schedule, Schema, Stream } from "effect"

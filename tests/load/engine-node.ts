@@ -1,6 +1,7 @@
 /**
- * One node of the example `message-log` with a single partition and the default timeouts. n1 begins with `seedMebibytes` of messages,
- * and publishes 256 KiB a second. Every node prints its memory after a collection, once a second.
+ * One node of the example `message-log` with a single partition and the default timeouts. n1 begins with
+ * `seedMebibytes` of messages, and publishes 256 KiB a second. Every node prints its memory after a
+ * collection, once a second.
  */
 import { randomBytes } from "node:crypto"
 import { existsSync } from "node:fs"

@@ -1,4 +1,6 @@
-/** A storage engine with 256 MiB in three processes, under a steady writer. `TEST_SCALE=8` makes that 2 GiB. */
+/**
+ * A storage engine with 256 MiB in three processes, under a steady writer. `TEST_SCALE=8` makes that 2 GiB.
+ */
 import { readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import { assert } from "@effect/vitest"

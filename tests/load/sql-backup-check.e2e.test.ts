@@ -86,8 +86,8 @@ it.live(
       const first = yield* cluster.start("n1", Notes)
       yield* Effect.andThen(Context.get(first, Notes).Add(), Effect.provide(takeBackup, first))
       yield* cluster.stop("n1")
-      // The index is built with a fast stand-in for a function that is slow in the check, except for the first rows,
-      // which may be in SQLite's cache.
+      // The index is built with a fast stand-in for a function that is slow in the check, except for the
+      // first rows, which may be in SQLite's cache.
       const db = new DatabaseSync(`${directory}/state.0.db`)
       db.function("zeroblob", { deterministic: true }, (_) => null)
       db.exec("CREATE INDEX slow ON notes (text) WHERE hex(zeroblob((text + 0 > 5000) * 20000000)) = 'x'")

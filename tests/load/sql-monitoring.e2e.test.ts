@@ -1,4 +1,6 @@
-/** What a node tells about its queries and statements: metrics, the table of statements, warnings and spans. */
+/**
+ * What a node tells about its queries and statements: metrics, the table of statements, warnings and spans.
+ */
 import { Caller, RaftNode } from "@effect-raft/core"
 import { expect, it } from "@effect/vitest"
 import * as Context from "effect/Context"
@@ -35,7 +37,8 @@ const start = Effect.fnUntraced(function* (Ledger: ReturnType<typeof makeLedger>
 it.live("a query that is run again counts once, and so does each of its slow statements", () =>
   Effect.gen(function* () {
     const { ledger, readMetric, top } = yield* start()
-    // The later ones find the child busy, and exceed maxQueryRows in an attempt that is no reason for a warning.
+    // The later ones find the child busy, and exceed maxQueryRows in an attempt that is no reason for a
+    // warning.
     yield* Effect.all([ledger.Report(), ledger.Report(), ledger.Report()], { concurrency: 3 })
     expect(yield* readMetric("raft_query_duration_seconds_count", "Report")).toEqual([3])
     expect(yield* readMetric("raft_limit_warnings_total")).toEqual([])

@@ -1,4 +1,7 @@
-/** Many timers on three nodes with files and TCP, which share this process. The times are printed, not asserted. */
+/**
+ * Many timers on three nodes with files and TCP, which share this process. The times are printed, not
+ * asserted.
+ */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"

@@ -1,6 +1,6 @@
 /**
- * Asks the compiler which public functions take options, so that a new one cannot be forgotten. Options are an object type of ours
- * that has an optional field, or that is the type of a parameter named `options`.
+ * Asks the compiler which public functions take options, so that a new one cannot be forgotten. Options are
+ * an object type of ours that has an optional field, or that is the type of a parameter named `options`.
  */
 import { globSync } from "node:fs"
 import * as path from "node:path"
@@ -11,7 +11,10 @@ const root = path.resolve(import.meta.dirname, "../..")
 const isOurs = ({ declarations, name }: Symbol): boolean =>
   !/^(~|__@|internals$)/.test(name) && declarations.some((each) => !each.path.includes("/node_modules/"))
 
-/** Each function, such as "node/NodeRaft.layer", with the paths of the objects in its options: "", "http", "config" and so on. */
+/**
+ * Each function, such as "node/NodeRaft.layer", with the paths of the objects in its options: "", "http",
+ * "config" and so on.
+ */
 export const findPublicOptions = (): Map<string, ReadonlyArray<string>> => {
   const api = new API({ cwd: root })
   try {

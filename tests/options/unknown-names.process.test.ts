@@ -1,4 +1,7 @@
-/** Adds an unknown name at each level of every public options object, and expects an error that names it with its path. */
+/**
+ * Adds an unknown name at each level of every public options object, and expects an error that names it with
+ * its path.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -24,7 +27,9 @@ const notOptions = [
   /^kv\/Auth\.Auth\.(identify|kvFor|requireRoot|requireUser|checkRead)$/
 ]
 
-/** Options whose value is passed on as it is: a service, a class, a stored format, or a result of the library. */
+/**
+ * Options whose value is passed on as it is: a service, a class, a stored format, or a result of the library.
+ */
 const opaque = new Set(["at", "disk", "meta", "model", "owner", "startWith", "state"])
 
 const found = findPublicOptions()

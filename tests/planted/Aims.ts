@@ -71,7 +71,10 @@ export const unnoticed: Aim = (plan) => {
   }
 }
 
-/** Leaders take reads but hear nothing for longer than an election takes, and then process the messages that have arrived. */
+/**
+ * Leaders take reads but hear nothing for longer than an election takes, and then process the messages that
+ * have arrived.
+ */
 export const frozen: Aim = (plan) => {
   const rng = diceOf(plan, "frozen")
   const node: Victim = "leader"
@@ -268,8 +271,8 @@ export const compacting: Aim = (plan) => ({
 })
 
 /**
- * Followers fall behind, or seem to because they are isolated, one after the other, and receive snapshots in many small
- * chunks.
+ * Followers fall behind, or seem to because they are isolated, one after the other, and receive snapshots in
+ * many small chunks.
  */
 export const laggards: Aim = (plan) => {
   const rng = diceOf(plan, "laggards")

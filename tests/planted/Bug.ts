@@ -15,11 +15,17 @@ export interface Bug {
   /** Stands in the file exactly once. */
   readonly find: string
   readonly replace: string
-  /** The state machine that is simulated, if it is not `Shelf`. Only `Shelf`, `Alarms` and `Chain` take an `aim`. */
+  /**
+   * The state machine that is simulated, if it is not `Shelf`. Only `Shelf`, `Alarms` and `Chain` take an
+   * `aim`.
+   */
   readonly machine?: "Leases" | "Alarms" | "Chain" | "Agenda" | "Journals" | "SqlJournals" | "Autopilot"
   /** Whether the nodes keep their state in simulated files. */
   readonly stateOnDisk?: true
-  /** The seed at which the hunt begins; default 1. Only a hint: after a change of the code a later one may detect it. */
+  /**
+   * The seed at which the hunt begins; default 1. Only a hint: after a change of the code a later one may
+   * detect it.
+   */
   readonly seed?: number
   /** For a rare bug: turns a drawn plan into one that triggers it more often. */
   readonly aim?: (drawn: Plan.Plan) => Plan.Plan

@@ -1,7 +1,7 @@
 /**
  * Copies of the source with a bug in them, in one process and side by side: a module that is imported with
- * `?planted=…` is a copy of its own, and so is all of the workspace that it imports. The source files stay
- * as they are, and what is imported without a bug's name is without a bug.
+ * `?planted=…` is a copy of its own, and so is all of the workspace that it imports. The source files stay as
+ * they are, and what is imported without a bug's name is without a bug.
  */
 import { registerHooks } from "node:module"
 import { addressOf, plant } from "./Bug.ts"

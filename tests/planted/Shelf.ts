@@ -1,6 +1,6 @@
 /**
- * The machine under which the bugs are planted: texts under keys. Every command answers with what stood
- * there before, so that two nodes whose states differ soon answer differently.
+ * The machine under which the bugs are planted: texts under keys. Every command answers with what stood there
+ * before, so that two nodes whose states differ soon answer differently.
  */
 import * as Schema from "effect/Schema"
 import * as StateMachine from "@effect-raft/core/StateMachine"

@@ -1,6 +1,6 @@
 /**
- * Clients of the key-value machine. The history of each key must be linearizable. Each value is written once, so that
- * no result is correct by accident.
+ * Clients of the key-value machine. The history of each key must be linearizable. Each value is written once,
+ * so that no result is correct by accident.
  */
 import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
 import * as Linearizability from "@effect-raft/testing/internal/linearizability/Linearizability"

@@ -1,6 +1,6 @@
 /**
- * Type-checks the source with each bug in it. A replacement that names something that no longer exists would plant a
- * `TypeError` instead of the described bug, and every check would detect it.
+ * Type-checks the source with each bug in it. A replacement that names something that no longer exists would
+ * plant a `TypeError` instead of the described bug, and every check would detect it.
  */
 import { execFile } from "node:child_process"
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises"

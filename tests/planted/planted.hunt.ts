@@ -1,6 +1,6 @@
 /**
- * Checks the checks: the simulator detects each planted bug, and reports nothing without it. A bug that the simulator
- * cannot reach fails the test that it names.
+ * Checks the checks: the simulator detects each planted bug, and reports nothing without it. A bug that the
+ * simulator cannot reach fails the test that it names.
  */
 import { execFile } from "node:child_process"
 import { fileURLToPath } from "node:url"

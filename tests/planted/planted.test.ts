@@ -1,4 +1,7 @@
-/** The text of each planted bug is still in the source. `pnpm hunt` tests whether the simulator detects the bugs. */
+/**
+ * The text of each planted bug is still in the source. `pnpm hunt` tests whether the simulator detects the
+ * bugs.
+ */
 import { describe, expect, it } from "vitest"
 import * as Bug from "./Bug.ts"
 import { bugs } from "./bugs.ts"

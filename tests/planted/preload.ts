@@ -1,6 +1,6 @@
 /**
- * Plants a bug into a process and the processes that it starts: with PLANTED_BUG="…", and the path of this file in
- * NODE_OPTIONS=--import=…
+ * Plants a bug into a process and the processes that it starts: with PLANTED_BUG="…", and the path of this
+ * file in NODE_OPTIONS=--import=…
  */
 import { registerHooks } from "node:module"
 import * as PlantedModules from "./PlantedModules.ts"

@@ -1,6 +1,6 @@
 /**
- * Replaces the source of one module for the tests. `vitest.config.ts` passes that source in, because importing the list of bugs
- * here would load the core before it can be replaced.
+ * Replaces the source of one module for the tests. `vitest.config.ts` passes that source in, because
+ * importing the list of bugs here would load the core before it can be replaced.
  */
 import { registerHooks } from "node:module"
 

@@ -13,8 +13,8 @@ const newestTag = (): string | undefined =>
   run(root, "git", "tag", "--list", "v*", "--sort=-version:refname").split("\n").find(Boolean)
 
 /**
- * The sources of a release, with the dependencies that are installed here. The links between the packages are relative, so the copies
- * lead to the sources of the release.
+ * The sources of a release, with the dependencies that are installed here. The links between the packages are
+ * relative, so the copies lead to the sources of the release.
  */
 const checkOut = (release: string, directory: string): string => {
   const flags = ["--quiet", "--shared", "--branch", release]
@@ -33,8 +33,8 @@ const checkOut = (release: string, directory: string): string => {
 }
 
 /**
- * Builds the command of the newest release in a new directory, and returns its path. Before the first release it is that of the current
- * sources.
+ * Builds the command of the newest release in a new directory, and returns its path. Before the first release
+ * it is that of the current sources.
  */
 export const build = (directory: string): string => {
   const release = newestTag()

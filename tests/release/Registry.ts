@@ -1,6 +1,6 @@
 /**
- * A local npm registry, and the shell of a user who knows only that registry. Other people's packages come from the registry
- * that npm is configured with, which is never asked for ours.
+ * A local npm registry, and the shell of a user who knows only that registry. Other people's packages come
+ * from the registry that npm is configured with, which is never asked for ours.
  */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -13,7 +13,9 @@ import * as Http from "../support/Http.ts"
 /** Not a dependency of the workspace, because everybody who tries the demo would wait for it. */
 const verdaccio = "verdaccio@6.10.4"
 
-/** The latest version of Effect's packages in this registry. It is a later minor release without any module. */
+/**
+ * The latest version of Effect's packages in this registry. It is a later minor release without any module.
+ */
 export const brokenEffect = "4.999.0"
 
 /** This Node, and none of the tools of the workspace. */

@@ -26,7 +26,10 @@ export const buy = async (page: Page, name: string) => {
   await checkOut(page, name)
 }
 
-/** Records every change of a seat. The returned function lists those that went backwards, as from "held" to "free". */
+/**
+ * Records every change of a seat. The returned function lists those that went backwards, as from "held" to
+ * "free".
+ */
 export const watchFlicker = async (page: Page) => {
   const changes = await page.locator("#hall").evaluateHandle((hall) => {
     const seen: Array<{ seat: string; from: string; to: string }> = []
@@ -45,8 +48,9 @@ export const watchFlicker = async (page: Page) => {
 }
 
 /**
- * Compares the seats with the orders in every frame and after every change of the page. The returned function lists what has
- * disagreed: the seat of an order must be a ticket, and an order that the page has confirmed must be listed.
+ * Compares the seats with the orders in every frame and after every change of the page. The returned function
+ * lists what has disagreed: the seat of an order must be a ticket, and an order that the page has confirmed
+ * must be listed.
  */
 export const watchOrders = async (page: Page) => {
   const watched = await page.evaluateHandle(() => {
@@ -83,7 +87,10 @@ export const watchOrders = async (page: Page) => {
   }
 }
 
-/** Closes the page's socket in place of the first reply to each command. Returns the idempotency keys of those commands. */
+/**
+ * Closes the page's socket in place of the first reply to each command. Returns the idempotency keys of those
+ * commands.
+ */
 export const loseReplies = async (page: Page) => {
   const lost = new Set<string>()
   type Message = { id?: unknown; requestId?: unknown; payload?: { key?: string } }

@@ -1,4 +1,6 @@
-/** What docs/compatibility.md promises for Bun and Deno. Both are installed from their official npm packages. */
+/**
+ * What docs/compatibility.md promises for Bun and Deno. Both are installed from their official npm packages.
+ */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { describe, expect } from "@effect/vitest"

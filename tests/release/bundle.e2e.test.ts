@@ -1,4 +1,7 @@
-/** `pnpm bundle`: every command works without the sources, clients over HTTPS and the simulator's threads included. */
+/**
+ * `pnpm bundle`: every command works without the sources, clients over HTTPS and the simulator's threads
+ * included.
+ */
 import * as NodeChildProcess from "node:child_process"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"

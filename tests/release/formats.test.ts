@@ -1,6 +1,6 @@
 /**
- * What earlier releases have written and sent is still understood. `releases/record.ts` has made these files, one directory for each
- * release. docs/compatibility.md says what is promised.
+ * What earlier releases have written and sent is still understood. `releases/record.ts` has made these files,
+ * one directory for each release. docs/compatibility.md says what is promised.
  */
 import * as fs from "node:fs"
 import * as path from "node:path"

@@ -1,4 +1,7 @@
-/** A rolling upgrade of a state machine on three processes, as docs/guides/machines/rolling-upgrade.md describes it. */
+/**
+ * A rolling upgrade of a state machine on three processes, as docs/guides/machines/rolling-upgrade.md
+ * describes it.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -109,7 +112,8 @@ it.live(
         "VersionNotActive"
       )
 
-      // A node that is rolled back reads what the new binary has written, and gets a snapshot from a new leader.
+      // A node that is rolled back reads what the new binary has written, and gets a snapshot from a new
+      // leader.
       yield* admin.transferLeadership({ to: "n3" })
       yield* catchUpBySnapshot("n2", 0)
 

@@ -1,4 +1,7 @@
-/** Three processes change their version of Node as docs/guides/operate/change-the-node-version.md says, and follow the messages of nodes that stop. */
+/**
+ * Three processes change their version of Node as docs/guides/operate/change-the-node-version.md says, and
+ * follow the messages of nodes that stop.
+ */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"

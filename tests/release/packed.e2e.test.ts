@@ -1,6 +1,7 @@
 /**
- * The packages as others get them: packed once, published to a local registry, and installed in empty directories with an
- * empty home directory. That registry also has a later, broken release of Effect. The tests need the npm registry and a browser.
+ * The packages as others get them: packed once, published to a local registry, and installed in empty
+ * directories with an empty home directory. That registry also has a later, broken release of Effect. The
+ * tests need the npm registry and a browser.
  */
 import { afterAll, beforeAll, expect } from "@effect/vitest"
 import * as NodeServices from "@effect/platform-node/NodeServices"
@@ -265,7 +266,10 @@ const buildNextRelease = (directory: string) => {
   return Effect.runPromise(shell(directory, "npm run build"))
 }
 
-/** Ann has eight tabs on the leader, and Bob has one on a follower. No tab is reloaded after the first purchase. */
+/**
+ * Ann has eight tabs on the leader, and Bob has one on a follower. No tab is reloaded after the first
+ * purchase.
+ */
 const sellThroughFaults = async (open: Open, cluster: Running, directory: string) => {
   const last = (pattern: string) =>
     Number([...cluster.stdout().matchAll(new RegExp(pattern, "gm"))].at(-1)![1])

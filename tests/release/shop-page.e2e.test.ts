@@ -1,4 +1,7 @@
-/** The page of the template in a browser, on three nodes. `packed.e2e.test.ts` takes the same page through faults. */
+/**
+ * The page of the template in a browser, on three nodes. `packed.e2e.test.ts` takes the same page through
+ * faults.
+ */
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { expect } from "@effect/vitest"
@@ -33,7 +36,10 @@ const openTab = async (context: BrowserContext, url: string) => {
   return { page, pause, listConflicts: await watchOrders(page) }
 }
 
-/** One guest has a tab at each URL. Each tab buys a seat while a hold of the other is pending, and then they take turns. */
+/**
+ * One guest has a tab at each URL. Each tab buys a seat while a hold of the other is pending, and then they
+ * take turns.
+ */
 const buyInTwoTabs = async (context: BrowserContext, leader: string, follower: string) => {
   const tabs = [await openTab(context, leader), await openTab(context, follower)] as const
   for (const [row, [buyer, other]] of [

@@ -1,4 +1,6 @@
-/** A rolling upgrade from the last release to this binary, as docs/compatibility.md describes it, and back. */
+/**
+ * A rolling upgrade from the last release to this binary, as docs/compatibility.md describes it, and back.
+ */
 import { describe, expect } from "@effect/vitest"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -14,7 +16,9 @@ import * as Http from "../support/Http.ts"
 import * as Serving from "../support/Serving.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 
-/** Writes new keys one after the other. A write whose outcome is unknown is sent again, which changes nothing. */
+/**
+ * Writes new keys one after the other. A write whose outcome is unknown is sent again, which changes nothing.
+ */
 const writeForever = Effect.fnUntraced(function* (kv: Kv["Service"], name: string, into: Acknowledged) {
   for (let count = 0; ; count++) {
     const key = `${name}-${count}`

@@ -28,7 +28,8 @@ describe.runIf(process.platform === "linux")("on a simulated Windows", () => {
     Effect.gen(function* () {
       const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 1)))
       const directory = yield* temporaryDirectory
-      // A node from the sources builds its dashboard in another process, whose bundler must load its binary for Linux.
+      // A node from the sources builds its dashboard in another process, whose bundler must load its binary
+      // for Linux.
       const program = `${yield* temporaryDirectory}/shop.mjs`
       const shop = new URL("../../examples/shop/src/node.ts", import.meta.url).href
       writeFileSync(program, `delete process.env.NODE_OPTIONS; await import("${shop}")`)

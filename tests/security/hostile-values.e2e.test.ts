@@ -1,4 +1,7 @@
-/** The shop of `effect-raft init` on three processes, while deep, huge and malformed values arrive at all their ports. */
+/**
+ * The shop of `effect-raft init` on three processes, while deep, huge and malformed values arrive at all
+ * their ports.
+ */
 import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import {
   type ClientAnswer,
@@ -139,7 +142,9 @@ const nativeRequests = ({
   ].map((request, id) => ({ ...request, id }))
 }
 
-/** Sends the requests below a client, which would refuse them itself, and returns what each has ended with. */
+/**
+ * Sends the requests below a client, which would refuse them itself, and returns what each has ended with.
+ */
 const sendNative = Effect.fnUntraced(
   function* (endpoint: string, target: (typeof targets)[number]) {
     const answers = yield* Queue.unbounded<ClientAnswer, Error>()

@@ -77,7 +77,10 @@ const start = Effect.fnUntraced(function* ({ hasTls, listen }: (typeof ports)[nu
     return Tls.connect(port, "127.0.0.1", { cert, key, rejectUnauthorized: false })
   }
 
-  /** Opens a connection and sends `text`. `statuses` waits until the server has closed it, and lists the answers. */
+  /**
+   * Opens a connection and sends `text`. `statuses` waits until the server has closed it, and lists the
+   * answers.
+   */
   const connect = Effect.fnUntraced(function* (text: string) {
     const socket = open().setNoDelay().setEncoding("latin1")
     yield* Effect.addFinalizer(() => Effect.sync(() => socket.destroy()))

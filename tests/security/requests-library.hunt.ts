@@ -1,6 +1,7 @@
 /**
- * Fuzzes what an application and an operator pass to the library: the arguments of methods, options, and the headers of
- * backups. All inputs are derived from Schemas. `SEED=7 TEST_SCALE=20 pnpm hunt requests` runs longer.
+ * Fuzzes what an application and an operator pass to the library: the arguments of methods, options, and the
+ * headers of backups. All inputs are derived from Schemas. `SEED=7 TEST_SCALE=20 pnpm hunt requests` runs
+ * longer.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { expect } from "@effect/vitest"

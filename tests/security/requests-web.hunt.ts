@@ -1,6 +1,7 @@
 /**
- * Fuzzes the web port of the shop of `effect-raft init`, and that of a machine with nested payloads. No handler of either throws, so
- * nothing may be a 500. `SEED=7 TEST_SCALE=20 pnpm hunt requests-web` runs longer.
+ * Fuzzes the web port of the shop of `effect-raft init`, and that of a machine with nested payloads. No
+ * handler of either throws, so nothing may be a 500. `SEED=7 TEST_SCALE=20 pnpm hunt requests-web` runs
+ * longer.
  */
 import { expect } from "@effect/vitest"
 import * as Console from "effect/Console"

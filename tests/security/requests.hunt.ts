@@ -1,7 +1,7 @@
 /**
- * Fuzzes three real nodes: with transactions at the limits of the store, and with inputs that are derived from the Schemas of
- * their routes and of the native protocol. `SEED=7 TEST_SCALE=20 pnpm hunt requests` runs longer. The requests depend on the
- * seed; their timing does not.
+ * Fuzzes three real nodes: with transactions at the limits of the store, and with inputs that are derived
+ * from the Schemas of their routes and of the native protocol. `SEED=7 TEST_SCALE=20 pnpm hunt requests` runs
+ * longer. The requests depend on the seed; their timing does not.
  */
 import { expect } from "@effect/vitest"
 import type { Kv } from "@effect-raft/kv/Kv"
@@ -72,7 +72,10 @@ const fill = Effect.fnUntraced(function* (kv: Kv["Service"]) {
 /** No id of a member, because a valid change of the membership could leave the cluster without a quorum. */
 const values = new Values(seed, ["n9", KvMachine.key, "large/0", "large/", "small0", "127.0.0.1:1", 1, 5000])
 
-/** Sends each request to a random node, and on to the leader if that node says so. Returns the GETs that succeeded. */
+/**
+ * Sends each request to a random node, and on to the leader if that node says so. Returns the GETs that
+ * succeeded.
+ */
 const fuzzRoutes = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {
   const { paths } = yield* Effect.promise(async () => {
     const document = await fetch(`${places[0]!.url}/openapi.json`)
@@ -109,7 +112,9 @@ const fuzzNative = (places: ReadonlyArray<Place>) =>
     Effect.provide(TcpClientTransport.layer())
   )
 
-/** Each transaction also writes a key of its own, whose version says how often the transaction was applied. */
+/**
+ * Each transaction also writes a key of its own, whose version says how often the transaction was applied.
+ */
 const fuzzLimits = Effect.fnUntraced(function* (
   places: ReadonlyArray<Place>,
   gets: ReadonlyArray<Apis.Request>

@@ -1,6 +1,6 @@
 /**
- * Honest pages use the leader's web port while a stranger attacks it, without a proxy. Each attack takes 3 seconds. With
- * `TEST_SCALE=10` it takes 30, and the nodes have the default election timeout.
+ * Honest pages use the leader's web port while a stranger attacks it, without a proxy. Each attack takes 3
+ * seconds. With `TEST_SCALE=10` it takes 30, and the nodes have the default election timeout.
  */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
@@ -27,8 +27,8 @@ const logIn = (url: string) =>
   )
 
 /**
- * Opens a page, and holds ten seats for a second. Like the template, it shows the seats before one can be picked. Returns how long
- * that took, and then each command.
+ * Opens a page, and holds ten seats for a second. Like the template, it shows the seats before one can be
+ * picked. Returns how long that took, and then each command.
  */
 const visit = Effect.fnUntraced(function* (url: string) {
   const shop = MachineAtoms.make(contract, { urls: [`${url}/shop`] })

@@ -1,4 +1,6 @@
-/** Eve has an account, and attacks Ann and the server: in a node's process, and behind `layerClient` over TCP. */
+/**
+ * Eve has an account, and attacks Ann and the server: in a node's process, and behind `layerClient` over TCP.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"

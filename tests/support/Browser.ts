@@ -1,6 +1,7 @@
 /**
- * Tests of pages in a browser. `open` shows an address, by default of the page with the stories, in a window of its own. No request may
- * leave the page's origin, and nothing may appear on the console, which includes what the Content-Security-Policy has refused.
+ * Tests of pages in a browser. `open` shows an address, by default of the page with the stories, in a window
+ * of its own. No request may leave the page's origin, and nothing may appear on the console, which includes
+ * what the Content-Security-Policy has refused.
  */
 import { readFileSync } from "node:fs"
 import { createRequire } from "node:module"
@@ -67,8 +68,9 @@ export const it = test
   })
 
 /**
- * Resizes the window, and waits until the page has drawn a frame of that size. Before it the plots have their old width,
- * because a `ResizeObserver` is called only as a part of a frame, after the callbacks of `requestAnimationFrame`.
+ * Resizes the window, and waits until the page has drawn a frame of that size. Before it the plots have their
+ * old width, because a `ResizeObserver` is called only as a part of a frame, after the callbacks of
+ * `requestAnimationFrame`.
  */
 export const resize = async (page: Page, size: ViewportSize): Promise<void> => {
   await page.setViewportSize(size)

@@ -1,4 +1,7 @@
-/** A command that fails must not go unnoticed: the test would continue without its effect, and pass for the wrong reason. */
+/**
+ * A command that fails must not go unnoticed: the test would continue without its effect, and pass for the
+ * wrong reason.
+ */
 import { onTestFinished } from "vitest"
 
 /** Fails the current test if the exit code of a command is not 0 and the test never reads it. */

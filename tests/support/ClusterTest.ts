@@ -1,6 +1,6 @@
 /**
- * Runs the cluster tests: each with its own clock, which starts at 0, and one seed for all randomness. A failing test
- * prints its seed and the last lines of the trace.
+ * Runs the cluster tests: each with its own clock, which starts at 0, and one seed for all randomness. A
+ * failing test prints its seed and the last lines of the trace.
  */
 import { it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -57,7 +57,10 @@ export const clusterTestOf =
 /** A test on a cluster of journals. */
 export const clusterTest = clusterTestOf(Journal)
 
-/** A test on nodes that run the `Raft` service, which is `cluster.local(nodeId)`. Only `options.app` reads their `applyCh`. */
+/**
+ * A test on nodes that run the `Raft` service, which is `cluster.local(nodeId)`. Only `options.app` reads
+ * their `applyCh`.
+ */
 export const serviceClusterTest = <E>(
   name: string,
   options: ServiceClusterOptions,

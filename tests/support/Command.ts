@@ -20,7 +20,9 @@ import { checked } from "./Checked.ts"
 export const root = NodePath.resolve(import.meta.dirname, "../..")
 
 export const mainModule = NodePath.join(root, "packages/cli/src/main.ts")
-/** See tools/vitest/Bundle.ts. Tests with a `preload` get the sources, because it may replace their modules. */
+/**
+ * See tools/vitest/Bundle.ts. Tests with a `preload` get the sources, because it may replace their modules.
+ */
 export const bundle = process.env["TEST_BUNDLE"] ?? mainModule
 
 /** Compiling Effect takes a third of each start. */
@@ -201,7 +203,10 @@ const launch = (
 export const note = (text: string): Effect.Effect<void> =>
   Effect.sync(() => void transcript.push(`test | ${text}\n`))
 
-/** Waits until a condition holds. There is no time limit except that of the test, which then prints where it has waited. */
+/**
+ * Waits until a condition holds. There is no time limit except that of the test, which then prints where it
+ * has waited.
+ */
 export const until = <E, R>(condition: Effect.Effect<boolean, E, R>): Effect.Effect<void, E, R> => {
   const callSite = new Error("interrupted while waiting for a condition")
   return Effect.repeat(Effect.delay(condition, 20), { until: (holds) => holds }).pipe(

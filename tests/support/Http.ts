@@ -32,7 +32,10 @@ export const request = (
     catch: (error) => new Error(`${method} ${url} had no answer: ${String(error)}`)
   })
 
-/** Starts a guest session at the shop of `effect-raft init`, and returns a function that holds a seat as that guest. */
+/**
+ * Starts a guest session at the shop of `effect-raft init`, and returns a function that holds a seat as that
+ * guest.
+ */
 export const logInToShop = (url: string) =>
   Effect.promise(async () => {
     const session = await fetch(`${url}/session`, { method: "PUT" })
@@ -76,13 +79,16 @@ const parseRevision = ({ status, text }: Answer): Effect.Effect<number, Error> =
 export const put = (url: string, key: string, value: string): Effect.Effect<number, Error> =>
   Effect.flatMap(requestKey("PUT", url, key, value), parseRevision)
 
-/** Waits until a new learner can be promoted: the leader sends it a further write only after its first acknowledgement. */
+/**
+ * Waits until a new learner can be promoted: the leader sends it a further write only after its first
+ * acknowledgement.
+ */
 export const awaitReplicating = (url: string): Effect.Effect<void, Error> =>
   Effect.asVoid(Effect.andThen(put(url, "replicated", ""), requestKey("GET", url, "replicated")))
 
 /**
- * Waits until the leader at `url` would promote this learner. That the learner is ready and has the log is not enough: the leader
- * learns only from a later reply that the learner has passed the check of its state.
+ * Waits until the leader at `url` would promote this learner. That the learner is ready and has the log is
+ * not enough: the leader learns only from a later reply that the learner has passed the check of its state.
  */
 export const awaitPromotable = (url: string, learner: string): Effect.Effect<void, Error> =>
   request("GET", `${url}/status`).pipe(
@@ -98,8 +104,8 @@ export const awaitPromotable = (url: string, learner: string): Effect.Effect<voi
   )
 
 /**
- * Only for tests that have killed, stalled or cut off a node, which may have been the leader: sends the write again
- * while it was not executed (503) or its outcome is unknown (504).
+ * Only for tests that have killed, stalled or cut off a node, which may have been the leader: sends the write
+ * again while it was not executed (503) or its outcome is unknown (504).
  */
 export const putDuringFault = (url: string, key: string, value: string): Effect.Effect<number, Error> =>
   request("PUT", `${url}/kv/${key}`, value).pipe(

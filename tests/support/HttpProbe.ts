@@ -1,4 +1,6 @@
-/** A client that sends exactly the given request. It normalizes no path, adds no header and decodes no answer. */
+/**
+ * A client that sends exactly the given request. It normalizes no path, adds no header and decodes no answer.
+ */
 import * as Effect from "effect/Effect"
 import * as Http from "node:http"
 import * as Net from "node:net"

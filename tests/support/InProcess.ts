@@ -1,6 +1,6 @@
 /**
- * Runs the command line inside the test's process, with standard input and output in memory. A process takes half a
- * second to start, so only tests that need real processes start them.
+ * Runs the command line inside the test's process, with standard input and output in memory. A process takes
+ * half a second to start, so only tests that need real processes start them.
  */
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Console from "effect/Console"
@@ -27,7 +27,10 @@ export interface Ended {
   readonly bytes: Buffer
 }
 
-/** Runs `effect-raft` with these arguments and this standard input. The test fails if it does not read an exit code other than 0. */
+/**
+ * Runs `effect-raft` with these arguments and this standard input. The test fails if it does not read an exit
+ * code other than 0.
+ */
 export const run = (
   args: ReadonlyArray<string>,
   stdin: Uint8Array | Stream.Stream<Uint8Array> = new Uint8Array()

@@ -1,4 +1,7 @@
-/** The protocol of a page's WebSocket (`packages/web/src/internal/Rpcs.ts`), for clients that send whatever they are told to. */
+/**
+ * The protocol of a page's WebSocket (`packages/web/src/internal/Rpcs.ts`), for clients that send whatever
+ * they are told to.
+ */
 import * as Fragments from "@effect-raft/web/internal/Fragments"
 import * as Patches from "@effect-raft/web/internal/Patches"
 import * as Rpcs from "@effect-raft/web/internal/Rpcs"
@@ -10,7 +13,9 @@ import { WebSocket } from "ws"
 const toRequest = (id: number | string, tag: string, payload: unknown, more: object = {}) =>
   JSON.stringify({ _tag: "Request", id, tag, payload, ...more })
 
-/** The results of the query have the id of its request. They arrive only while the stream of states is open. */
+/**
+ * The results of the query have the id of its request. They arrive only while the stream of states is open.
+ */
 export const toQuery = (id: number, tag: string, input: unknown = {}, more: object = {}) =>
   toRequest(id, tag, { id, input }, more)
 
@@ -26,7 +31,10 @@ interface Received {
   readonly values?: ReadonlyArray<Rpcs.State>
 }
 
-/** Opens a socket until the Scope closes, and acknowledges each state. Fails with the status of a refused upgrade. */
+/**
+ * Opens a socket until the Scope closes, and acknowledges each state. Fails with the status of a refused
+ * upgrade.
+ */
 export const connect = Effect.fnUntraced(function* (url: string, headers: Record<string, string>) {
   const opened = yield* Deferred.make<void, number>()
   const closed = yield* Deferred.make<number>()

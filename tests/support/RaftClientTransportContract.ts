@@ -1,6 +1,6 @@
 /**
- * The requirements for every `RaftClientTransport` and its listener, as named effects for any test runner. A case waits
- * for events, never for a fixed time.
+ * The requirements for every `RaftClientTransport` and its listener, as named effects for any test runner. A
+ * case waits for events, never for a fixed time.
  *
  * ```ts
  * for (const { name, run } of RaftClientTransportContract.cases(mySite)) it.live(name, () => run)

@@ -37,7 +37,10 @@ export const connect = ({ clientsPort }: Place) =>
     )
   ).pipe(Effect.map(Context.get(Kv)))
 
-/** The places of the nodes of a new cluster: free ports and new directories. `timing` are the flags for their timeouts. */
+/**
+ * The places of the nodes of a new cluster: free ports and new directories. `timing` are the flags for their
+ * timeouts.
+ */
 export const places = Effect.fnUntraced(function* (
   count: number,
   timing: ReadonlyArray<string> = Patient.flagsFor(count)

@@ -1,7 +1,8 @@
 /**
  * Runs the shell blocks of a page in bash, as a reader who pastes them. Only this differs:
  *
- * - The directory is temporary, the ports from 7000 on are free ones, and the machines 10.0.0.x are loopback addresses.
+ * - The directory is temporary, the ports from 7000 on are free ones, and the machines 10.0.0.x are loopback
+ *   addresses.
  * - `effect-raft` is the bundle, also after `npx` or `pnpm`.
  * - `serve` and `up` get a long election timeout, so that a busy machine causes no election.
  * - A command that runs until it is stopped gets its own process, as in another terminal.
@@ -94,7 +95,10 @@ export const open = Effect.fnUntraced(function* (
         .replaceAll(/\b10\.0\.0\.(\d)/g, (_, n: string) => hostOf(n))
     )
 
-  /** Fails unless all commands exit with 0. Returns their output, and the processes that still run. `input` answers prompts. */
+  /**
+   * Fails unless all commands exit with 0. Returns their output, and the processes that still run. `input`
+   * answers prompts.
+   */
   const paste = Effect.fnUntraced(function* (code: string, input: string = "") {
     const started: Array<Command.Running> = []
     const waiting: Array<string> = []

@@ -1,12 +1,15 @@
 /**
- * Replaces the real clock of statements, so that a slow host changes no result. Even the warning about a slow statement can
- * change a simulated run, because its fiber takes part in the seeded order of fibers.
+ * Replaces the real clock of statements, so that a slow host changes no result. Even the warning about a slow
+ * statement can change a simulated run, because its fiber takes part in the seeded order of fibers.
  */
 import * as Effect from "effect/Effect"
 import * as CpuStopwatch from "@effect-raft/sqlite/internal/sql/CpuStopwatch"
 import * as Stopwatch from "@effect-raft/sqlite/internal/sql/Stopwatch"
 
-/** Until the Scope closes, the stopwatch moves only by `advance`. It begins far from `TestClock`, so that mixing the two shows. */
+/**
+ * Until the Scope closes, the stopwatch moves only by `advance`. It begins far from `TestClock`, so that
+ * mixing the two shows.
+ */
 export const install = Effect.gen(function* () {
   let [millis, cpuMillis] = [1e9, 0]
   yield* Effect.acquireRelease(

@@ -1,6 +1,6 @@
 /**
- * A plugin for TypeDoc: a module has the name by which it is imported, and begins with the comment at the top of its file. Otherwise each file would need
- * a tag with its name.
+ * A plugin for TypeDoc: a module has the name by which it is imported, and begins with the comment at the top
+ * of its file. Otherwise each file would need a tag with its name.
  */
 import { readFileSync } from "node:fs"
 import { createRequire } from "node:module"
@@ -20,7 +20,10 @@ interface Application {
   }
 }
 
-/** TypeDoc is not installed here, because it needs an older TypeScript. So its modules are those of the running program. */
+/**
+ * TypeDoc is not installed here, because it needs an older TypeScript. So its modules are those of the
+ * running program.
+ */
 const { Comment } = createRequire(process.argv[1]!)("typedoc/models") as {
   readonly Comment: new (parts: ReadonlyArray<{ readonly kind: "text"; readonly text: string }>) => unknown
 }

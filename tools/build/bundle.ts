@@ -1,6 +1,7 @@
 /**
- * `pnpm bundle [DIRECTORY]`: writes the `effect-raft` command, with all that it imports, to `packages/cli/bundle` or to
- * DIRECTORY, which must be empty, new or an earlier bundle. It needs nothing but Node, and starts faster than the sources.
+ * `pnpm bundle [DIRECTORY]`: writes the `effect-raft` command, with all that it imports, to
+ * `packages/cli/bundle` or to DIRECTORY, which must be empty, new or an earlier bundle. It needs nothing but
+ * Node, and starts faster than the sources.
  */
 import * as fs from "node:fs"
 import * as path from "node:path"

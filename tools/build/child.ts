@@ -1,6 +1,7 @@
 /**
- * Bundles the program of the child process of `@effect-raft/sqlite` into one string. `node tools/build/child.ts` writes the module
- * that the package publishes, and a bundle of the workspace's sources gets it from `childPlugin`.
+ * Bundles the program of the child process of `@effect-raft/sqlite` into one string. `node
+ * tools/build/child.ts` writes the module that the package publishes, and a bundle of the workspace's sources
+ * gets it from `childPlugin`.
  */
 import * as fs from "node:fs"
 import * as path from "node:path"
@@ -9,7 +10,10 @@ import { build, type Plugin } from "rolldown"
 const sqlite = path.resolve(import.meta.dirname, "../../packages/sqlite")
 const source = path.join(sqlite, "src/internal/child")
 
-/** Replaces `ProgramUrl.ts`. Throws if the program imports another package, which would make it large and slow to start. */
+/**
+ * Replaces `ProgramUrl.ts`. Throws if the program imports another package, which would make it large and slow
+ * to start.
+ */
 export const programModule = async (): Promise<string> => {
   const { output } = await build({
     input: path.join(source, "main.ts"),

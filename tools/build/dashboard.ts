@@ -1,6 +1,7 @@
 /**
- * `node tools/build/dashboard.ts DIRECTORY`: writes the dashboard of a node to DIRECTORY, and replaces what is there. Prints its
- * compressed size, and fails if it is above the limit. Without a directory it writes the module that the package publishes.
+ * `node tools/build/dashboard.ts DIRECTORY`: writes the dashboard of a node to DIRECTORY, and replaces what
+ * is there. Prints its compressed size, and fails if it is above the limit. Without a directory it writes the
+ * module that the package publishes.
  */
 import * as fs from "node:fs"
 import * as path from "node:path"

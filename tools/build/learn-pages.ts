@@ -1,4 +1,6 @@
-/** The pages beside the stories, which are only text: "From Go to Effect", the rules in the code, and "More". */
+/**
+ * The pages beside the stories, which are only text: "From Go to Effect", the rules in the code, and "More".
+ */
 import * as fs from "node:fs"
 import * as path from "node:path"
 import highlighter from "highlight.js/lib/core"
@@ -35,7 +37,9 @@ ${body}
   return toHtml({ title, body: content })
 }
 
-/** The code of a pattern: what is between its imports and the call that runs it alone, and its explanation. */
+/**
+ * The code of a pattern: what is between its imports and the call that runs it alone, and its explanation.
+ */
 const patternOf = (file: string) => {
   const text = fs.readFileSync(path.join(patterns, file), "utf8")
   const [comment = "", code = ""] = text.split(/^ \*\/\n/m, 2)

@@ -19,14 +19,18 @@ const licenceOf = (library: string): string => {
   const manifest = fs.readFileSync(path.join(library, "package.json"), "utf8")
   const { license, name, version } = JSON.parse(manifest) as Manifest
   const file = fs.readdirSync(library).find((entry) => /^(licen[cs]e|copying)(\.|$)/i.test(entry))
-  // Some parts of the AWS SDK are published without the file. They are bundled only with its client, which has it.
+  // Some parts of the AWS SDK are published without the file. They are bundled only with its client, which
+  // has it.
   if (file === undefined && name.startsWith("@aws-sdk/") && license === "Apache-2.0")
     return `${name} ${version} (${license})\n\nSee the text under @aws-sdk/client-s3.\n`
   if (file === undefined) throw new Error(`${name} ${version} has no file with its licence: ${library}`)
   return `${name} ${version} (${license})\n\n${fs.readFileSync(path.join(library, file), "utf8").trim()}\n`
 }
 
-/** Writes `licences.txt` beside what was built. `files` are those of libraries that were copied there as they are. */
+/**
+ * Writes `licences.txt` beside what was built. `files` are those of libraries that were copied there as they
+ * are.
+ */
 export const writeLicences = (
   directory: string,
   output: ReadonlyArray<OutputChunk | OutputAsset>,

@@ -1,11 +1,13 @@
 /**
- * `pnpm packages`: builds and packs the packages, adds the documentation to `effect-raft`, and lets the links of all READMEs lead there.
+ * `pnpm packages`: builds and packs the packages, adds the documentation to `effect-raft`, and lets the links
+ * of all READMEs lead there.
  *
- * If the git remote `origin` has a web page, each package gets its address, which npm needs for provenance. The links of the READMEs lead there
- * then, because npm's website shows the READMEs, and has no other package.
+ * If the git remote `origin` has a web page, each package gets its address, which npm needs for provenance.
+ * The links of the READMEs lead there then, because npm's website shows the READMEs, and has no other
+ * package.
  *
- * The documentation has the same folders as in the repository, so that most links work as they are. A link to a file that is not packed, such as a
- * test, becomes text.
+ * The documentation has the same folders as in the repository, so that most links work as they are. A link to
+ * a file that is not packed, such as a test, becomes text.
  */
 import { execFileSync, spawnSync } from "node:child_process"
 import * as fs from "node:fs"
@@ -38,14 +40,17 @@ const documentation = execFileSync(
 const isPacked = (target: string): boolean =>
   documentation.some((file) => file === target || file.startsWith(`${target}/`))
 
-/** The repository's README has the installation, to which the guides link. The package has a README of its own. */
+/**
+ * The repository's README has the installation, to which the guides link. The package has a README of its
+ * own.
+ */
 const toPackedPath = (file: string): string => (file === "README.md" ? "OVERVIEW.md" : file)
 
 const isOfLibrary = (file: string): boolean => /^packages\/(?!cli\b)/.test(file)
 
 /**
- * Copies a file of the documentation. For the README of a package, `docsRoot` says where the root of the documentation is. Links
- * between libraries stay as they are, because those are installed side by side.
+ * Copies a file of the documentation. For the README of a package, `docsRoot` says where the root of the
+ * documentation is. Links between libraries stay as they are, because those are installed side by side.
  */
 const copy = (file: string, to: string, docsRoot?: string): void => {
   fs.mkdirSync(path.dirname(to), { recursive: true })
@@ -71,11 +76,17 @@ const quietly = (command: string): void => {
   process.exit(1)
 }
 
-/** Only relative paths work everywhere: GNU tar takes `C:` for a host. The variable keeps the `._` files of macOS out. */
+/**
+ * Only relative paths work everywhere: GNU tar takes `C:` for a host. The variable keeps the `._` files of
+ * macOS out.
+ */
 const tar = (cwd: string, ...args: ReadonlyArray<string>) =>
   execFileSync("tar", args, { cwd, env: { ...process.env, COPYFILE_DISABLE: "1" } })
 
-/** Names each file, because npm's registry refuses an archive with an entry for a directory (415, "invalid path"). */
+/**
+ * Names each file, because npm's registry refuses an archive with an entry for a directory (415, "invalid
+ * path").
+ */
 const repack = (unpacked: string, archive: string): void => {
   const files = fs
     .readdirSync(path.join(unpacked, "package"), { recursive: true, encoding: "utf8" })
@@ -134,7 +145,8 @@ const listAfterDependencies = (name: string): ReadonlyArray<string> => {
   return found === undefined ? [] : [...found.needs.flatMap(listAfterDependencies), found.archive]
 }
 
-// In this order, whatever a release has published so far can be installed. The command is last, because `init` needs the others.
+// In this order, whatever a release has published so far can be installed. The command is last, because
+// `init` needs the others.
 const names = [...packages.keys()].filter((name) => name !== "effect-raft")
 const order = new Set([...names, "effect-raft"].flatMap(listAfterDependencies))
 fs.writeFileSync(path.join(packed, "order.txt"), `${[...order].join("\n")}\n`)

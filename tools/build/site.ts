@@ -1,4 +1,7 @@
-/** Builds the pages into directories of files for a web server: the one with the stories, and the dashboard of a node. */
+/**
+ * Builds the pages into directories of files for a web server: the one with the stories, and the dashboard of
+ * a node.
+ */
 import * as fs from "node:fs"
 import { createRequire } from "node:module"
 import * as os from "node:os"
@@ -105,7 +108,10 @@ export const dashboardModule = async (): Promise<string> => {
   }
 }
 
-/** Prints the compressed sizes of the files that a browser loads. Returns whether they are within the limit together. */
+/**
+ * Prints the compressed sizes of the files that a browser loads. Returns whether they are within the limit
+ * together.
+ */
 export const checkSize = (directory: string, maxBytes: number): boolean => {
   const line = (name: string, bytes: number) =>
     `${name.padEnd(12)} ${(bytes / 1000).toFixed(1).padStart(6)} kB\n`

@@ -1,6 +1,6 @@
 /**
- * Runs Effect's own diagnostics (floating effects, missing `yield*`, host timers in the core, …) over
- * every area of the workspace: `node tools/check/effect-diagnostics.ts`. Each area has a flat tsconfig in
+ * Runs Effect's own diagnostics (floating effects, missing `yield*`, host timers in the core, …) over every
+ * area of the workspace: `node tools/check/effect-diagnostics.ts`. Each area has a flat tsconfig in
  * `diagnostics/`, since the tool follows no project references.
  */
 import { spawnSync } from "node:child_process"

@@ -1,6 +1,6 @@
 /**
- * Compiles each example in the docstrings of the packages as a file of its own. They are written below the root,
- * which depends on all packages.
+ * Compiles each example in the docstrings of the packages as a file of its own. They are written below the
+ * root, which depends on all packages.
  */
 import { spawnSync } from "node:child_process"
 import * as fs from "node:fs"
@@ -20,7 +20,8 @@ for (const file of fs.globSync("packages/*/src/**/*.ts", { cwd: root })) {
   }
 }
 
-// With references, the compiler reads the declarations that `tsc -b` has written instead of checking the sources again.
+// With references, the compiler reads the declarations that `tsc -b` has written instead of checking the
+// sources again.
 const references = fs
   .globSync("packages/!(cli)/tsconfig.json", { cwd: root })
   .map((name) => ({ path: path.join(root, name) }))

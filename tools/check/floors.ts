@@ -1,8 +1,10 @@
 /**
- * The three floors of the core and the utilities below them (see docs/ARCHITECTURE.md) as rules for the linter. A file may import
- * from its own folder, from the folders before it on its floor, and from the floors below. That also holds for imports of types.
+ * The three floors of the core and the utilities below them (see docs/ARCHITECTURE.md) as rules for the
+ * linter. A file may import from its own folder, from the folders before it on its floor, and from the floors
+ * below. That also holds for imports of types.
  *
- * Each public module belongs to a floor and obeys its rule, so none is a way upward. One that is not listed is on the top floor.
+ * Each public module belongs to a floor and obeys its rule, so none is a way upward. One that is not listed
+ * is on the top floor.
  */
 import { matchesGlob } from "node:path/posix"
 import type { OxlintOverride } from "oxlint"
@@ -52,8 +54,9 @@ const floors = [
 ]
 
 /**
- * The files that may import those of `machines/database`. The database wraps a node that has none, so only the start of a node and
- * the tools that work without a running one need to know it. Before you add a file, try to wrap it from there.
+ * The files that may import those of `machines/database`. The database wraps a node that has none, so only
+ * the start of a node and the tools that work without a running one need to know it. Before you add a file,
+ * try to wrap it from there.
  */
 const databaseImporters = [
   "internal/machines/recovery/MachineRecovery.ts",
@@ -86,7 +89,9 @@ const neverInCore = {
   ]
 }
 
-/** Forbids these imports in the files that match `glob`, and those of the database in all that are not listed. */
+/**
+ * Forbids these imports in the files that match `glob`, and those of the database in all that are not listed.
+ */
 const forbid = (glob: string, patterns: Array<{ group: Array<string> }>): Array<OxlintOverride> => {
   const listed = databaseImporters
     .map((file) => `${source}/${file}`)

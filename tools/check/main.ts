@@ -1,6 +1,6 @@
 /**
- * Everything that is checked about the source without running it: `pnpm check`. One line for each
- * check, and the output of those that failed. All of them run, whatever fails.
+ * Everything that is checked about the source without running it: `pnpm check`. One line for each check, and
+ * the output of those that failed. All of them run, whatever fails.
  */
 import { spawn } from "node:child_process"
 import * as path from "node:path"
@@ -16,7 +16,7 @@ const checks: ReadonlyArray<{ readonly name: string; readonly command: string }>
   { name: "links", command: "node tools/check/links.ts" },
   { name: "test files", command: "node tools/check/test-files.ts" },
   { name: "packages", command: "node tools/check/packages.ts" },
-  { name: "format", command: "oxfmt --check" }
+  { name: "format", command: "node tools/check/format/main.ts --check" }
 ]
 
 const root = path.resolve(import.meta.dirname, "../..")

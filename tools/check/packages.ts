@@ -1,7 +1,7 @@
 /**
- * Packs each library and lints its tarball with publint, and checks that it exports exactly the files directly in `src`,
- * and that it accepts only the tested minor release of Effect. It needs the output of `tsc -b`. The package of the command
- * has only a bundle, which `packed.e2e.test.ts` runs.
+ * Packs each library and lints its tarball with publint, and checks that it exports exactly the files
+ * directly in `src`, and that it accepts only the tested minor release of Effect. It needs the output of `tsc
+ * -b`. The package of the command has only a bundle, which `packed.e2e.test.ts` runs.
  */
 import { globSync, readFileSync } from "node:fs"
 import * as path from "node:path"
@@ -31,7 +31,10 @@ const readManifest = (directory: string) =>
 
 const isEffect = (name: string) => /^(effect(@|$)|@effect\/)/.test(name)
 
-/** Effect's packages accept any later `effect`, but load only with their own minor release. So our ranges must hold them together. */
+/**
+ * Effect's packages accept any later `effect`, but load only with their own minor release. So our ranges must
+ * hold them together.
+ */
 const dependencyProblems = (directory: string): ReadonlyArray<string> => {
   const { version } = readManifest(path.join(root, "node_modules/effect"))
   const { dependencies = {}, peerDependencies = {} } = readManifest(directory)

@@ -1,7 +1,9 @@
 /**
- * Checks that no test is lost: each test file runs in the gate or in the long run, or the list below says why it does not.
+ * Checks that no test is lost: each test file runs in the gate or in the long run, or the list below says why
+ * it does not.
  *
- * Vitest says which of its projects run a file, and `.ci/run` which steps there are. A step has the name of its project.
+ * Vitest says which of its projects run a file, and `.ci/run` which steps there are. A step has the name of
+ * its project.
  */
 import { execFileSync } from "node:child_process"
 import * as path from "node:path"

@@ -1,4 +1,7 @@
-/** Bundles the `effect-raft` command once for all process tests, which start it hundreds of times: from the sources each start takes seconds. */
+/**
+ * Bundles the `effect-raft` command once for all process tests, which start it hundreds of times: from the
+ * sources each start takes seconds.
+ */
 import { execFileSync } from "node:child_process"
 import * as fs from "node:fs"
 import * as os from "node:os"

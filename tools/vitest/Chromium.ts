@@ -1,6 +1,7 @@
 /**
- * Finds a browser for tests: `$CHROMIUM`, a Chromium or Chrome on the PATH, or the one of `@sparticuz/chromium`, which is
- * installed from npm when it is first needed. It brings its own libraries, so it needs neither root nor a package manager.
+ * Finds a browser for tests: `$CHROMIUM`, a Chromium or Chrome on the PATH, or the one of
+ * `@sparticuz/chromium`, which is installed from npm when it is first needed. It brings its own libraries, so
+ * it needs neither root nor a package manager.
  */
 import { execFileSync } from "node:child_process"
 import * as fs from "node:fs"
@@ -14,8 +15,8 @@ export interface Chromium {
 }
 
 /**
- * How long a test waits for a page. It only ends what hangs, and is shorter than the timeout of the test, so that the error says
- * what was missing.
+ * How long a test waits for a page. It only ends what hangs, and is shorter than the timeout of the test, so
+ * that the error says what was missing.
  */
 export const timeoutMillis = 120_000
 
@@ -49,7 +50,10 @@ export const find = (): Chromium => {
   }
 }
 
-/** The package unpacks its files into the temporary directory, and its libraries only where it believes to run on Lambda. */
+/**
+ * The package unpacks its files into the temporary directory, and its libraries only where it believes to run
+ * on Lambda.
+ */
 const install = (): void => {
   process.stdout.write(`Installing @sparticuz/chromium ${version} into ${installed}\n`)
   const partial = `${installed}.${process.pid}`

@@ -1,6 +1,7 @@
 /**
- * Shows the progress of `pnpm test` in plain lines, which also work in a pipe, and ends by naming the files that are too slow for
- * its short form. Slow files don't fail the run, because their times depend on the machine.
+ * Shows the progress of `pnpm test` in plain lines, which also work in a pipe, and ends by naming the files
+ * that are too slow for its short form. Slow files don't fail the run, because their times depend on the
+ * machine.
  */
 import type { Reporter, TestModule } from "vitest/node"
 
@@ -29,7 +30,10 @@ export const makeProgressReporter = (options: { readonly listsSlowFiles: boolean
   }
 }
 
-/** Import time doesn't count: the files of a worker share their modules, so the first file would pay for the others. */
+/**
+ * Import time doesn't count: the files of a worker share their modules, so the first file would pay for the
+ * others.
+ */
 const describeSlowFiles = (modules: ReadonlyArray<TestModule>): string => {
   const slow = modules
     .map((module) => ({ path: module.relativeModuleId, millis: module.diagnostic().duration }))

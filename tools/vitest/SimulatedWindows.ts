@@ -1,6 +1,6 @@
 /**
- * Load this first, on Linux, to get the known refusals of Windows. It is no substitute for a run there: paths and the
- * operations of SQLite itself stay as they are, and only the open files of this process count.
+ * Load this first, on Linux, to get the known refusals of Windows. It is no substitute for a run there: paths
+ * and the operations of SQLite itself stay as they are, and only the open files of this process count.
  */
 import { ChildProcess } from "node:child_process"
 import Fs from "node:fs"
@@ -40,7 +40,8 @@ const listOpen = (path: string) =>
     try {
       const file = Fs.readlinkSync(`/proc/self/fd/${descriptor}`)
       if (file !== path && !file.startsWith(`${path}/`)) return []
-      // On Windows, Node opens files with FILE_SHARE_DELETE, and SQLite without. Here only SQLite sets O_NOFOLLOW.
+      // On Windows, Node opens files with FILE_SHARE_DELETE, and SQLite without. Here only SQLite sets
+      // O_NOFOLLOW.
       return { file, isDeletable: !hasFlag(Number(descriptor), Fs.constants.O_NOFOLLOW) }
     } catch (error) {
       // The descriptor was closed meanwhile.
@@ -52,7 +53,9 @@ const listOpen = (path: string) =>
 const resolve = (path: Fs.PathLike): string =>
   path instanceof URL ? fileURLToPath(path) : Path.resolve(String(path))
 
-/** A rename replaces no open file, moves no directory that has one, and moves no file that SQLite has open. */
+/**
+ * A rename replaces no open file, moves no directory that has one, and moves no file that SQLite has open.
+ */
 const checkRename = (from: Fs.PathLike, to: Fs.PathLike) => {
   const source = resolve(from)
   const isHeld = listOpen(source).some(({ file, isDeletable }) => file !== source || !isDeletable)
@@ -75,7 +78,8 @@ before(Fs, ["unlink", "unlinkSync", "rm", "rmSync"], checkRemove)
 before(Fs.promises, ["unlink", "rm"], checkRemove)
 syncBuiltinESMExports()
 
-// Effect falls back to this method, since there is no `taskkill` here. That terminates a process whatever the signal is, with the code 1.
+// Effect falls back to this method, since there is no `taskkill` here. That terminates a process whatever the
+// signal is, with the code 1.
 ChildProcess.prototype.kill = function (this: ChildProcess) {
   if (this.exitCode !== null || this.signalCode !== null) return false
   const emit = this.emit.bind(this)

@@ -1,4 +1,6 @@
-/** Simulates Windows only while the tests of a file run: Vitest needs the real platform to find the next file. */
+/**
+ * Simulates Windows only while the tests of a file run: Vitest needs the real platform to find the next file.
+ */
 import { beforeAll } from "vitest"
 
 beforeAll(async () => {

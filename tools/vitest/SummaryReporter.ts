@@ -1,6 +1,7 @@
 /**
- * Writes a summary of the run to a file, for `.ci/run` to print last: the line "N passed, N failed", and then each failure with
- * the beginning of its error. The log of a whole run is so long that often only its end is kept.
+ * Writes a summary of the run to a file, for `.ci/run` to print last: the line "N passed, N failed", and then
+ * each failure with the beginning of its error. The log of a whole run is so long that often only its end is
+ * kept.
  *
  * A file that could not be loaded, a failed hook and an error outside any test count as failures too.
  */

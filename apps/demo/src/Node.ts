@@ -20,5 +20,8 @@ export const layer = (nodeId: Id, members: Record<Id, string>) =>
 export const tcpAndFiles = (listen: string, directory: string) =>
   Layer.merge(TcpTransport.layer({ listen }), FileStorage.layer({ directory }))
 
-/** The same two services in memory. Nodes that share this layer can reach each other, and each has its own log. */
+/**
+ * The same two services in memory. Nodes that share this layer can reach each other, and each has its own
+ * log.
+ */
 export const memory = Layer.merge(RaftTransport.layerMemory, RaftStorage.layerMemory)

@@ -1,4 +1,7 @@
-/** The story: a cluster loses its leader without losing a write. This file knows nothing about sockets, files or processes. */
+/**
+ * The story: a cluster loses its leader without losing a write. This file knows nothing about sockets, files
+ * or processes.
+ */
 import { Kv } from "@effect-raft/kv/Kv"
 import { Bytes, Clock, Console, Data, Effect, Option, Schedule } from "effect"
 import { Cluster, type RunningNode } from "./Cluster.ts"
@@ -41,7 +44,9 @@ const start = Effect.fnUntraced(function* (id: RunningNode["id"]) {
   return node
 })
 
-/** Waits for a leader in the highest term. A leader of an earlier term has not yet heard that it was replaced. */
+/**
+ * Waits for a leader in the highest term. A leader of an earlier term has not yet heard that it was replaced.
+ */
 const awaitLeader = Effect.fnUntraced(
   function* (nodes: ReadonlyArray<RunningNode>) {
     const statuses = yield* Effect.forEach(nodes, (node) => node.status)

@@ -13,7 +13,10 @@ const StatusLine = Schema.fromJsonString(
   Schema.Struct({ clientAddress: Schema.String, role: Schema.String, term: Schema.Int })
 )
 
-/** The same `Kv` service as inside a node, as a remote client. It follows a redirect to the leader only to write. */
+/**
+ * The same `Kv` service as inside a node, as a remote client. It follows a redirect to the leader only to
+ * write.
+ */
 const remoteKv = (address: string) =>
   Kv.layer.pipe(
     Layer.provide(KvMachine.layerClient({ endpoints: [address], queryAt: "any", ...clientTimeouts })),
@@ -23,8 +26,8 @@ const remoteKv = (address: string) =>
 const clientTimeouts = { timeout: "1 minute", connectTimeout: "30 seconds" } as const
 
 /**
- * Finds three free ports. They are below the ephemeral range, so no outgoing connection takes the port of a killed node.
- * They depend on the process id, so two demos that start together choose different ones.
+ * Finds three free ports. They are below the ephemeral range, so no outgoing connection takes the port of a
+ * killed node. They depend on the process id, so two demos that start together choose different ones.
  */
 const findAddresses = Effect.firstSuccessOf(
   Array.makeBy(20, (attempt) => {

@@ -1,4 +1,6 @@
-/** The real program, as `pnpm demo` runs it: its output, its exit codes, and that it leaves nothing behind. */
+/**
+ * The real program, as `pnpm demo` runs it: its output, its exit codes, and that it leaves nothing behind.
+ */
 import { readdirSync } from "node:fs"
 import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
 import { expect } from "@effect/vitest"

@@ -1,6 +1,6 @@
 /**
- * What the page shows, as the fragment of its address, so that a copied link opens the same run at the same moment:
- * `#two-leaders?at=1200`, or `#try?run=…` for a simulated cluster.
+ * What the page shows, as the fragment of its address, so that a copied link opens the same run at the same
+ * moment: `#two-leaders?at=1200`, or `#try?run=…` for a simulated cluster.
  */
 import type { Recording } from "./recording/Recording.ts"
 import * as SimulatedRun from "./recording/SimulatedRun.ts"
@@ -27,8 +27,8 @@ export interface RunAddress {
 }
 
 /**
- * Tells two runs apart: another version of effect-raft makes another run of the same seed and the same acts. The last millisecond does not count,
- * because the time in a link is rounded.
+ * Tells two runs apart: another version of effect-raft makes another run of the same seed and the same acts.
+ * The last millisecond does not count, because the time in a link is rounded.
  */
 export const checkOf = ({ flights }: Recording, atMillis: number): string => {
   const endMillis = Math.round(atMillis) - 1

@@ -1,6 +1,6 @@
 /**
- * The stories are scripts: text, and commands for a cluster. A reader can change a story from any moment. The changed story
- * has the commands until that moment, and then the reader's.
+ * The stories are scripts: text, and commands for a cluster. A reader can change a story from any moment. The
+ * changed story has the commands until that moment, and then the reader's.
  */
 import * as ScriptRecording from "./recording/ScriptRecording.ts"
 import type { Act } from "./recording/SimulatedRun.ts"
@@ -11,7 +11,9 @@ export interface Story {
   readonly text: string
 }
 
-/** What a reader can do to a node. In a story no time passes by itself, so a node times out only on request. */
+/**
+ * What a reader can do to a node. In a story no time passes by itself, so a node times out only on request.
+ */
 export type Deed =
   | Act
   | { readonly _tag: "TimeOut"; readonly node: string }

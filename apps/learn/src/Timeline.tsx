@@ -36,7 +36,9 @@ const frame = computed(() => ({
   toMillis: fromMillis.value + spanMillis.value
 }))
 
-/** To the next or previous step of a script; a simulation has no steps, but its messages take about as long. */
+/**
+ * To the next or previous step of a script; a simulation has no steps, but its messages take about as long.
+ */
 const step = (direction: 1 | -1): void => {
   state.pause()
   const now = state.atMillis.value / stepMillis

@@ -1,6 +1,6 @@
 /**
- * What the page shows, as signals, and what a reader can do: open something, let time pass, and change what happens from
- * any moment.
+ * What the page shows, as signals, and what a reader can do: open something, let time pass, and change what
+ * happens from any moment.
  */
 import * as Recording from "./recording/Recording.ts"
 import { restOf, type Section } from "./recording/ScriptRecording.ts"
@@ -43,7 +43,10 @@ const keep = <Item>(last: ReadonlyArray<Item>, next: ReadonlyArray<Item>): Reado
   last.length === next.length && last.every((item, at) => item === next[at]) ? last : next
 
 let lastPicture = Recording.at(emptyRecording, 0)
-/** Each part is the same object until something happens to it, so that between two events a frame draws only what moves. */
+/**
+ * Each part is the same object until something happens to it, so that between two events a frame draws only
+ * what moves.
+ */
 export const picture = computed(() => {
   const { apart, ...next } = Recording.at(recording.value, atMillis.value)
   const nodes = keep(lastPicture.nodes, next.nodes)
@@ -57,8 +60,8 @@ export const flights = computed(() => picture.value.flights)
 export const apart = computed(() => picture.value.apart)
 
 /**
- * A copy of `source` that is updated only in every sixth frame while the page plays.
- * Parts with different values of `turn` are then not drawn in the same frame, which would take too long.
+ * A copy of `source` that is updated only in every sixth frame while the page plays. Parts with different
+ * values of `turn` are then not drawn in the same frame, which would take too long.
  */
 export const inTurn = <Value>(source: ReadonlySignal<Value>, turn: number): ReadonlySignal<Value> => {
   const shown = signal(source.peek())
@@ -128,7 +131,10 @@ const firstMillis = (): number => {
   return first === undefined ? 0 : restOf(first)
 }
 
-/** Opens what the address of the page names. If that is impossible, the page says so and shows the first story. */
+/**
+ * Opens what the address of the page names. If that is impossible, the page says so and shows the first
+ * story.
+ */
 export const openLink = (fragment: string): void => {
   const address = Address.parse(fragment)
   if (address !== undefined && canOpen(address)) return
@@ -252,7 +258,10 @@ const leave = (): void => {
   history.pushState(null, "", location.hash)
 }
 
-/** Opens something and writes it into the address of the page, so that the links to the stories lead away from it. */
+/**
+ * Opens something and writes it into the address of the page, so that the links to the stories lead away from
+ * it.
+ */
 const show = (next: Address.Address): void => {
   history.replaceState(null, "", Address.format(next))
   open(next)

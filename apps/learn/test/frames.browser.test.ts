@@ -1,4 +1,7 @@
-/** How much the page does for a frame: prints how many it draws in a second, and how long the browser works for them. */
+/**
+ * How much the page does for a frame: prints how many it draws in a second, and how long the browser works
+ * for them.
+ */
 import { it } from "../../../tests/support/Browser.ts"
 import { assert, describe } from "vitest"
 import { stateOf } from "./browser/stateOf.ts"
@@ -20,7 +23,10 @@ const tasks = ["ThreadControllerImpl::RunTask"]
 /** What the page's own code does, without the style, layout and painting that follow from it. */
 const scripts = ["FunctionCall", "RunMicrotasks", "MinorGC", "MajorGC"]
 
-/** For how many milliseconds the thread of the page was busy with these events for each frame, in ascending order. */
+/**
+ * For how many milliseconds the thread of the page was busy with these events for each frame, in ascending
+ * order.
+ */
 const workOf = (traceEvents: ReadonlyArray<TraceEvent>, names: ReadonlyArray<string>) => {
   const begins = traceEvents.filter(({ name, ph }) => name === "AnimationFrame" && ph === "b")
   const work = begins.map(() => 0)

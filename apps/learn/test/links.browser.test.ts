@@ -25,7 +25,10 @@ const digestInNode = (link: string): string => {
   return digestOf(JSON.stringify(run.recording))
 }
 
-/** Ends when the page has opened its new address. A navigation ends earlier, because the browser sends the event in a later task. */
+/**
+ * Ends when the page has opened its new address. A navigation ends earlier, because the browser sends the
+ * event in a later task.
+ */
 const navigate = async (page: Page, go: () => Promise<unknown>): Promise<void> => {
   const change = await page.evaluateHandle(() => ({
     seen: new Promise<void>((resolve) => addEventListener("hashchange", () => resolve(), { once: true }))

@@ -1,6 +1,6 @@
 /**
- * The page on a desktop and on a phone, in both themes: it is accessible and fits the screen. Pictures for the
- * eye are written to `apps/learn/screenshots`.
+ * The page on a desktop and on a phone, in both themes: it is accessible and fits the screen. Pictures for
+ * the eye are written to `apps/learn/screenshots`.
  */
 import * as path from "node:path"
 import { checkAccess, it, looks, phone } from "../../../tests/support/Browser.ts"
@@ -25,7 +25,8 @@ describe.for(looks)("at $width pixels, $colorScheme", ({ width, ...look }) => {
     await page.screenshot({ path: path.join(screenshots, `${name}-${width}-${look.colorScheme}.png`) })
     const height = await page.evaluate(() => document.documentElement.scrollHeight)
     if (address.startsWith("#")) assert.strictEqual(height, look.viewport.height, "the page scrolls")
-    // The contrast of thousands of coloured tokens takes seconds to check, and all listings have the same colours.
+    // The contrast of thousands of coloured tokens takes seconds to check, and all listings have the same
+    // colours.
     await page.evaluate(() => {
       for (const listing of Array.from(document.querySelectorAll("pre")).slice(3)) listing.remove()
     })

@@ -1,4 +1,6 @@
-/** The stories can be played, and changed from any moment. The address of the page carries what a reader did. */
+/**
+ * The stories can be played, and changed from any moment. The address of the page carries what a reader did.
+ */
 import * as Recording from "../src/recording/Recording.ts"
 import { restOf, stepMillis } from "../src/recording/ScriptRecording.ts"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"

@@ -1,4 +1,6 @@
-/** The release that runs in production, as `git show` prints it. Only the test of the next release imports it. */
+/**
+ * The release that runs in production, as `git show` prints it. Only the test of the next release imports it.
+ */
 import { Schema } from "effect"
 import { SqlMachine } from "@effect-raft/sqlite"
 

@@ -11,7 +11,9 @@ export class Flags extends StateMachine.Service<Flags>()("app/Flags", {
   state: Schema.Record(Schema.String, Flag),
   initial: {},
   commands: {
-    /** Returns the new revision. With `ifRevision`, the flag must still have that one; 0 if it must not exist. */
+    /**
+     * Returns the new revision. With `ifRevision`, the flag must still have that one; 0 if it must not exist.
+     */
     Set: {
       payload: { key: Schema.String, value: Schema.Json, ifRevision: Schema.optionalKey(Schema.Int) },
       success: Schema.Int,

@@ -11,7 +11,10 @@ import { Shop } from "./Shop.ts"
 const toGuest = (token: string) => hash("sha256", token, "base64url")
 const readGuest = ({ cookies: { session } }: HttpServerRequest) => (session ? toGuest(session) : null)
 
-/** Anyone can invent a token, and each caller gets limits of its own. So a token without a session is anonymous. */
+/**
+ * Anyone can invent a token, and each caller gets limits of its own. So a token without a session is
+ * anonymous.
+ */
 export const caller = Effect.fnUntraced(function* (request: HttpServerRequest) {
   const guest = readGuest(request)
   const hasSession = guest !== null && (yield* Shop.use((shop) => shop.HasSession({ guest })))

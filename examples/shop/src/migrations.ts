@@ -1,6 +1,6 @@
 /**
- * Once a cluster has data, only append to this list.
- * Without AUTOINCREMENT, SQLite reuses the ids of deleted rows, which jobs and backups still refer to.
+ * Once a cluster has data, only append to this list. Without AUTOINCREMENT, SQLite reuses the ids of deleted
+ * rows, which jobs and backups still refer to.
  */
 export const migrations = [
   `CREATE TABLE sessions (guest TEXT PRIMARY KEY) STRICT;

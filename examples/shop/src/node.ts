@@ -1,4 +1,6 @@
-/** One node of a cluster. `npm run cluster` starts three, and gives each its options as JSON in RAFT_OPTIONS. */
+/**
+ * One node of a cluster. `npm run cluster` starts three, and gives each its options as JSON in RAFT_OPTIONS.
+ */
 import * as Archive from "@effect-raft/archive/Archive"
 import * as NodeLog from "@effect-raft/node/NodeLog"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -13,8 +15,8 @@ const options = NodeRaft.optionsFromEnv({
   http: "127.0.0.1:7101",
   // A node that has lost its directory becomes a voter again by itself.
   autopilot: true,
-  // A command may take half of the election timeout. A leader that crashes is replaced sooner, because its connections close.
-  // A call must outlast an election.
+  // A command may take half of the election timeout. A leader that crashes is replaced sooner, because its
+  // connections close. A call must outlast an election.
   config: { electionTimeout: "2 seconds", requestTimeout: "6 seconds" }
 })
 
@@ -35,5 +37,6 @@ const node = NodeRaft.layerConfig(
   Config.map(Config.all({ options, archive }), ({ archive, options }) => ({ ...options, archive }))
 )
 
-// `NodeLog` writes lines of logfmt to standard error. A `Logger` that you provide to the layers takes its place.
+// `NodeLog` writes lines of logfmt to standard error. A `Logger` that you provide to the layers takes its
+// place.
 NodeRaft.launch(Layer.provideMerge(App, node)).pipe(NodeLog.provide, NodeRuntime.runMain)

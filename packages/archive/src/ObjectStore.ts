@@ -13,11 +13,11 @@ import * as StoreUrl from "./internal/stores/StoreUrl.ts"
 
 export {
   /**
-   * A call to a store failed. `reason` is `NotFound` if no object has the key, `Misconfigured` if the URL, the key or
-   * the credentials are wrong, and otherwise `Unavailable`: a later call may succeed.
+   * A call to a store failed. `reason` is `NotFound` if no object has the key, `Misconfigured` if the URL,
+   * the key or the credentials are wrong, and otherwise `Unavailable`: a later call may succeed.
    *
-   * @category errors
    * @since 0.1.0
+   * @category errors
    */
   ObjectStoreError
 }
@@ -26,16 +26,16 @@ export type {
   /**
    * An object in a listing.
    *
-   * @category models
    * @since 0.1.0
+   * @category models
    */
   ObjectInfo,
   /**
    * The operations of a store. A key consists of names joined by `/`; no name is empty or begins with a dot.
    * A `put` or `delete` that fails may have taken effect, and may be repeated.
    *
-   * @category models
    * @since 0.1.0
+   * @category models
    */
   Service
 }
@@ -43,8 +43,8 @@ export type {
 /**
  * The store of an archive.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class ObjectStore extends Context.Service<ObjectStore, Service>()(
   "@effect-raft/archive/ObjectStore"
@@ -53,8 +53,8 @@ export class ObjectStore extends Context.Service<ObjectStore, Service>()(
 /**
  * An empty store in memory, for tests.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValidation(MemoryStore.make()))
 
@@ -77,8 +77,8 @@ export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValid
  * }).pipe(Effect.scoped)
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const open = (url: string): Effect.Effect<Service, ObjectStoreError, Scope.Scope> =>
   Effect.map(StoreUrl.open(url), withKeyValidation)

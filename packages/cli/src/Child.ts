@@ -1,5 +1,6 @@
 /**
- * Runs a command as a child process that shares this one's terminal, receives its signals, and determines its exit code.
+ * Runs a command as a child process that shares this one's terminal, receives its signals, and determines its
+ * exit code.
  */
 import * as NodeOs from "node:os"
 import * as Deferred from "effect/Deferred"
@@ -28,13 +29,16 @@ const codeOf = (status: ExitStatus): number => {
 /**
  * Runs the command, and returns its exit code. If interrupted, it stops the command and waits for it to exit.
  *
- * Without a terminal, the command gets its own process group, so that signals also reach its children. In a terminal it stays in this process's group, because no other group may read from the terminal, and signals reach only the command itself.
+ * Without a terminal, the command gets its own process group, so that signals also reach its children. In a
+ * terminal it stays in this process's group, because no other group may read from the terminal, and signals
+ * reach only the command itself.
  */
 export const run = Effect.fnUntraced(function* ({ command, env, graceMillis }: Options) {
   const [program = "", ...args] = command
   const hasTerminal = [process.stdin, process.stdout, process.stderr].some(({ isTTY }) => isTTY)
   const receiver = Deferred.makeUnsafe<number>()
-  // A terminal sends SIGINT and SIGTSTP to both. It sends SIGQUIT to both too, so the command gets that twice.
+  // A terminal sends SIGINT and SIGTSTP to both. It sends SIGQUIT to both too, so the command gets that
+  // twice.
   yield* forward(hasTerminal ? alwaysForwarded : [...alwaysForwarded, "SIGINT", "SIGTSTP"], receiver)
   const child = yield* ChildProcess.make(program, args, {
     stdin: "inherit",
@@ -62,11 +66,15 @@ export const run = Effect.fnUntraced(function* ({ command, env, graceMillis }: O
 }, Effect.scoped)
 
 /**
- * Without a listener, SIGQUIT would kill only this process, and SIGTSTP would suspend it: the lease would expire while the command keeps running. So the listeners are installed before the command starts.
+ * Without a listener, SIGQUIT would kill only this process, and SIGTSTP would suspend it: the lease would
+ * expire while the command keeps running. So the listeners are installed before the command starts.
  */
 const alwaysForwarded = ["SIGTERM", "SIGQUIT", ...Signals.free] as const
 
-/** Forwards this process's signals to another process, or to a process group (a negative id), as soon as its id is known. */
+/**
+ * Forwards this process's signals to another process, or to a process group (a negative id), as soon as its
+ * id is known.
+ */
 const forward = (signals: ReadonlyArray<NodeJS.Signals>, receiver: Deferred.Deferred<number>) =>
   Signals.on(signals, (signal) =>
     // It may have ended just now.
@@ -76,7 +84,9 @@ const forward = (signals: ReadonlyArray<NodeJS.Signals>, receiver: Deferred.Defe
   )
 
 /**
- * Runs an effect that spends part of its time running a command. A signal interrupts the effect only while no command is running; otherwise the command receives the signal too, and decides what to do. `ended` waits until no command is running, and returns the exit code if the command exited on its own.
+ * Runs an effect that spends part of its time running a command. A signal interrupts the effect only while no
+ * command is running; otherwise the command receives the signal too, and decides what to do. `ended` waits
+ * until no command is running, and returns the exit code if the command exited on its own.
  */
 export const leaveSignalsTo = <E, R>(
   ended: Effect.Effect<number | undefined>,

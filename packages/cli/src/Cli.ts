@@ -76,8 +76,8 @@ const refuseChanged = (args: ReadonlyArray<string>): Effect.Effect<void, Command
 }
 
 /**
- * The commands, in the order that `--help` lists them. A module is loaded when its command is called, so that a node's process does not
- * keep the simulator and the clients in memory.
+ * The commands, in the order that `--help` lists them. A module is loaded when its command is called, so that
+ * a node's process does not keep the simulator and the clients in memory.
  */
 const loaders = {
   init: async () => (await import("./commands/Init.ts")).init,

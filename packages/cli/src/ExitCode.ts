@@ -1,5 +1,6 @@
 /**
- * The exit codes of the `effect-raft` command. Errors for the user are {@link CommandFailed}, with a message and an exit code.
+ * The exit codes of the `effect-raft` command. Errors for the user are {@link CommandFailed}, with a message
+ * and an exit code.
  */
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Cause from "effect/Cause"
@@ -34,7 +35,9 @@ export const ofLock = {
 } as const
 /** Interrupted by Ctrl-C before it finished. */
 const interrupted = 130
-/** The reader of standard output has exited (`| head`). This is the exit code of a process killed by SIGPIPE. */
+/**
+ * The reader of standard output has exited (`| head`). This is the exit code of a process killed by SIGPIPE.
+ */
 export const readerGone = 141
 
 /** An error for the user, printed without a stack trace. */

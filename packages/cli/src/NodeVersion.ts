@@ -6,7 +6,8 @@
 const oldest = { major: 22, minor: 19 }
 
 /**
- * Why the binary cannot run on these versions (`process.versions`); `undefined` if it can. Bun and Deno also report a Node version, but the binary is tested on Node only: docs/compatibility.md, "Versions of Node".
+ * Why the binary cannot run on these versions (`process.versions`); `undefined` if it can. Bun and Deno also
+ * report a Node version, but the binary is tested on Node only: docs/compatibility.md, "Versions of Node".
  */
 export const check = (
   versions: Readonly<Partial<Record<"node" | "bun" | "deno", string>>>

@@ -26,7 +26,8 @@ const teardown: Runtime.Teardown = (exit, onExit) => {
   const end = () => {
     process.once("exit", NameLookups.abandon)
     onExit(StandardOutput.failure() ?? ExitCode.codeOf(exit))
-    // After a success, `onExit` waits for the event loop, which `fetch` keeps alive for 10 s while it connects to a machine that is off.
+    // After a success, `onExit` waits for the event loop, which `fetch` keeps alive for 10 s while it
+    // connects to a machine that is off.
     process.stderr.write("", () => process.exit())
   }
   // A signal does not wait for a slow reader.

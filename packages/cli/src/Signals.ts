@@ -1,13 +1,19 @@
 /**
- * Signal handling. By default in Node, SIGUSR1 opens a debugger that every local user can reach, and the others kill the process without running its finalizers: a leader would not hand over, and `lock` would leave its command running.
+ * Signal handling. By default in Node, SIGUSR1 opens a debugger that every local user can reach, and the
+ * others kill the process without running its finalizers: a leader would not hand over, and `lock` would
+ * leave its command running.
  *
- * SIGINT and SIGTERM belong to `NodeRuntime.runMain`. SIGQUIT still ends a process whose event loop is blocked.
+ * SIGINT and SIGTERM belong to `NodeRuntime.runMain`. SIGQUIT still ends a process whose event loop is
+ * blocked.
  */
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import type * as Scope from "effect/Scope"
 
-/** The other signals that terminate a process without indicating a fault in it. SIGPROF belongs to V8's profiler. */
+/**
+ * The other signals that terminate a process without indicating a fault in it. SIGPROF belongs to V8's
+ * profiler.
+ */
 const terminating = [
   "SIGHUP",
   "SIGUSR2",
@@ -22,9 +28,13 @@ const terminating = [
 /** The signals that a command can handle with {@link on}. */
 export const free: ReadonlyArray<NodeJS.Signals> = ["SIGUSR1", ...terminating]
 
-/** From now on, free signals act as SIGTERM unless something else listens for them. `main.ts` has already disabled SIGUSR1. */
+/**
+ * From now on, free signals act as SIGTERM unless something else listens for them. `main.ts` has already
+ * disabled SIGUSR1.
+ */
 export const setDefaults = (command: string | undefined): void => {
-  // A reload must not stop a node whose modules are still loading. It has read no certificates yet, so nothing is missed.
+  // A reload must not stop a node whose modules are still loading. It has read no certificates yet, so
+  // nothing is missed.
   if (command === "serve") process.on("SIGHUP", () => undefined)
   for (const signal of terminating) {
     process.on(signal, () => {

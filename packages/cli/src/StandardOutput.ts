@@ -1,7 +1,9 @@
 /**
- * Makes sure that all of standard output is written, or that the exit code and a line on standard error report the failure.
+ * Makes sure that all of standard output is written, or that the exit code and a line on standard error
+ * report the failure.
  *
- * Node does not guarantee this: `console.log` ignores errors, and a write to a file succeeds even if only part of it fits on the disk.
+ * Node does not guarantee this: `console.log` ignores errors, and a write to a file succeeds even if only
+ * part of it fits on the disk.
  */
 import * as NodeFs from "node:fs"
 import * as NodeNet from "node:net"
@@ -53,7 +55,8 @@ export const optional = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effec
   })
 
 /**
- * Prints a line, and waits while the reader is behind. Use it for unbounded output: `Console.log` buffers in memory whatever the pipe does not accept.
+ * Prints a line, and waits while the reader is behind. Use it for unbounded output: `Console.log` buffers in
+ * memory whatever the pipe does not accept.
  */
 export const printLine = (line: string): Effect.Effect<void> => Effect.andThen(Console.log(line), drained)
 

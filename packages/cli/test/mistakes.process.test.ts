@@ -1,5 +1,6 @@
 /**
- * Mistakes of users and invalid input from the network: each gets a message that names the problem, and does no harm.
+ * Mistakes of users and invalid input from the network: each gets a message that names the problem, and does
+ * no harm.
  */
 import * as NodeCrypto from "node:crypto"
 import * as NodeFs from "node:fs"

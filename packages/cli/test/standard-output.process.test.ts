@@ -11,7 +11,10 @@ import * as Http from "../../../tests/support/Http.ts"
 import * as InProcess from "../../../tests/support/InProcess.ts"
 import * as Serving from "../../../tests/support/Serving.ts"
 
-/** Only Linux has a device that is always full. Elsewhere the output is open only for reading, so each write fails too. */
+/**
+ * Only Linux has a device that is always full. Elsewhere the output is open only for reading, so each write
+ * fails too.
+ */
 const [redirect, errorCode] =
   process.platform === "linux" ? ["> /dev/full", "ENOSPC"] : ["1< /dev/null", "EBADF"]
 const onFullDisk = { shell: `exec "$@" ${redirect}` }
@@ -75,7 +78,8 @@ describe("a command whose reader has stopped reading", () => {
       yield* InProcess.serve(place!)
       for (let at = 0; at < 15; at++) yield* Http.put(place!.url, `k/${at}`, "v".repeat(valueBytes))
       const env = { REPORT: NodePath.join(yield* Command.temporaryDirectory, "report") }
-      // The reader begins to read two seconds after the first byte. The watch ends with a write to its closed pipe.
+      // The reader begins to read two seconds after the first byte. The watch ends with a write to its closed
+      // pipe.
       const shell = '"$@" | { dd bs=1 count=1 2> /dev/null; sleep 2; head -n 15; } | wc -l'
       for (const command of [["get"], ["watch", "--after", "0"]]) {
         const running = yield* Command.start([...command, "--prefix", "k/", "-e", place!.url], "", {

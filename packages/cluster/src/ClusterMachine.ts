@@ -18,7 +18,8 @@ import * as Workflows from "./internal/workflows/WorkflowCommands.ts"
 const Strings = Schema.Array(Schema.String)
 
 /**
- * The positions of messages. They are sent as deltas, which usually take a byte each: a runner lists all messages that it has read but not answered, and a query is limited to 1 MiB.
+ * The positions of messages. They are sent as deltas, which usually take a byte each: a runner lists all
+ * messages that it has read but not answered, and a query is limited to 1 MiB.
  */
 const Positions = Schema.Array(Schema.Int).pipe(
   Schema.decodeTo(
@@ -41,10 +42,11 @@ const done = (state: ClusterState) => ({ state })
 const reply = <A>(state: ClusterState, success: A) => ({ state, success })
 
 /**
- * The state machine with everything that Effect's cluster and persisted queues store. `NodeRaft.layer` runs it on a node.
+ * The state machine with everything that Effect's cluster and persisted queues store. `NodeRaft.layer` runs
+ * it on a node.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class ClusterMachine extends StateMachine.Service<ClusterMachine>()("effect-raft/Cluster", {
   state: ClusterSnapshot.structure,

@@ -1,6 +1,7 @@
 /**
- * Runs Effect's entities, singletons, cron jobs and durable workflows on Node.js, without a database. One layer gives a
- * process its runner and the workflow engine, which keep their messages in a {@link ClusterMachine}.
+ * Runs Effect's entities, singletons, cron jobs and durable workflows on Node.js, without a database. One
+ * layer gives a process its runner and the workflow engine, which keep their messages in a
+ * {@link ClusterMachine}.
  *
  * @since 0.1.0
  */
@@ -35,23 +36,27 @@ import * as RaftMessageStorage from "./internal/storage/RaftMessageStorage.ts"
 /**
  * What a process does in Effect's cluster.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options extends RaftClusterStorage.Options {
   /**
-   * The address at which the other runners reach this one, such as "10.0.0.1:7301". Each process needs its own. These
-   * connections are Effect's: they are neither encrypted nor authenticated. With `false`, the process only sends requests.
+   * The address at which the other runners reach this one, such as "10.0.0.1:7301". Each process needs its
+   * own. These connections are Effect's: they are neither encrypted nor authenticated. With `false`, the
+   * process only sends requests.
    */
   readonly runner: string | false
   /**
-   * Effect's other settings, such as `shardLockExpiration` and `runnerListenAddress`. `entityTerminationTimeout`, the time
-   * that running steps and requests get when their runner stops or their shard moves, is 2 seconds by default.
+   * Effect's other settings, such as `shardLockExpiration` and `runnerListenAddress`.
+   * `entityTerminationTimeout`, the time that running steps and requests get when their runner stops or their
+   * shard moves, is 2 seconds by default.
    */
   readonly sharding?: Partial<Omit<ShardingConfig.ShardingConfig["Service"], "runnerAddress">> | undefined
   /**
-   * Whether this process keeps a connection to each runner, and releases a runner's shards immediately when that connection breaks and reconnecting is refused. A firewall or proxy that rejects connections looks the same, and then work runs twice until
-   * the runner's next lock renewal. Default: false, so a dead runner's work waits for `shardLockExpiration`.
+   * Whether this process keeps a connection to each runner, and releases a runner's shards immediately when
+   * that connection breaks and reconnecting is refused. A firewall or proxy that rejects connections looks
+   * the same, and then work runs twice until the runner's next lock renewal. Default: false, so a dead
+   * runner's work waits for `shardLockExpiration`.
    */
   readonly fastFailover?: boolean | undefined
 }
@@ -76,16 +81,18 @@ const schema = OptionSchema.struct<Options>()({
 /**
  * What entities, singletons and workflows need.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Services = Sharding | WorkflowEngine | MessageStorage
 
 /**
- * Makes this process a runner, or with `runner: false` a client of the runners. Provide the {@link ClusterMachine} from a node
- * (`NodeRaft.layer`) or from a client (`NodeRaft.layerClient`). On a node with `http`, it adds the workflow routes and metrics.
+ * Makes this process a runner, or with `runner: false` a client of the runners. Provide the
+ * {@link ClusterMachine} from a node (`NodeRaft.layer`) or from a client (`NodeRaft.layerClient`). On a node
+ * with `http`, it adds the workflow routes and metrics.
  *
- * It fails with `InvalidOptions` if an option is invalid or the port is in use, and with `ConfigError` if one of Effect's settings in the environment is invalid.
+ * It fails with `InvalidOptions` if an option is invalid or the port is in use, and with `ConfigError` if one
+ * of Effect's settings in the environment is invalid.
  *
  * **Example**
  *
@@ -104,8 +111,8 @@ export type Services = Sharding | WorkflowEngine | MessageStorage
  * NodeRuntime.runMain(NodeRaft.launch(app))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (
   options: Options
@@ -118,8 +125,9 @@ export const layer = (
   )
 
 /**
- * A runner for tests, which needs no port. Use it as part of `app` in `RaftTest.make`, or on `StateMachine.layerMemory`. The runners of
- * a test cluster share 12 shards and talk in memory, even across a partition. A killed node's work is reassigned immediately.
+ * A runner for tests, which needs no port. Use it as part of `app` in `RaftTest.make`, or on
+ * `StateMachine.layerMemory`. The runners of a test cluster share 12 shards and talk in memory, even across a
+ * partition. A killed node's work is reassigned immediately.
  *
  * **Example**
  *
@@ -134,8 +142,8 @@ export const layer = (
  * )
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerMemory: Layer.Layer<Services, never, ClusterMachine | RaftNode> = Layer.unwrap(
   RaftNode.useSync(({ nodeId }) => {

@@ -1,6 +1,6 @@
 /**
- * Storage for Effect's cluster in a {@link ClusterMachine}, for runners that are connected in another way, such as
- * over HTTP. Other applications use `RaftCluster`, which includes it.
+ * Storage for Effect's cluster in a {@link ClusterMachine}, for runners that are connected in another way,
+ * such as over HTTP. Other applications use `RaftCluster`, which includes it.
  *
  * @since 0.1.0
  */
@@ -30,7 +30,8 @@ export { AddressTaken } from "./internal/machine/Runners.ts"
 export type { Options } from "./internal/storage/RaftMessageStorage.ts"
 
 /**
- * Provides a `Sharding` layer with message and runner storage, wakes it for messages and timers, and adds the workflow engine.
+ * Provides a `Sharding` layer with message and runner storage, wakes it for messages and timers, and adds the
+ * workflow engine.
  *
  * **Example**
  *
@@ -45,8 +46,8 @@ export type { Options } from "./internal/storage/RaftMessageStorage.ts"
  * export const runner = RaftClusterStorage.layer(alone, { keepFinished: "1 day" })
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = <A, E, R>(
   sharding: Layer.Layer<A | Sharding, E, R>,

@@ -1,12 +1,14 @@
 /**
  * Effect's `PersistedQueueStore` on the replicated state machine.
  *
- * Delivery is at least once, as with every `PersistedQueue` store. A process renews its claims. If it dies, its elements are
- * redelivered after 30 seconds, and the attempt counts. Waiting fibers are woken when there is an element for them.
+ * Delivery is at least once, as with every `PersistedQueue` store. A process renews its claims. If it dies,
+ * its elements are redelivered after 30 seconds, and the attempt counts. Waiting fibers are woken when there
+ * is an element for them.
  *
- * All queues together use at most 256 MiB of memory on each node. Above that, `offer` fails. Completed elements count too if the
- * application chose their ids, so run `PersistedQueue.layerCleanup`. `FailedElements` of `ClusterMachine` shows the failed ones.
- * The jobs of a `DurableQueue` are accepted even above the limit, as long as less than 32 MiB of them are waiting in that queue.
+ * All queues together use at most 256 MiB of memory on each node. Above that, `offer` fails. Completed
+ * elements count too if the application chose their ids, so run `PersistedQueue.layerCleanup`.
+ * `FailedElements` of `ClusterMachine` shows the failed ones. The jobs of a `DurableQueue` are accepted even
+ * above the limit, as long as less than 32 MiB of them are waiting in that queue.
  *
  * **Example**
  *
@@ -97,15 +99,18 @@ const make = Effect.gen(function* () {
 /**
  * The queues of all processes, in the state machine.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer: Layer.Layer<PersistedQueue.PersistedQueueStore, never, ClusterMachine> = Layer.effect(
   PersistedQueue.PersistedQueueStore,
   make
 )
 
-/** Offers a job of a `DurableQueue`. Its result prevents a replay from offering it again, so its id is not kept when it completes. */
+/**
+ * Offers a job of a `DurableQueue`. Its result prevents a replay from offering it again, so its id is not
+ * kept when it completes.
+ */
 const offerJob = Effect.fnUntraced(function* (
   machine: ClusterMachine["Service"],
   { executionId, interrupted, workflow }: WorkflowInstance["Service"],
@@ -113,7 +118,8 @@ const offerJob = Effect.fnUntraced(function* (
 ) {
   const entityType = `Workflow/${workflow._tag}`
   const address = { entityType, entityId: executionId }
-  // A workflow that runs again after `keepFinished` has the same execution id, and must not wait for a job of the previous run.
+  // A workflow that runs again after `keepFinished` has the same execution id, and must not wait for a job of
+  // the previous run.
   const run = yield* machine.RequestWithKey({ primaryKey: runKey(entityType, executionId) })
   // The run is unknown if the workflow engine has another storage.
   const job =
@@ -127,7 +133,8 @@ const offerJob = Effect.fnUntraced(function* (
         }
   yield* machine.OfferElement(job).pipe(
     Effect.tapError(dieIfTooLarge),
-    // An interrupt takes effect when the workflow suspends, which it does after the offer. Its compensations need their jobs.
+    // An interrupt takes effect when the workflow suspends, which it does after the offer. Its compensations
+    // need their jobs.
     Effect.catchTag("QueuesFull", (full) =>
       Effect.flatMap(
         machine.RequestWithKey({ primaryKey: deferredKey(address, interruptName) }),

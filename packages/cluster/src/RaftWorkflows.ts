@@ -1,7 +1,8 @@
 /**
  * Finds, reads, retries, interrupts and deletes the durable workflows in a {@link ClusterMachine}.
  *
- * It needs only the state machine, as a node or as a client. It does not need the workflow definitions or `Sharding`.
+ * It needs only the state machine, as a node or as a client. It does not need the workflow definitions or
+ * `Sharding`.
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { fromReason, InvalidArgument, OutcomeUnknown, type RaftError } from "@effect-raft/core/RaftError"
@@ -42,8 +43,8 @@ export {
 /**
  * Which workflows are listed. Default: all.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ListOptions {
   /** Only the executions of this workflow. */
@@ -78,14 +79,14 @@ const deleteSchema = Schema.Struct({ force: OptionSchema.flag(false) })
 /**
  * Why `retry`, `interrupt` or `delete` failed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type ActionError = WorkflowNotFound | ActionRefused | RaftError
 
 /**
- * The workflows of a cluster. `id` is an execution id. Reads are linearizable. Actions work even when the store is full, and
- * return once they are committed: a runner carries them out afterwards.
+ * The workflows of a cluster. `id` is an execution id. Reads are linearizable. Actions work even when the
+ * store is full, and return once they are committed: a runner carries them out afterwards.
  *
  * **Example**
  *
@@ -100,8 +101,8 @@ export type ActionError = WorkflowNotFound | ActionRefused | RaftError
  * })
  * ```
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class RaftWorkflows extends Context.Service<
   RaftWorkflows,
@@ -112,21 +113,26 @@ export class RaftWorkflows extends Context.Service<
     readonly counts: Effect.Effect<ReadonlyArray<Count>, RaftError>
     readonly show: (id: string) => Effect.Effect<Details, WorkflowNotFound | RaftError>
     /**
-     * Resumes a failed workflow. The steps that made it fail get one more attempt, including jobs and children. Completed steps are not repeated, nor are failed steps that the workflow recovered from.
+     * Resumes a failed workflow. The steps that made it fail get one more attempt, including jobs and
+     * children. Completed steps are not repeated, nor are failed steps that the workflow recovered from.
      *
-     * Compensations may have undone completed steps. If they ran as activities, the retry is refused; other compensations cannot be detected.
-     * `fromStart` is for such workflows: it discards all steps and children, and runs the workflow again with its payload.
+     * Compensations may have undone completed steps. If they ran as activities, the retry is refused; other
+     * compensations cannot be detected. `fromStart` is for such workflows: it discards all steps and
+     * children, and runs the workflow again with its payload.
      */
     readonly retry: (
       id: string,
       options?: { readonly fromStart?: boolean | undefined }
     ) => Effect.Effect<void, ActionError>
-    /** Stops a workflow as `Workflow.interrupt` does: a running activity finishes, then the compensations run. */
+    /**
+     * Stops a workflow as `Workflow.interrupt` does: a running activity finishes, then the compensations run.
+     */
     readonly interrupt: (id: string) => Effect.Effect<void, ActionError>
     /**
-     * Deletes a workflow with its steps, timers, finished jobs and children, so that its idempotency key can run again. It is refused while
-     * the workflow, a child or its parent is running or suspended. `force` deletes it anyway, without compensations: use it if no
-     * runner has the definition any more. It does not stop a workflow that a runner is executing.
+     * Deletes a workflow with its steps, timers, finished jobs and children, so that its idempotency key can
+     * run again. It is refused while the workflow, a child or its parent is running or suspended. `force`
+     * deletes it anyway, without compensations: use it if no runner has the definition any more. It does not
+     * stop a workflow that a runner is executing.
      */
     readonly delete: (
       id: string,
@@ -141,8 +147,8 @@ export class RaftWorkflows extends Context.Service<
 /**
  * The service, for the state machine of a node or a client.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer: Layer.Layer<RaftWorkflows, never, ClusterMachine> = Layer.effect(
   RaftWorkflows,
@@ -161,7 +167,8 @@ export const layer: Layer.Layer<RaftWorkflows, never, ClusterMachine> = Layer.ef
     })
 
     /**
-     * Runners tell messages apart by their index in the log, so each workflow needs its own command. Children go first, because their parent would otherwise read the old failure.
+     * Runners tell messages apart by their index in the log, so each workflow needs its own command. Children
+     * go first, because their parent would otherwise read the old failure.
      */
     const retry = Effect.fnUntraced(function* (id: string, fromStart: boolean) {
       const nowMillis = yield* Clock.currentTimeMillis

@@ -1,6 +1,6 @@
 /**
- * Exposes workflows on a node's HTTP server: routes to find, retry, interrupt and delete them, and their metrics. The
- * dashboard of a node with these routes has a "Workflows" page.
+ * Exposes workflows on a node's HTTP server: routes to find, retry, interrupt and delete them, and their
+ * metrics. The dashboard of a node with these routes has a "Workflows" page.
  *
  * Every node answers every request: it forwards changes to the leader, and asks it to confirm reads.
  *
@@ -18,8 +18,8 @@ import * as Metrics from "./internal/http/Metrics.ts"
 export { WorkflowsApi as api } from "./internal/http/Api.ts"
 
 /**
- * Adds the routes of {@link api} to the node's server, and the `cluster_…` gauges to `/metrics`. `RaftCluster.layer`
- * on a node with `http` includes it; on a storage-only node, add it yourself.
+ * Adds the routes of {@link api} to the node's server, and the `cluster_…` gauges to `/metrics`.
+ * `RaftCluster.layer` on a node with `http` includes it; on a storage-only node, add it yourself.
  *
  * **Example**
  *
@@ -33,8 +33,8 @@ export { WorkflowsApi as api } from "./internal/http/Api.ts"
  * const node = Layer.provideMerge(RaftWorkflowsHttp.layer, NodeRaft.layer(ClusterMachine, options))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer: Layer.Layer<never, never, ClusterMachine | RaftNode | NodeHttp.NodeHttp> =
   NodeHttp.layerApi(WorkflowsApi).pipe(

@@ -1,9 +1,9 @@
 /**
  * Writes and reads backups as streams, with bounded memory.
  *
- * A backup is a snapshot with a header that describes its origin. {@link encode} creates its bytes. {@link open} reads
- * them, and emits only verified contents. A backup is complete when its content stream ends without an error.
- * {@link load} also checks that a node could start from it.
+ * A backup is a snapshot with a header that describes its origin. {@link encode} creates its bytes.
+ * {@link open} reads them, and emits only verified contents. A backup is complete when its content stream ends
+ * without an error. {@link load} also checks that a node could start from it.
  *
  * @since 0.1.0
  */

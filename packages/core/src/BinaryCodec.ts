@@ -1,7 +1,8 @@
 /**
  * Synchronous conversion between values and bytes.
  *
- * A state machine derives its codecs from its Schemas. Write one yourself only for a hot command whose encoding shows up in a profile, or for the snapshots of a `StateMachine.Structure`.
+ * A state machine derives its codecs from its Schemas. Write one yourself only for a hot command whose
+ * encoding shows up in a profile, or for the snapshots of a `StateMachine.Structure`.
  *
  * @since 0.1.0
  */
@@ -11,12 +12,12 @@ import * as SchemaBinary from "effect/encoding/SchemaBinary"
 export { ByteSlab } from "./internal/util/ByteSlab.ts"
 
 /**
- * Both functions throw on invalid input. The caller owns the encoded bytes, and equal values must encode to equal bytes on
- * every node. A decoded value may contain views of the bytes: a state machine must copy any part of a command that it keeps, or the
- * whole log block stays in memory.
+ * Both functions throw on invalid input. The caller owns the encoded bytes, and equal values must encode to
+ * equal bytes on every node. A decoded value may contain views of the bytes: a state machine must copy any
+ * part of a command that it keeps, or the whole log block stays in memory.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface BinaryCodec<A> {
   readonly encode: (value: A) => Uint8Array
@@ -24,8 +25,8 @@ export interface BinaryCodec<A> {
 }
 
 /**
- * Effect's compact binary encoding of a Schema, which tolerates added optional fields. It is compiled on first use,
- * because most processes need only a few of their codecs.
+ * Effect's compact binary encoding of a Schema, which tolerates added optional fields. It is compiled on
+ * first use, because most processes need only a few of their codecs.
  *
  * **Example**
  *
@@ -37,8 +38,8 @@ export interface BinaryCodec<A> {
  * const { name } = codec.decode(codec.encode({ name: "Ada" }))
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const fromSchema = <A, E>(schema: Schema.ConstraintCodec<A, E>): BinaryCodec<A> => {
   let encoder: ReturnType<typeof SchemaBinary.encoder<typeof schema>> | undefined
@@ -54,7 +55,7 @@ export const fromSchema = <A, E>(schema: Schema.ConstraintCodec<A, E>): BinaryCo
 /**
  * Passes bytes through, without a copy.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const bytes: BinaryCodec<Uint8Array> = { encode: (value) => value, decode: (value) => value }

@@ -1,8 +1,9 @@
 /**
  * What the owner of a certificate may do.
  *
- * Each node checks the role for every request that arrives on its own ports, before the request reaches the group. Traffic between nodes needs the
- * role `node`. A command can name the role that it needs. docs/guides/operate/tls.md has a table of the roles.
+ * Each node checks the role for every request that arrives on its own ports, before the request reaches the
+ * group. Traffic between nodes needs the role `node`. A command can name the role that it needs.
+ * docs/guides/operate/tls.md has a table of the roles.
  *
  * @since 0.1.0
  */
@@ -15,8 +16,8 @@ const roles = ["reader", "writer", "operator", "node"] as const
 /**
  * Each role includes the permissions of the roles listed before it.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const CertificateRole = Schema.Literals(roles)
 export type CertificateRole = typeof CertificateRole.Type
@@ -24,8 +25,8 @@ export type CertificateRole = typeof CertificateRole.Type
 /**
  * Whether a client with `role` has the permissions of the role `needed`.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const includes = (role: CertificateRole, needed: CertificateRole): boolean =>
   roles.indexOf(role) >= roles.indexOf(needed)
@@ -33,8 +34,8 @@ export const includes = (role: CertificateRole, needed: CertificateRole): boolea
 /**
  * The names in a certificate, as in Node's `X509Certificate`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Certificate {
   /** `OU=reader` and `CN=backup` on two lines, or on one line with ` + ` between them. */
@@ -46,14 +47,14 @@ export interface Certificate {
 /**
  * Finds the role in a certificate; `undefined` if it has none.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type RoleOf = (certificate: Certificate) => CertificateRole | undefined
 
 /**
- * Reads the role from the organizational unit. If there are several roles, the least privileged one applies. Special characters in a name are escaped, so a common name cannot
- * pass for a unit.
+ * Reads the role from the organizational unit. If there are several roles, the least privileged one applies.
+ * Special characters in a name are escaped, so a common name cannot pass for a unit.
  */
 const ofUnits: RoleOf = ({ subject }) => {
   const names = subject?.toLowerCase().split(/\n| \+ /)
@@ -61,18 +62,20 @@ const ofUnits: RoleOf = ({ subject }) => {
 }
 
 /**
- * How the nodes and HTTP servers of an application find the role in a certificate. Default: the organizational unit.
+ * How the nodes and HTTP servers of an application find the role in a certificate. Default: the
+ * organizational unit.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const RoleOf = Context.Reference<RoleOf>("@effect-raft/core/CertificateRole/RoleOf", {
   defaultValue: () => ofUnits
 })
 
 /**
- * Lets the application decide which clients may send commands and queries, instead of relying on the organizational unit. Provide it to everything that
- * listens. The nodes' own certificates need the role `node`:
+ * Lets the application decide which clients may send commands and queries, instead of relying on the
+ * organizational unit. Provide it to everything that listens. The nodes' own certificates need the role
+ * `node`:
  *
  * ```ts
  * NodeRaft.layer(Counter, { ... }).pipe(
@@ -80,18 +83,20 @@ export const RoleOf = Context.Reference<RoleOf>("@effect-raft/core/CertificateRo
  * )
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (roleOf: RoleOf): Layer.Layer<never> => Layer.succeed(RoleOf, roleOf)
 
 /**
- * The role of the other end of a connection, or `null` if it has no permissions. `own` is this end's certificate.
+ * The role of the other end of a connection, or `null` if it has no permissions. `own` is this end's
+ * certificate.
  *
- * If `own` has the role `node`, every other certificate needs a role. Otherwise a certificate without a role has full access.
+ * If `own` has the role `node`, every other certificate needs a role. Otherwise a certificate without a role
+ * has full access.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const ofPeer = (
   certificate: Certificate | undefined,

@@ -1,5 +1,6 @@
 /**
- * The Schemas of a state machine's methods, without their handlers. A contract is a plain object, and is all that a web page needs to import: this module loads no server code.
+ * The Schemas of a state machine's methods, without their handlers. A contract is a plain object, and is all
+ * that a web page needs to import: this module loads no server code.
  *
  * @since 0.1.0
  */
@@ -11,8 +12,8 @@ import { cronsKey } from "./internal/machines/model/CronsKey.ts"
 /**
  * The Schemas of a command, query or job. By default it has no fields, no result and no error.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Method {
   readonly payload?: Definition.PayloadSchema
@@ -23,8 +24,8 @@ export interface Method {
 /**
  * Methods, keyed by name.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Contract<M = Method> {
   readonly commands?: Readonly<Record<string, M>>
@@ -35,24 +36,25 @@ export interface Contract<M = Method> {
 /**
  * The commands, queries or jobs of the contract `C`; `{}` if it has none.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Methods<C, Kind extends keyof Contract> = C extends { readonly [K in Kind]: infer All } ? All : {}
 
 /**
  * The payload of the {@link Method} `M`, as its handler receives it.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Payload<M> = Definition.Payload<Definition.At<M, "payload">>
 
 /**
- * The payload of the {@link Method} `M`, as a caller passes it: fields with a constructor default are optional.
+ * The payload of the {@link Method} `M`, as a caller passes it: fields with a constructor default are
+ * optional.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Input<M> = M extends { readonly payload: infer P }
   ? P extends Definition.AnyStruct
@@ -65,16 +67,16 @@ export type Input<M> = M extends { readonly payload: infer P }
 /**
  * The result of the {@link Method} `M`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Success<M> = Definition.Success<Definition.At<M, "success">>
 
 /**
  * The declared error of the {@link Method} `M`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Failure<M> = Definition.Failure<Definition.At<M, "error">>
 
@@ -92,8 +94,8 @@ export type Failure<M> = Definition.Failure<Definition.At<M, "error">>
  * export const contract = Contract.merge(cards, members)
  * ```
  *
- * @category combinators
  * @since 0.1.0
+ * @category combinators
  */
 export const merge = <const Parts extends ReadonlyArray<Contract<object>>>(
   ...parts: Parts

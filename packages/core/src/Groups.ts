@@ -1,9 +1,10 @@
 /**
- * Spreads the keys of a state machine over a fixed number of Raft groups (sharding). Start with {@link Service}.
+ * Spreads the keys of a state machine over a fixed number of Raft groups (sharding). Start with
+ * {@link Service}.
  *
- * Each group has its own log, leader and processes, so that groups can use several cores. A command is atomic within its group;
- * there are no transactions across groups. The number of groups is part of each group's id, which every handshake checks,
- * so a client with a different count cannot send a command to the wrong group.
+ * Each group has its own log, leader and processes, so that groups can use several cores. A command is atomic
+ * within its group; there are no transactions across groups. The number of groups is part of each group's id,
+ * which every handshake checks, so a client with a different count cannot send a command to the wrong group.
  *
  * @since 0.1.0
  */
@@ -23,8 +24,9 @@ import * as OptionSchema from "./internal/util/OptionSchema.ts"
 const utf8 = new TextEncoder()
 
 /**
- * The index of a key's group, from 0 to `count - 1`: the unsigned CRC-32 (IEEE, as in zlib) of its bytes, modulo `count`. A
- * string is encoded as UTF-8. This never changes, and in Python it is `zlib.crc32(key.encode()) % count`.
+ * The index of a key's group, from 0 to `count - 1`: the unsigned CRC-32 (IEEE, as in zlib) of its bytes,
+ * modulo `count`. A string is encoded as UTF-8. This never changes, and in Python it is
+ * `zlib.crc32(key.encode()) % count`.
  *
  * **Example**
  *
@@ -35,8 +37,8 @@ const utf8 = new TextEncoder()
  * const groupId = Groups.idOf(Groups.indexOf("customer-42", 4), 4)
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const indexOf = (key: string | Uint8Array, count: number): number =>
   Crc32.compute(typeof key === "string" ? utf8.encode(key) : key) % count
@@ -44,16 +46,17 @@ export const indexOf = (key: string | Uint8Array, count: number): number =>
 /**
  * The `groupId` of the group with this index, from "0-of-8" to "7-of-8".
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const idOf = (index: number, count: number): string => `${index}-of-${count}`
 
 /**
- * The `preferredLeader` of the group with this index: round-robin over the sorted ids, so that all nodes agree.
+ * The `preferredLeader` of the group with this index: round-robin over the sorted ids, so that all nodes
+ * agree.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const preferredLeaderOf = (index: number, nodeIds: ReadonlyArray<string>): string | undefined =>
   nodeIds.toSorted()[index % nodeIds.length]
@@ -61,8 +64,8 @@ export const preferredLeaderOf = (index: number, nodeIds: ReadonlyArray<string>)
 /**
  * The methods of a state machine in each of its groups.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Groups<Methods> {
   /** The group that owns a key; see {@link indexOf}. */
@@ -72,11 +75,11 @@ export interface Groups<Methods> {
 }
 
 /**
- * The options for a client that connects to all groups. Its limits apply to each group. It has no `clusterId`, because each group has
- * its own.
+ * The options for a client that connects to all groups. Its limits apply to each group. It has no
+ * `clusterId`, because each group has its own.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface ClientOptions extends Omit<RaftConfig.ClientOptions, "endpoints" | "groupId" | "clusterId"> {
   /** The client addresses of the nodes in the group with this index. */
@@ -86,8 +89,8 @@ export interface ClientOptions extends Omit<RaftConfig.ClientOptions, "endpoints
 /**
  * The class of a set of groups: the key of its service, and the layers that provide it.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Class<Self, Name extends string, Methods> extends Context.ServiceClass<
   Self,
@@ -97,9 +100,9 @@ export interface Class<Self, Name extends string, Methods> extends Context.Servi
   /** The number of groups. */
   readonly count: number
   /**
-   * Connects to each group on first use. `NodeRaft.layerClient` provides TCP. If the nodes have a different number of
-   * groups, calls fail immediately with the reason `Unreachable`, which names both numbers, and have no effect. One
-   * node of group 0 must be up to confirm the number before the first call.
+   * Connects to each group on first use. `NodeRaft.layerClient` provides TCP. If the nodes have a different
+   * number of groups, calls fail immediately with the reason `Unreachable`, which names both numbers, and
+   * have no effect. One node of group 0 must be up to confirm the number before the first call.
    */
   readonly layerClient: (
     options: ClientOptions
@@ -116,8 +119,8 @@ const clientSchema = OptionSchema.struct<ClientOptions>()({
 const maxCount = 1024
 
 /**
- * Defines `count` groups of a `StateMachine` or `SqlMachine`. The count cannot change once they have data. Throws unless
- * it is an integer from 1 to 1024.
+ * Defines `count` groups of a `StateMachine` or `SqlMachine`. The count cannot change once they have data.
+ * Throws unless it is an integer from 1 to 1024.
  *
  * **Example**
  *
@@ -140,8 +143,8 @@ const maxCount = 1024
  * }).pipe(Effect.provide(Counters.layerMemory))
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const Service =
   <Self>() =>

@@ -1,8 +1,8 @@
 /**
  * The names and ids of nodes, groups, clusters and stores.
  *
- * Names are chosen by the operator; ids are random. Transports send them in each handshake and storage adapters keep them
- * with the log, so that a node detects peers and files that belong to another cluster.
+ * Names are chosen by the operator; ids are random. Transports send them in each handshake and storage
+ * adapters keep them with the log, so that a node detects peers and files that belong to another cluster.
  *
  * @since 0.1.0
  */

@@ -14,13 +14,14 @@ import { RaftError } from "./RaftError.ts"
 import { RaftNode } from "./RaftNode.ts"
 
 /**
- * Runs `task` in the background while this node is the leader, and restarts it when it fails. Terms and the fencing `token`
- * work as in {@link run}.
+ * Runs `task` in the background while this node is the leader, and restarts it when it fails. Terms and the
+ * fencing `token` work as in {@link run}.
  *
- * After an error or a defect, the cause is logged with the task's `name`, and the task starts again with the same token. The
- * backoff begins at 1 second and doubles up to 30 seconds. It is reset in each term, and after an attempt has run for a
- * minute. Each attempt has its own `Scope`, and begins when the node has caught up. A task that succeeds, or whose token is
- * stale, runs again only in this node's next term. Closing the layer interrupts the task, or its backoff, immediately.
+ * After an error or a defect, the cause is logged with the task's `name`, and the task starts again with the
+ * same token. The backoff begins at 1 second and doubles up to 30 seconds. It is reset in each term, and
+ * after an attempt has run for a minute. Each attempt has its own `Scope`, and begins when the node has
+ * caught up. A task that succeeds, or whose token is stale, runs again only in this node's next term. Closing
+ * the layer interrupts the task, or its backoff, immediately.
  *
  * **Example**
  *
@@ -40,8 +41,8 @@ import { RaftNode } from "./RaftNode.ts"
  * const app = Layer.provideMerge(Ticker, Ticks.layerMemory)
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = <A, E, R>(
   name: string,
@@ -85,7 +86,10 @@ const restartOnFailure = Effect.fnUntraced(function* <A, E, R>(
   }
 })
 
-/** If one of the task's finalizers fails, the failure must be logged, and must not keep the task from running in the next term. */
+/**
+ * If one of the task's finalizers fails, the failure must be logged, and must not keep the task from running
+ * in the next term.
+ */
 const stopAttempt = Effect.fnUntraced(function* <A, E>(name: string, fiber: Fiber.Fiber<A, E>) {
   yield* Fiber.interrupt(fiber)
   const exit = yield* Fiber.await(fiber)
@@ -97,13 +101,16 @@ const logFailure = <E>(message: string, cause: Cause.Cause<E>) =>
   Cause.hasDies(cause) ? Effect.logError(message, cause) : Effect.logWarning(message, cause)
 
 /**
- * Runs `task` on the leader, once per term, and interrupts it when this node is no longer the leader. It starts when a
- * quorum has confirmed the leader, and this node has applied everything that was committed before.
+ * Runs `task` on the leader, once per term, and interrupts it when this node is no longer the leader. It
+ * starts when a quorum has confirmed the leader, and this node has applied everything that was committed
+ * before.
  *
- * A leader that was disconnected or suspended may not know yet that it has been replaced, so two nodes can briefly run the task at the same time. Each term therefore has a fencing token, which is higher than all earlier ones. Pass it on to everything that
- * the task changes: commands of every state machine on the node take it as an option, and a token that is no longer valid makes them
- * fail with `StaleToken`; other systems should reject any token lower than the highest they have seen. A task that fails with
- * `StaleToken` is treated as finished: `run` waits until this node is the leader again.
+ * A leader that was disconnected or suspended may not know yet that it has been replaced, so two nodes can
+ * briefly run the task at the same time. Each term therefore has a fencing token, which is higher than all
+ * earlier ones. Pass it on to everything that the task changes: commands of every state machine on the node
+ * take it as an option, and a token that is no longer valid makes them fail with `StaleToken`; other systems
+ * should reject any token lower than the highest they have seen. A task that fails with `StaleToken` is
+ * treated as finished: `run` waits until this node is the leader again.
  *
  * Never succeeds. Fails with the task's error, or when the node has stopped. For a background task, use
  * {@link layer}, which restarts it.
@@ -125,8 +132,8 @@ const logFailure = <E>(message: string, cause: Cause.Cause<E>) =>
  * )
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const run = <A, E, R>(
   task: (token: number) => Effect.Effect<A, E, R>

@@ -1,8 +1,9 @@
 /**
- * The contents of a Raft log: indexes, terms, entries, and the metadata of a snapshot (paper, sections 5.3 and 7).
+ * The contents of a Raft log: indexes, terms, entries, and the metadata of a snapshot (paper, sections 5.3
+ * and 7).
  *
- * Entries travel in blocks, which the leader encodes once. A storage adapter writes `block.bytes` as they are, and
- * reads them back with {@link decodeBlock}.
+ * Entries travel in blocks, which the leader encodes once. A storage adapter writes `block.bytes` as they
+ * are, and reads them back with {@link decodeBlock}.
  *
  * @since 0.1.0
  */

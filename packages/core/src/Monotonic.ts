@@ -1,6 +1,6 @@
 /**
- * The monotonic clock, for durations and timeouts. The wall clock may be changed at any time, so it is only for
- * timestamps.
+ * The monotonic clock, for durations and timeouts. The wall clock may be changed at any time, so it is only
+ * for timestamps.
  *
  * @since 0.1.0
  */
@@ -10,27 +10,27 @@ import * as Effect from "effect/Effect"
 /**
  * The reading of a monotonic clock in milliseconds. Only differences between readings are meaningful.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const millisOf = (clock: Clock.Clock): number => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
 
 /**
  * The current reading in milliseconds. Only differences between readings are meaningful.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const currentMillis: Effect.Effect<number> = Effect.clockWith((clock) =>
   Effect.succeed(millisOf(clock))
 )
 
 /**
- * Returns a function that returns `true` for the next `millis` milliseconds. Use it to bound `Effect.retry`, because schedules use
- * the wall clock.
+ * Returns a function that returns `true` for the next `millis` milliseconds. Use it to bound `Effect.retry`,
+ * because schedules use the wall clock.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const within = (millis: number): Effect.Effect<() => boolean> =>
   Effect.clockWith((clock) => {

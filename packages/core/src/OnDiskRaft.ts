@@ -1,8 +1,10 @@
 /**
  * Raft replication for your own storage engine, such as LevelDB, for data of any size.
  *
- * You implement {@link OnDiskStateMachine}: apply a batch of commands, flush, export and install. Raft replicates the commands, returns
- * their results, compacts its log without copying your data, and streams a copy to a node that needs one. After a restart, the node resumes where the engine left off. The guide "Replicate your own storage engine" builds a store on it.
+ * You implement {@link OnDiskStateMachine}: apply a batch of commands, flush, export and install. Raft
+ * replicates the commands, returns their results, compacts its log without copying your data, and streams a
+ * copy to a node that needs one. After a restart, the node resumes where the engine left off. The guide
+ * "Replicate your own storage engine" builds a store on it.
  *
  * @since 0.1.0
  */
@@ -42,35 +44,40 @@ export { OnDiskStateMachine } from "./internal/raft/ports/OnDiskStateMachine.ts"
  * })
  * ```
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class OnDiskRaft extends Context.Service<
   OnDiskRaft,
   Administration & {
     /**
-     * Replicates a command, and returns the result of the leader's `apply`. A follower forwards it. Don't change the bytes until the
-     * call completes.
+     * Replicates a command, and returns the result of the leader's `apply`. A follower forwards it. Don't
+     * change the bytes until the call completes.
      *
-     * The command is applied at most once. If `error.outcome` is "none", it was not applied, and you can send it again. If it is
-     * "unknown", as after `OutcomeUnknown`, it may have been or may still be, and the same holds after an interruption. To retry safely in that case, include an id in the command so that your `apply` can detect duplicates.
+     * The command is applied at most once. If `error.outcome` is "none", it was not applied, and you can send
+     * it again. If it is "unknown", as after `OutcomeUnknown`, it may have been or may still be, and the same
+     * holds after an interruption. To retry safely in that case, include an id in the command so that your
+     * `apply` can detect duplicates.
      *
-     * Fails with `NoLeader` if no leader has accepted it within `requestTimeout`, with `Overloaded` if too many calls are waiting, and with
-     * `InvalidInput` if the command exceeds `maxCommandBytes`.
+     * Fails with `NoLeader` if no leader has accepted it within `requestTimeout`, with `Overloaded` if too
+     * many calls are waiting, and with `InvalidInput` if the command exceeds `maxCommandBytes`.
      */
     readonly propose: (
       command: Uint8Array
     ) => Effect.Effect<Uint8Array, RaftError<OnDiskService.ProposeReason>>
 
     /**
-     * Runs `query`, which reads your engine, as soon as the engine has applied every command that was committed before the call (thesis, section
-     * 6.4). With `consistency: "stale"` it runs immediately, on whatever this node has, and needs no leader.
+     * Runs `query`, which reads your engine, as soon as the engine has applied every command that was
+     * committed before the call (thesis, section 6.4). With `consistency: "stale"` it runs immediately, on
+     * whatever this node has, and needs no leader.
      *
-     * Read your engine only through this method. It fails with `Lagging` while an `install` has left the data half replaced, and an
-     * `install` waits for running queries, so keep them short. Commands are applied while a query runs: if it reads several keys
-     * that must be consistent with each other, use a snapshot of your engine.
+     * Read your engine only through this method. It fails with `Lagging` while an `install` has left the data
+     * half replaced, and an `install` waits for running queries, so keep them short. Commands are applied
+     * while a query runs: if it reads several keys that must be consistent with each other, use a snapshot of
+     * your engine.
      *
-     * Fails with `NoLeader` if the read is not confirmed, or this node has not caught up, within `requestTimeout`.
+     * Fails with `NoLeader` if the read is not confirmed, or this node has not caught up, within
+     * `requestTimeout`.
      */
     readonly read: <A, E, R>(
       query: Effect.Effect<A, E, R>,
@@ -78,19 +85,24 @@ export class OnDiskRaft extends Context.Service<
     ) => Effect.Effect<A, E | RaftError<OnDiskService.ReadReason>, R>
 
     /**
-     * A copy of the data, as your `export` produces it, with every command that was committed before the stream began. Commands continue to be applied in the meantime. {@link seed} starts a new cluster from it.
+     * A copy of the data, as your `export` produces it, with every command that was committed before the
+     * stream began. Commands continue to be applied in the meantime. {@link seed} starts a new cluster from
+     * it.
      *
-     * It first waits for the engine to catch up, as `read` does. It fails with `StorageError` if your export fails, or if the node stops or installs a snapshot before the end.
+     * It first waits for the engine to catch up, as `read` does. It fails with `StorageError` if your export
+     * fails, or if the node stops or installs a snapshot before the end.
      */
     readonly export: Stream.Stream<Uint8Array, RaftError<OnDiskService.ReadReason> | StorageError>
   }
 >()("@effect-raft/core/OnDiskRaft") {}
 
 /**
- * Runs a node until the layer is released. Provide it with your state machine's layer, so that the engine is closed after the node.
+ * Runs a node until the layer is released. Provide it with your state machine's layer, so that the engine is
+ * closed after the node.
  *
- * The log and the engine's data belong together: keep, move and delete them together. If the engine's data is missing, too old,
- * ahead of the log or from another node, the layer fails with `InvalidOptions`, and changes neither.
+ * The log and the engine's data belong together: keep, move and delete them together. If the engine's data is
+ * missing, too old, ahead of the log or from another node, the layer fails with `InvalidOptions`, and changes
+ * neither.
  *
  * **Example**
  *
@@ -105,8 +117,8 @@ export class OnDiskRaft extends Context.Service<
  * )
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (
   options: OnDiskService.Options
@@ -117,17 +129,19 @@ export const layer = (
   )
 
 /**
- * Prepares the empty store of one node, so that it starts a new cluster from a copy of the data. `bytes` is an `OnDiskRaft.export`, or
- * anything else that your `install` can read, such as the export of a database that was never replicated.
+ * Prepares the empty store of one node, so that it starts a new cluster from a copy of the data. `bytes` is
+ * an `OnDiskRaft.export`, or anything else that your `install` can read, such as the export of a database
+ * that was never replicated.
  *
- * `options` are the same as for {@link layer}. When the node starts, the copy **replaces whatever its engine contains**. Seed only one node, and
- * start the other `members` with empty directories and engines: they get the data from it, and become voters. Each seeded node starts a cluster of its own.
+ * `options` are the same as for {@link layer}. When the node starts, the copy **replaces whatever its engine
+ * contains**. Seed only one node, and start the other `members` with empty directories and engines: they get
+ * the data from it, and become voters. Each seeded node starts a cluster of its own.
  *
- * Fails with `InvalidOptions` if the store has data. If it fails or is interrupted later, no node can start on the store until you have
- * seeded it again.
+ * Fails with `InvalidOptions` if the store has data. If it fails or is interrupted later, no node can start
+ * on the store until you have seeded it again.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const seed = <E, R>(
   options: OnDiskService.Options,

@@ -1,5 +1,6 @@
 /**
- * The transport between remote clients and nodes. `layerMemory` and `layerMemoryServer` connect clients and nodes within one process; the package `@effect-raft/transport-tcp` uses TCP.
+ * The transport between remote clients and nodes. `layerMemory` and `layerMemoryServer` connect clients and
+ * nodes within one process; the package `@effect-raft/transport-tcp` uses TCP.
  *
  * @since 0.1.0
  */

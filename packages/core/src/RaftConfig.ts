@@ -1,6 +1,6 @@
 /**
- * The settings of nodes and clients. Durations and sizes are in Effect's notation: `"500 millis"`, `"4 MiB"`, or numbers
- * of milliseconds and bytes. The defaults suit a local network.
+ * The settings of nodes and clients. Durations and sizes are in Effect's notation: `"500 millis"`, `"4 MiB"`,
+ * or numbers of milliseconds and bytes. The defaults suit a local network.
  *
  * @since 0.1.0
  */
@@ -9,8 +9,8 @@ import type * as Duration from "effect/Duration"
 import * as Schema from "effect/Schema"
 
 /**
- * The timeouts and limits of one node. Each limit says what happens when it is reached. `heartbeatInterval` must be at
- * most half of `electionTimeout`, or a single lost heartbeat would cause an election.
+ * The timeouts and limits of one node. Each limit says what happens when it is reached. `heartbeatInterval`
+ * must be at most half of `electionTimeout`, or a single lost heartbeat would cause an election.
  *
  * **Example**
  *
@@ -20,41 +20,44 @@ import * as Schema from "effect/Schema"
  * const acrossRegions: RaftConfig.RaftConfig = { electionTimeout: "2 seconds", maxCommandBytes: "4 MiB" }
  * ```
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface RaftConfig {
   /**
-   * The time t after which a follower that has not heard from its leader starts an election. The actual time is
-   * between t and 2t (paper, section 5.2): the followers of one leader time out one after the other, one heartbeat
-   * interval apart, and a node without a leader uses a random time. A smaller value makes failover faster; a value
-   * that is too small for the network or the machine causes unnecessary elections. Default: 500 ms.
+   * The time t after which a follower that has not heard from its leader starts an election. The actual time
+   * is between t and 2t (paper, section 5.2): the followers of one leader time out one after the other, one
+   * heartbeat interval apart, and a node without a leader uses a random time. A smaller value makes failover
+   * faster; a value that is too small for the network or the machine causes unnecessary elections. Default:
+   * 500 ms.
    */
   readonly electionTimeout?: Duration.Input | undefined
   /** How often an idle leader sends heartbeats. Default: 100 ms. */
   readonly heartbeatInterval?: Duration.Input | undefined
   /**
-   * Whether a leader with a lease can answer reads with `consistency: "lease"` without a quorum round. Requires
-   * clocks within `maxClockDriftPercent`. This setting and `electionTimeout` must be the same on
-   * every node: while they differ, a lease read may miss a write. It delays elections: a broken connection to the
-   * leader does not trigger an early election, and a restarted node does not vote for an election timeout. Default: false.
+   * Whether a leader with a lease can answer reads with `consistency: "lease"` without a quorum round.
+   * Requires clocks within `maxClockDriftPercent`. This setting and `electionTimeout` must be the same on
+   * every node: while they differ, a lease read may miss a write. It delays elections: a broken connection to
+   * the leader does not trigger an early election, and a restarted node does not vote for an election
+   * timeout. Default: false.
    */
   readonly leaseReads?: boolean | undefined
   /**
-   * With `leaseReads`: how much slower one node's clock may run than another's, in percent. If the
-   * difference is larger, a lease read may miss a write that another leader has acknowledged. Default: 10.
+   * With `leaseReads`: how much slower one node's clock may run than another's, in percent. If the difference
+   * is larger, a lease read may miss a write that another leader has acknowledged. Default: 10.
    */
   readonly maxClockDriftPercent?: number | undefined
   /**
-   * The limit on uncommitted bytes in a leader's log. At the limit, proposals fail with `Overloaded`. The same limit applies to
-   * committed bytes that the state machine has not applied yet: a leader then refuses proposals, and a follower gets no
-   * entries until it has room again. It also caps the requests from remote clients that are queued while there is no leader; further requests fail with `NotLeader`. Finally, it caps those clients' pending
-   * queries. Default: 64 MiB.
+   * The limit on uncommitted bytes in a leader's log. At the limit, proposals fail with `Overloaded`. The
+   * same limit applies to committed bytes that the state machine has not applied yet: a leader then refuses
+   * proposals, and a follower gets no entries until it has room again. It also caps the requests from remote
+   * clients that are queued while there is no leader; further requests fail with `NotLeader`. Finally, it
+   * caps those clients' pending queries. Default: 64 MiB.
    */
   readonly maxUncommittedBytes?: ByteSize.Input | undefined
   /**
-   * The maximum size of one encoded command, up to 64 MiB. Larger ones fail with `InvalidInput`. Large commands delay
-   * heartbeats, so they need a longer `electionTimeout`. Default: 1 MiB.
+   * The maximum size of one encoded command, up to 64 MiB. Larger ones fail with `InvalidInput`. Large
+   * commands delay heartbeats, so they need a longer `electionTimeout`. Default: 1 MiB.
    */
   readonly maxCommandBytes?: ByteSize.Input | undefined
   /** The node takes a snapshot after at most this many entries. Default: 1,000,000. */
@@ -62,86 +65,107 @@ export interface RaftConfig {
   /** The node takes a snapshot after at most this many bytes of log. Default: 64 MiB; on disk 8 MiB. */
   readonly snapshotEveryBytes?: ByteSize.Input | undefined
   /**
-   * The maximum number of entries kept in the log after a snapshot has covered them, for followers that are slightly behind. None are kept if the snapshot covers the whole log and all followers are responding. Default: 10,000;
-   * for a state on disk, where some are always kept, 250,000. They take at most 16 MiB, or 32 MiB for a state on disk.
+   * The maximum number of entries kept in the log after a snapshot has covered them, for followers that are
+   * slightly behind. None are kept if the snapshot covers the whole log and all followers are responding.
+   * Default: 10,000; for a state on disk, where some are always kept, 250,000. They take at most 16 MiB, or
+   * 32 MiB for a state on disk.
    */
   readonly snapshotTrailingEntries?: number | undefined
   /**
-   * The timeout for each stage of a request. Proposals and reads wait this long for a leader before they fail with `NoLeader`, and this long in a stalled queue (four times as long in a moving one) before they fail with `Overloaded`. A proposal waits this long for its result before it fails with `OutcomeUnknown`, measured on the leader from when it is appended to the log, and on other nodes from when it is forwarded. A node that has paused, or whose disk is slow, waits up to twice as long for a result. Default: 3 seconds.
+   * The timeout for each stage of a request. Proposals and reads wait this long for a leader before they fail
+   * with `NoLeader`, and this long in a stalled queue (four times as long in a moving one) before they fail
+   * with `Overloaded`. A proposal waits this long for its result before it fails with `OutcomeUnknown`,
+   * measured on the leader from when it is appended to the log, and on other nodes from when it is forwarded.
+   * A node that has paused, or whose disk is slow, waits up to twice as long for a result. Default: 3
+   * seconds.
    */
   readonly requestTimeout?: Duration.Input | undefined
   /**
-   * How long a session opened through this node may be idle before it expires, measured by the log's clock. Clients
-   * keep their sessions alive. A value that is too small for the network makes clients lose their sessions; with a
-   * large one, the sessions of crashed clients linger. Default: 60 seconds.
+   * How long a session opened through this node may be idle before it expires, measured by the log's clock.
+   * Clients keep their sessions alive. A value that is too small for the network makes clients lose their
+   * sessions; with a large one, the sessions of crashed clients linger. Default: 60 seconds.
    */
   readonly sessionTimeout?: Duration.Input | undefined
   /**
-   * How often members compare digests of their states, measured by the log's clock. Must be the same on every node. Each
-   * comparison reads the whole state once, incrementally. A smaller value detects differences earlier. Default: 10
-   * minutes.
+   * How often members compare digests of their states, measured by the log's clock. Must be the same on every
+   * node. Each comparison reads the whole state once, incrementally. A smaller value detects differences
+   * earlier. Default: 10 minutes.
    */
   readonly consistencyCheckInterval?: Duration.Input | undefined
   /**
-   * While any member has this setting, the group does not upgrade its state machine beyond this version, so a new binary
-   * can still be rolled back. It has no effect after the switch. Default: no limit.
+   * While any member has this setting, the group does not upgrade its state machine beyond this version, so a
+   * new binary can still be rolled back. It has no effect after the switch. Default: no limit.
    */
   readonly maxMachineVersion?: number | undefined
   /**
-   * The quota for on-disk state, such as a SQLite database. Above it, commands that grow the state fail. Only the leader's setting and size matter, so use the same value on all nodes. Default: a quarter of the disk.
+   * The quota for on-disk state, such as a SQLite database. Above it, commands that grow the state fail. Only
+   * the leader's setting and size matter, so use the same value on all nodes. Default: a quarter of the
+   * disk.
    */
   readonly diskQuotaBytes?: ByteSize.Input | undefined
   /**
-   * The heap size above which in-memory machines reject commands without `freesSpace`. Only the leader's setting and heap matter. It needs a `RaftNode.Heap`, which `NodeRaft` provides. Default: 40 % of the heap's limit.
+   * The heap size above which in-memory machines reject commands without `freesSpace`. Only the leader's
+   * setting and heap matter. It needs a `RaftNode.Heap`, which `NodeRaft` provides. Default: 40 % of the
+   * heap's limit.
    */
   readonly memoryQuotaBytes?: ByteSize.Input | undefined
   /**
-   * The maximum total size of the answers that a node caches for live queries. One caller may use an eighth of it, and all anonymous callers together may use half. Beyond that, a live query fails with `Overloaded`. Default: 128 MiB.
+   * The maximum total size of the answers that a node caches for live queries. One caller may use an eighth
+   * of it, and all anonymous callers together may use half. Beyond that, a live query fails with
+   * `Overloaded`. Default: 128 MiB.
    */
   readonly maxLiveQueryBytes?: ByteSize.Input | undefined
 }
 
 /**
- * The options of a remote client. The client finds the leader through any node, follows leader changes, and uses one
- * connection for all calls.
+ * The options of a remote client. The client finds the leader through any node, follows leader changes, and
+ * uses one connection for all calls.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface ClientOptions {
-  /** Addresses at which nodes listen for clients, in the transport's format. You don't have to list every node. */
+  /**
+   * Addresses at which nodes listen for clients, in the transport's format. You don't have to list every
+   * node.
+   */
   readonly endpoints: ReadonlyArray<string>
   /** The client refuses nodes of other clusters. Default: "effect-raft". */
   readonly clusterName?: string | undefined
   /**
-   * The id of the cluster, as shown in its status. The client refuses nodes of other clusters, including a restored or recovered
-   * one. Default: the id reported by the first node that answers.
+   * The id of the cluster, as shown in its status. The client refuses nodes of other clusters, including a
+   * restored or recovered one. Default: the id reported by the first node that answers.
    */
   readonly clusterId?: string | undefined
   /** The name of the Raft group, if the nodes run several. Default: "default". */
   readonly groupId?: string | undefined
   /**
-   * Whether a command is retried when its reply is lost, while still being applied only once (thesis, section 6.3). Without it,
-   * such a call fails with `OutcomeUnknown`, and commands cost about half as much. Default: true.
+   * Whether a command is retried when its reply is lost, while still being applied only once (thesis, section
+   * 6.3). Without it, such a call fails with `OutcomeUnknown`, and commands cost about half as much. Default:
+   * true.
    */
   readonly exactlyOnce?: boolean | undefined
   /**
-   * The timeout for a whole call: connecting, finding the leader, opening a session, and all retries. Default: 10
-   * seconds.
+   * The timeout for a whole call: connecting, finding the leader, opening a session, and all retries.
+   * Default: 10 seconds.
    */
   readonly timeout?: Duration.Input | undefined
   /**
-   * The timeout for connecting to a node, including TLS. It doubles each time an attempt to reach that node times out, up to four times this
-   * value. Default: 1 second.
+   * The timeout for connecting to a node, including TLS. It doubles each time an attempt to reach that node
+   * times out, up to four times this value. Default: 1 second.
    */
   readonly connectTimeout?: Duration.Input | undefined
-  /** After this time without a reply from the leader, the client asks another node who the leader is. Default: 50 ms. */
+  /**
+   * After this time without a reply from the leader, the client asks another node who the leader is. Default:
+   * 50 ms.
+   */
   readonly stallTimeout?: Duration.Input | undefined
   /** The maximum number of pending calls. Further calls fail with `Overloaded`. Default: 16,384. */
   readonly maxCalls?: number | undefined
   /**
-   * The node that answers queries. "leader" has the lowest latency. "any" uses the first node that responds and
-   * takes load off the leader, but linearizable queries still need the leader to confirm them with a quorum. Default: "leader".
+   * The node that answers queries. "leader" has the lowest latency. "any" uses the first node that responds
+   * and takes load off the leader, but linearizable queries still need the leader to confirm them with a
+   * quorum. Default: "leader".
    */
   readonly queryAt?: "leader" | "any" | undefined
 }
@@ -149,8 +173,8 @@ export interface ClientOptions {
 /**
  * An option of a node or client is invalid. Nothing was started or connected.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidOptions extends Schema.TaggedError<InvalidOptions>()("InvalidOptions", {
   option: Schema.String,

@@ -2,11 +2,12 @@
  * The error that any call to a group can fail with.
  *
  * There is one error type, `RaftError`, with a tagged `reason`. Handle one reason with
- * `Effect.catchReason("RaftError", "Overloaded", ...)`. To handle all of them, you need only two properties: `isRetryable` says
- * whether the same call may succeed later, and `outcome` whether the command may have taken effect.
+ * `Effect.catchReason("RaftError", "Overloaded", ...)`. To handle all of them, you need only two properties:
+ * `isRetryable` says whether the same call may succeed later, and `outcome` whether the command may have
+ * taken effect.
  *
- * A reason has its own tag only if a caller would do something different about it. Four reasons are groups, whose `cause` says
- * exactly what happened: `InvalidInput`, `Denied`, `RolloutPending` and `NodeStopped`.
+ * A reason has its own tag only if a caller would do something different about it. Four reasons are groups,
+ * whose `cause` says exactly what happened: `InvalidInput`, `Denied`, `RolloutPending` and `NodeStopped`.
  *
  * @since 0.1.0
  */
@@ -75,12 +76,15 @@ export {
 } from "./internal/raft/errors/Unavailable.ts"
 export { messageOf } from "./internal/util/ErrorText.ts"
 
-/** Each of these appears in the error type of only one method: `changeMembership`, `transferLeadership` and `committed`. */
+/**
+ * Each of these appears in the error type of only one method: `changeMembership`, `transferLeadership` and
+ * `committed`.
+ */
 type OtherReason = MembershipRejected | TransferFailed | Compacted
 
 /**
- * The error that any call can fail with. `reason` says what happened, and `outcome` whether the command may have taken effect. By
- * default, `Reason` covers everything that a state machine's methods can fail with.
+ * The error that any call can fail with. `reason` says what happened, and `outcome` whether the command may
+ * have taken effect. By default, `Reason` covers everything that a state machine's methods can fail with.
  *
  * **Example**
  *
@@ -106,8 +110,8 @@ type OtherReason = MembershipRejected | TransferFailed | Compacted
  * )
  * ```
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type RaftError<Reason extends AnyReason = RaftErrorReason> = Generic.RaftError<Reason>
 
@@ -119,27 +123,28 @@ export const RaftError: {
 /**
  * Every reason that a method can fail with, including administrative methods.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type AnyReason = RaftErrorReason | OtherReason
 
 /**
  * The error type of any method, including administrative methods.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type AnyRaftError = RaftError<AnyReason>
 
 /**
  * Creates a `RaftError`, and puts the reason into its group if it has one.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const fromReason = <Reason extends SpecificReason | OtherReason>(
   reason: Reason
 ): Generic.RaftError<RaftErrorReason | Extract<Reason, OtherReason>> =>
-  // The compiler checks that every reason has its place. It cannot see that an `OtherReason` stays what it is.
+  // The compiler checks that every reason has its place. It cannot see that an `OtherReason` stays what it
+  // is.
   Generic.fromReason<AnyReason>(reason) as Generic.RaftError<RaftErrorReason | Extract<Reason, OtherReason>>

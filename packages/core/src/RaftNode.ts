@@ -1,9 +1,9 @@
 /**
  * The node that runs in this process: its status, its log, and administrative operations.
  *
- * `yield* RaftNode` returns it wherever `StateMachine.layer` or `NodeRaft.layer` is provided, and `yield* Counter.Node` returns the part
- * that belongs to one state machine. Applications send commands
- * through the methods of `Counter` itself, which work the same in a node and in a remote client.
+ * `yield* RaftNode` returns it wherever `StateMachine.layer` or `NodeRaft.layer` is provided, and `yield*
+ * Counter.Node` returns the part that belongs to one state machine. Applications send commands through the
+ * methods of `Counter` itself, which work the same in a node and in a remote client.
  *
  * @since 0.1.0
  */
@@ -60,8 +60,8 @@ export type { Committed } from "./internal/machines/replica/CommittedCommands.ts
 /**
  * Selects scheduled items. By default, all of them.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface ScheduleSelector {
   /** Only this state machine's items. */
@@ -73,8 +73,8 @@ export interface ScheduleSelector {
 /**
  * The options of `scheduled`.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface ScheduleQuery extends ScheduleSelector {
   /** "Pending" includes the running jobs. Default: all states. */
@@ -86,24 +86,29 @@ export interface ScheduleQuery extends ScheduleSelector {
 /**
  * A node's place in its cluster, and its settings.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options extends Omit<Raft.Options, "config"> {
   /** Timeouts and limits. */
   readonly config?: RaftConfig | undefined
-  /** A label for this release in `status`, such as a tag or a commit: 1 to 64 printable ASCII characters. Default: none. */
+  /**
+   * A label for this release in `status`, such as a tag or a commit: 1 to 64 printable ASCII characters.
+   * Default: none.
+   */
   readonly release?: string | undefined
   /**
-   * Whether a command is retried when its reply is lost, while still being applied only once (thesis, section 6.3). Without it,
-   * such a call fails with `OutcomeUnknown`, and commands cost about half as much. Default: true.
+   * Whether a command is retried when its reply is lost, while still being applied only once (thesis, section
+   * 6.3). Without it, such a call fails with `OutcomeUnknown`, and commands cost about half as much. Default:
+   * true.
    */
   readonly exactlyOnce?: boolean | undefined
   /**
-   * The last resort after `HistoryChanged`: the node accepts the state that its handlers compute from the log, even though earlier
-   * replies were based on a different state. It applies to one start only, and is then ignored until the node has started without it. A node
-   * that differs from a majority still stops, so stop all nodes first, and start them all with this option. It does not
-   * apply to a SQL machine. Default: false.
+   * The last resort after `HistoryChanged`: the node accepts the state that its handlers compute from the
+   * log, even though earlier replies were based on a different state. It applies to one start only, and is
+   * then ignored until the node has started without it. A node that differs from a majority still stops, so
+   * stop all nodes first, and start them all with this option. It does not apply to a SQL machine. Default:
+   * false.
    */
   readonly acceptHistory?: boolean | undefined
 }
@@ -112,18 +117,19 @@ export interface Options extends Omit<Raft.Options, "config"> {
 type AnyStatus = Omit<Raft.NodeStatus, "health"> & { readonly health: Health }
 
 /**
- * What `RaftNode` and the `Raft` service have in common. Accept this type in code that operates either kind of node.
+ * What `RaftNode` and the `Raft` service have in common. Accept this type in code that operates either kind
+ * of node.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Administration = Raft.Administration<AnyStatus, NodeStopped>
 
 /**
  * Why a node could not start.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type StartError =
   | Raft.StartError
@@ -138,15 +144,16 @@ export type StartError =
 /**
  * Stands for `Counter.Node` in the requirements of an effect, as `RaftNode.Of<Counter>`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Of<Self> {
   readonly "~effect-raft/RaftNode": Self
 }
 
 /**
- * One node of a group, with all its state machines. A method whose arguments do not match their types fails with `InvalidInput`.
+ * One node of a group, with all its state machines. A method whose arguments do not match their types fails
+ * with `InvalidInput`.
  *
  * **Example**
  *
@@ -160,8 +167,8 @@ export interface Of<Self> {
  * })
  * ```
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class RaftNode extends Context.Service<
   RaftNode,
@@ -169,81 +176,102 @@ export class RaftNode extends Context.Service<
     /** The names of the node's state machines, in the order in which they were listed. */
     readonly machineNames: ReadonlyArray<string>
 
-    /** The address at which a node accepts remote clients, if it has such an address and this node knows it. */
+    /**
+     * The address at which a node accepts remote clients, if it has such an address and this node knows it.
+     */
     readonly clientAddressOf: (nodeId: string) => string | undefined
 
-    /** Waits until this node has applied all writes that were acknowledged on any node before the call (thesis, section 6.4). */
+    /**
+     * Waits until this node has applied all writes that were acknowledged on any node before the call
+     * (thesis, section 6.4).
+     */
     readonly catchUp: Effect.Effect<void, RaftError>
     /**
-     * Succeeds when this node can answer a linearizable query; use it as a readiness probe. Unlike `catchUp` it does not wait for a
-     * running SQL migration, as long as queries are answered from the state before it. A node whose own release needs
-     * that migration fails with `RolloutPending`, and a node that is being or has been removed fails with `NodeStopped`. A node that is being
-     * added or rebuilt fails with `Lagging` until it is a voter; a learner without `autoPromote` is ready.
+     * Succeeds when this node can answer a linearizable query; use it as a readiness probe. Unlike `catchUp`
+     * it does not wait for a running SQL migration, as long as queries are answered from the state before it.
+     * A node whose own release needs that migration fails with `RolloutPending`, and a node that is being or
+     * has been removed fails with `NodeStopped`. A node that is being added or rebuilt fails with `Lagging`
+     * until it is a voter; a learner without `autoPromote` is ready.
      */
     readonly ready: Effect.Effect<void, RaftError>
 
     /**
-     * Prepares for shutdown: this node stops starting jobs, and gives running jobs the `gracePeriod` of `layerJobs` to finish.
-     * Then it interrupts them, which does not count as an attempt. Closing `layerJobs` does the same; `NodeRaft.launch`
-     * calls it earlier, before it transfers leadership.
+     * Prepares for shutdown: this node stops starting jobs, and gives running jobs the `gracePeriod` of
+     * `layerJobs` to finish. Then it interrupts them, which does not count as an attempt. Closing `layerJobs`
+     * does the same; `NodeRaft.launch` calls it earlier, before it transfers leadership.
      */
     readonly drainJobs: Effect.Effect<void>
 
     /**
-     * Fails with `AccessDenied` unless the caller is a client that passes `allow.operate` of every state machine. Linearizable by
-     * default. Returns immediately if no machine has that rule.
+     * Fails with `AccessDenied` unless the caller is a client that passes `allow.operate` of every state
+     * machine. Linearizable by default. Returns immediately if no machine has that rule.
      */
     readonly requireOperator: (caller: Caller, options?: QueryOptions) => Effect.Effect<void, RaftError>
 
-    /** Sets the function that authenticates remote clients that present credentials. Without it, such clients are not accepted. */
+    /**
+     * Sets the function that authenticates remote clients that present credentials. Without it, such clients
+     * are not accepted.
+     */
     readonly authenticateWith: NonNullable<ClientListener["authenticateWith"]>
 
-    /** The scheduled commands, jobs and crons, as of the last entry that this node has applied, earliest first. */
+    /**
+     * The scheduled commands, jobs and crons, as of the last entry that this node has applied, earliest
+     * first.
+     */
     readonly scheduled: (options?: ScheduleQuery) => Effect.Effect<ReadonlyArray<ScheduledItem>, RaftError>
 
     /** A scheduled item with its payload, or `null` if there is none with this id. */
     readonly scheduledItem: (id: string) => Effect.Effect<ScheduledItemDetails | null, RaftError>
 
     /**
-     * Removes an item from the schedule, and returns whether it was there. A job that is running is interrupted. Fails with
-     * `NotLeader` unless this node is the leader, and with `InvalidInput` for an item that is not `cancellable`.
+     * Removes an item from the schedule, and returns whether it was there. A job that is running is
+     * interrupted. Fails with `NotLeader` unless this node is the leader, and with `InvalidInput` for an item
+     * that is not `cancellable`.
      */
     readonly cancelScheduled: (id: string) => Effect.Effect<boolean, RaftError>
 
     /**
-     * Makes a failed item due now, with the same id and its attempt count reset. Returns whether a failed item had this id. Fails with
-     * `NotLeader` unless this node is the leader.
+     * Makes a failed item due now, with the same id and its attempt count reset. Returns whether a failed
+     * item had this id. Fails with `NotLeader` unless this node is the leader.
      */
     readonly retryScheduled: (id: string) => Effect.Effect<boolean, RaftError>
 
     /**
-     * Keeps the selected items from starting until `resumeSchedule`. The pause survives leader changes, and includes items that are not
-     * `cancellable`. Running jobs finish, and commands can still schedule items. Fails with `NotLeader` unless this node is the leader, and with
-     * `InvalidInput` for an unknown machine or name.
+     * Keeps the selected items from starting until `resumeSchedule`. The pause survives leader changes, and
+     * includes items that are not `cancellable`. Running jobs finish, and commands can still schedule items.
+     * Fails with `NotLeader` unless this node is the leader, and with `InvalidInput` for an unknown machine
+     * or name.
      */
     readonly pauseSchedule: (options?: ScheduleSelector) => Effect.Effect<void, RaftError>
 
-    /** Resumes the items with the given name, or all items if no name is given. Fails like `pauseSchedule`, and also if you pass a name while the whole schedule is paused. */
+    /**
+     * Resumes the items with the given name, or all items if no name is given. Fails like `pauseSchedule`,
+     * and also if you pass a name while the whole schedule is paused.
+     */
     readonly resumeSchedule: (options?: ScheduleSelector) => Effect.Effect<void, RaftError>
 
     /**
-     * Permanently deletes a state machine with its state and schedule: its calls fail with `RolloutPending`, and its name cannot
-     * be used again. Each node then takes a snapshot, after which it can start without the machine in its list. Fails with
-     * `NotLeader` unless this node is the leader, and with `InvalidInput` for the last machine.
+     * Permanently deletes a state machine with its state and schedule: its calls fail with `RolloutPending`,
+     * and its name cannot be used again. Each node then takes a snapshot, after which it can start without
+     * the machine in its list. Fails with `NotLeader` unless this node is the leader, and with `InvalidInput`
+     * for the last machine.
      */
     readonly removeMachine: (name: string) => Effect.Effect<void, RaftError>
 
     /**
-     * Lets a SQL machine's failed migration run again, unedited, the next time a node that has it starts. Returns whether a migration had
-     * failed. Fails with `NotLeader` unless this node is the leader, and with `InvalidInput` for a machine without migrations.
+     * Lets a SQL machine's failed migration run again, unedited, the next time a node that has it starts.
+     * Returns whether a migration had failed. Fails with `NotLeader` unless this node is the leader, and with
+     * `InvalidInput` for a machine without migrations.
      */
     readonly retryMigration: (machine: string) => Effect.Effect<boolean, RaftError>
 
     /**
-     * Takes a backup of all state machines at a single log index, including all writes that were acknowledged before the call; see the module `Backup`. `bytes` can be run
-     * once, while the Scope is open.
+     * Takes a backup of all state machines at a single log index, including all writes that were acknowledged
+     * before the call; see the module `Backup`. `bytes` can be run once, while the Scope is open.
      *
-     * For in-memory state the call is cheap, and memory use grows with later writes until `bytes` is consumed. On-disk state is copied first, which takes time and disk space. A `StorageError` affects only this backup.
+     * For in-memory state the call is cheap, and memory use grows with later writes until `bytes` is
+     * consumed. On-disk state is copied first, which takes time and disk space. A `StorageError` affects only
+     * this backup.
      */
     readonly backup: Effect.Effect<
       { readonly header: BackupHeader; readonly bytes: Stream.Stream<Uint8Array, StorageError> },
@@ -252,9 +280,10 @@ export class RaftNode extends Context.Service<
     >
 
     /**
-     * Never succeeds. Fails when this node's state is more than four election timeouts old: with `NoLeader` if there is no
-     * contact with a leader, otherwise with `Lagging`. Also fails when the node stops. All streams of the state fail with the same error;
-     * use `Stream.retry` to wait until the node has caught up.
+     * Never succeeds. Fails when this node's state is more than four election timeouts old: with `NoLeader`
+     * if there is no contact with a leader, otherwise with `Lagging`. Also fails when the node stops. All
+     * streams of the state fail with the same error; use `Stream.retry` to wait until the node has caught
+     * up.
      */
     readonly outdated: Effect.Effect<never, RaftError>
 
@@ -272,28 +301,35 @@ export class RaftNode extends Context.Service<
 /**
  * One state machine on the local node: `yield* Counter.Node`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface MachineNode<State, Command, Methods = unknown> {
-  /** The same methods as `yield* Counter`, but always bound to this node, even where another layer provides `Counter` as a client of another cluster. */
+  /**
+   * The same methods as `yield* Counter`, but always bound to this node, even where another layer provides
+   * `Counter` as a client of another cluster.
+   */
   readonly methods: Methods
 
   /** The machine's version and schedule, as of the entries that this node has applied. */
   readonly status: Effect.Effect<MachineStatus>
 
   /**
-   * Reads the state; linearizable by default. `f` runs synchronously on this node. It must not modify the state, or keep a reference to a mutable state. During a rolling upgrade, a state on disk still has the shape of the version that the group runs.
-   * Unlike a query it is never shed under load, and it delays probes and live queries while it runs, so keep `f` cheap.
+   * Reads the state; linearizable by default. `f` runs synchronously on this node. It must not modify the
+   * state, or keep a reference to a mutable state. During a rolling upgrade, a state on disk still has the
+   * shape of the version that the group runs. Unlike a query it is never shed under load, and it delays
+   * probes and live queries while it runs, so keep `f` cheap.
    */
   readonly read: <A>(f: (state: State) => A, options?: QueryOptions) => Effect.Effect<A, RaftError>
 
   /**
-   * A change feed: the committed commands from a given log index onward, in order, followed by each new one. **It cannot rebuild a state**,
-   * because the node may compact its log at any time, and the feed has no snapshots: it then fails with `Compacted`. To rebuild a state, use `applyCh` of the `Raft` service. The feed also fails like `RaftNode.outdated`.
+   * A change feed: the committed commands from a given log index onward, in order, followed by each new one.
+   * **It cannot rebuild a state**, because the node may compact its log at any time, and the feed has no
+   * snapshots: it then fails with `Compacted`. To rebuild a state, use `applyCh` of the `Raft` service. The
+   * feed also fails like `RaftNode.outdated`.
    *
-   * A command whose Schemas have changed since its version has that version in its tag, such as "Hold@0". A SQL machine's
-   * commands have only a name and a caller.
+   * A command whose Schemas have changed since its version has that version in its tag, such as "Hold@0". A
+   * SQL machine's commands have only a name and a caller.
    */
   readonly committed: (options: {
     readonly from: number
@@ -303,7 +339,10 @@ export interface MachineNode<State, Command, Methods = unknown> {
   readonly "~runJobs": Scheduler["runJobs"]
 }
 
-/** What the log records about a command. The type of a state whose commands are evaluated has the key `~evaluated`. */
+/**
+ * What the log records about a command. The type of a state whose commands are evaluated has the key
+ * `~evaluated`.
+ */
 type Logged<State, Command> =
   Required<State> extends { readonly "~evaluated": true }
     ? { readonly _tag: Command extends Tagged ? Command["_tag"] : never } & Pick<Tagged, "~caller">

@@ -1,7 +1,7 @@
 /**
- * A node's storage: its log, its votes and its snapshots. `layerMemory` keeps them in memory, for tests; the package
- * `@effect-raft/storage-file` writes files. An implementation has to pass
- * `RaftStorageContract` of `@effect-raft/testing`.
+ * A node's storage: its log, its votes and its snapshots. `layerMemory` keeps them in memory, for tests; the
+ * package `@effect-raft/storage-file` writes files. An implementation has to pass `RaftStorageContract` of
+ * `@effect-raft/testing`.
  *
  * @since 0.1.0
  */

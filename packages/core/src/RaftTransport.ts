@@ -1,7 +1,7 @@
 /**
- * The transport that carries messages between nodes. `layerMemory` connects nodes within one process; the package `@effect-raft/transport-tcp`
- * uses TCP. An implementation has to pass
- * `RaftTransportContract` of `@effect-raft/testing`.
+ * The transport that carries messages between nodes. `layerMemory` connects nodes within one process; the
+ * package `@effect-raft/transport-tcp` uses TCP. An implementation has to pass `RaftTransportContract` of
+ * `@effect-raft/testing`.
  *
  * @since 0.1.0
  */

@@ -1,11 +1,12 @@
 /**
  * A replicated state machine as an Effect service. Start with {@link Service}.
  *
- * Its methods are the same on a cluster node (`Counter.layer`), in a remote client (`Counter.layerClient`) and in
- * a test (`Counter.layerMemory`). A node can run several machines in one log: see {@link layer}.
+ * Its methods are the same on a cluster node (`Counter.layer`), in a remote client (`Counter.layerClient`)
+ * and in a test (`Counter.layerMemory`). A node can run several machines in one log: see {@link layer}.
  *
- * Every node applies the same commands in the same order, so a handler must be deterministic: no clock, no random
- * numbers, no I/O. Have the caller put random values into the payload; for the time use `meta.timestampMillis`.
+ * Every node applies the same commands in the same order, so a handler must be deterministic: no clock, no
+ * random numbers, no I/O. Have the caller put random values into the payload; for the time use
+ * `meta.timestampMillis`.
  *
  * @since 0.1.0
  */
@@ -70,13 +71,13 @@ export { ofBytes as digestOf } from "./internal/machines/model/StateDigest.ts"
 /**
  * The methods of every state machine whose state has a Schema.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface StateMethods<State> {
   /**
-   * The whole state. Linearizable by default. A remote client receives a large state in chunks, from a node that is up to
-   * date; a query for the part that it needs is much faster.
+   * The whole state. Linearizable by default. A remote client receives a large state in chunks, from a node
+   * that is up to date; a query for the part that it needs is much faster.
    */
   readonly state: (options?: D.QueryOptions) => Effect.Effect<State, RaftError>
 }
@@ -84,8 +85,8 @@ export interface StateMethods<State> {
 /**
  * The class of a state machine: the key of its service, and the layers that provide it.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Class<
   Self,
@@ -112,12 +113,14 @@ export interface Class<
    */
   readonly layerMemory: Layer.Layer<Self | RaftNode.Of<Self> | RaftNode.RaftNode>
   /**
-   * Runs the jobs that commands have scheduled, while this node is the leader. Provide it on every node. A job is retried until its
-   * handler succeeds, fails with {@link PermanentFailure}, or has used up the attempts allowed by its {@link JobOptions}. It also runs again if the leader crashes before it has recorded the success, so pass `job.id` on as an idempotency key. A handler is
-   * interrupted when it times out, when its job is cancelled, and when its node loses leadership.
+   * Runs the jobs that commands have scheduled, while this node is the leader. Provide it on every node. A
+   * job is retried until its handler succeeds, fails with {@link PermanentFailure}, or has used up the
+   * attempts allowed by its {@link JobOptions}. It also runs again if the leader crashes before it has
+   * recorded the success, so pass `job.id` on as an idempotency key. A handler is interrupted when it times
+   * out, when its job is cancelled, and when its node loses leadership.
    *
-   * Jobs run in no particular order. At most `concurrency` jobs with the same name run at a time; default: 16. Fails with `InvalidOptions` if a job
-   * has no handler.
+   * Jobs run in no particular order. At most `concurrency` jobs with the same name run at a time; default: 16.
+   * Fails with `InvalidOptions` if a job has no handler.
    */
   readonly layerJobs: <const Handlers extends JobHandlers<Job>>(
     handlers: Handlers & { readonly [K in Exclude<keyof Handlers, keyof JobHandlers<Job>>]: "no such job" },
@@ -155,8 +158,8 @@ type JobServices<Handler> = Handler extends (...args: never) => Effect.Effect<un
 /**
  * The class of any state machine.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Any {
   readonly key: string
@@ -169,24 +172,24 @@ export interface Any {
 /**
  * The state machines of a node: a list of classes, or one class.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Machines = Any | ReadonlyArray<Any>
 
 /**
  * The classes in {@link Machines}, as a union.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Each<M extends Machines> = M extends ReadonlyArray<infer One extends Any> ? One : Extract<M, Any>
 
 /**
  * The services that a node with these machines provides: each machine, its `Node`, and `RaftNode`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Services<M extends Machines> = WithNode<Each<M>["Identifier"]> | RaftNode.RaftNode
 
@@ -196,10 +199,12 @@ type WithNode<Self> = Self extends unknown ? Self | RaftNode.Of<Self> : never
  * Runs a node on the provided transport and storage. `NodeRaft.layer` provides TCP and files. When the
  * layer's Scope closes, a leader hands over its leadership, and all pending calls are answered.
  *
- * The machines share the log, so one backup contains all of them at the same index. Each has its own version, sessions and
- * schedule; no command changes two of them. At most one keeps its state on disk. If one stops, the node stops.
+ * The machines share the log, so one backup contains all of them at the same index. Each has its own version,
+ * sessions and schedule; no command changes two of them. At most one keeps its state on disk. If one stops,
+ * the node stops.
  *
- * A machine added to a running cluster is created once every member lists it. A node refuses to start if it has data for a machine that is not in its list: remove that machine first, with `RaftNode.removeMachine`.
+ * A machine added to a running cluster is created once every member lists it. A node refuses to start if it
+ * has data for a machine that is not in its list: remove that machine first, with `RaftNode.removeMachine`.
  *
  * **Example**
  *
@@ -219,8 +224,8 @@ type WithNode<Self> = Self extends unknown ? Self | RaftNode.Of<Self> : never
  * )
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = <const M extends Machines>(
   machines: M,
@@ -229,9 +234,9 @@ export const layer = <const M extends Machines>(
   MachineLayers.layer(machines, options) as never
 
 /**
- * A node without peers, files or ports, for testing code that uses the machines. Timers, jobs and `Leadership` work, on
- * any clock. A call dies if an in-memory machine's handler reads a clock, generates a random number, mutates the state or returns one that the Schema
- * rejects.
+ * A node without peers, files or ports, for testing code that uses the machines. Timers, jobs and
+ * `Leadership` work, on any clock. A call dies if an in-memory machine's handler reads a clock, generates a
+ * random number, mutates the state or returns one that the Schema rejects.
  *
  * **Example**
  *
@@ -252,14 +257,15 @@ export const layer = <const M extends Machines>(
  * }).pipe(Effect.provide(StateMachine.layerMemory([Counter])))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerMemory = <const M extends Machines>(machines: M): Layer.Layer<Services<M>> =>
   MachineLayers.layerMemory(machines) as never
 
 /**
- * Connects to the given machines of a cluster over the provided transport. `NodeRaft.layerClient` provides TCP.
+ * Connects to the given machines of a cluster over the provided transport. `NodeRaft.layerClient` provides
+ * TCP.
  *
  * **Example**
  *
@@ -274,13 +280,13 @@ export const layerMemory = <const M extends Machines>(machines: M): Layer.Layer<
  *   commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
  * }) {}
  *
- * const client = StateMachine.layerClient([Counter], { endpoints: ["127.0.0.1:7201", "127.0.0.1:7202"] }).pipe(
- *   Layer.provide(TcpClientTransport.layer())
- * )
+ * const client = StateMachine.layerClient([Counter], {
+ *   endpoints: ["127.0.0.1:7201", "127.0.0.1:7202"]
+ * }).pipe(Layer.provide(TcpClientTransport.layer()))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerClient = <const M extends Machines>(
   machines: M,
@@ -291,8 +297,8 @@ export const layerClient = <const M extends Machines>(
 /**
  * The state of a state machine: `StateOf<typeof Counter>`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type StateOf<Machine extends { readonly "~types": { readonly state: unknown } }> =
   Machine["~types"]["state"]
@@ -300,23 +306,25 @@ export type StateOf<Machine extends { readonly "~types": { readonly state: unkno
 /**
  * A command of a state machine as a value, `{ _tag, ...payload }`: `CommandOf<typeof Counter>`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type CommandOf<Machine extends { readonly "~types": { readonly command: unknown } }> =
   Machine["~types"]["command"]
 
 /**
- * Defines a state machine by its state, commands and queries. Each of them becomes a typed method of the service.
+ * Defines a state machine by its state, commands and queries. Each of them becomes a typed method of the
+ * service.
  *
- * `name` appears in errors, metrics and backups. It must never change. Throws if two methods
- * have the same name, a method is named `state`, or `initial` does not match the Schema.
+ * `name` appears in errors, metrics and backups. It must never change. Throws if two methods have the same
+ * name, a method is named `state`, or `initial` does not match the Schema.
  *
- * Handlers are synchronous. If one returns a Promise, an Effect or anything but `{ state, success }` or `{ error }`, its
- * command fails with `CommandFailed`, and a state with a Schema is unchanged.
+ * Handlers are synchronous. If one returns a Promise, an Effect or anything but `{ state, success }` or `{
+ * error }`, its command fails with `CommandFailed`, and a state with a Schema is unchanged.
  *
- * Once a cluster has data, change the state, the commands or their handlers only in a new version, which names this class
- * as `previous`. A node whose Schemas differ from the ones its data was written with fails to start with `IncompatibleSchema`.
+ * Once a cluster has data, change the state, the commands or their handlers only in a new version, which
+ * names this class as `previous`. A node whose Schemas differ from the ones its data was written with fails
+ * to start with `IncompatibleSchema`.
  *
  * **Example**
  *
@@ -344,8 +352,8 @@ export type CommandOf<Machine extends { readonly "~types": { readonly command: u
  * }).pipe(Effect.provide(Counter.layerMemory))
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const Service =
   <Self>() =>
@@ -381,21 +389,28 @@ export const Service =
     name: Name,
     definition: {
       /**
-       * A Schema of an immutable value, or a {@link D.Structure}. The keys of a `Schema.Record` may be ordered differently on each node, so handlers must not depend on their order.
+       * A Schema of an immutable value, or a {@link D.Structure}. The keys of a `Schema.Record` may be ordered
+       * differently on each node, so handlers must not depend on their order.
        */
       readonly state?: S
       /**
-       * The class of the previous version, unchanged. This version inherits its state, methods, jobs and `allow`,
-       * except those that it redefines. A new `state` needs `migrate`. If that state does more than add top-level
-       * fields, only the jobs are inherited. A node runs the previous version until every member supports this one; see
-       * the guide "Rolling upgrade".
+       * The class of the previous version, unchanged. This version inherits its state, methods, jobs and
+       * `allow`, except those that it redefines. A new `state` needs `migrate`. If that state does more than
+       * add top-level fields, only the jobs are inherited. A node runs the previous version until every
+       * member supports this one; see the guide "Rolling upgrade".
        */
       readonly previous?: Previous
       /** The methods of the previous version that this one drops, or `"allow"`. A job cannot be dropped. */
       readonly without?: ReadonlyArray<Without>
-      /** Which clients are operators. Default: every client that the node's ports accept. Web users need the `allow` of each method. */
+      /**
+       * Which clients are operators. Default: every client that the node's ports accept. Web users need the
+       * `allow` of each method.
+       */
       readonly allow?: NoInfer<D.MachineAllow<D.StateOf<D.Form<S, Previous>>>>
-      /** Operations that change the state, replicated through the log. `payload` is a `Schema.Struct`, its fields, or a `Schema.Class`. `apply` returns the next `state` with the `success`, or an `error`. */
+      /**
+       * Operations that change the state, replicated through the log. `payload` is a `Schema.Struct`, its
+       * fields, or a `Schema.Class`. `apply` returns the next `state` with the `success`, or an `error`.
+       */
       readonly commands?: D.Commands<
         D.StateOf<D.Form<S, Previous>>,
         CP,
@@ -410,18 +425,27 @@ export const Service =
         D.StateOf<D.Form<S, Previous>>,
         D.PreviousHandlers<S, Previous>
       >
-      /** Side effects that commands can start with `meta.schedule`. Each has a `payload` and {@link JobOptions}; `layerJobs` provides the handlers. */
+      /**
+       * Side effects that commands can start with `meta.schedule`. Each has a `payload` and
+       * {@link JobOptions}; `layerJobs` provides the handlers.
+       */
       readonly jobs?: D.Jobs<JN, JP>
-      /** Reads that are answered from one node's state, without a log entry. `read` returns the answer, or `{ error }`. */
+      /**
+       * Reads that are answered from one node's state, without a log entry. `read` returns the answer, or `{
+       * error }`.
+       */
       readonly queries?: D.Queries<D.StateOf<D.Form<S, Previous>>, QP, QA, QE, QO>
-      /** For a Structure: items that one node sends to a subscriber as it applies commands, such as a watch. */
+      /**
+       * For a Structure: items that one node sends to a subscriber as it applies commands, such as a watch.
+       */
       readonly streams?: D.Payloads<SP> &
         D.Successes<SA> &
         D.Openers<D.StateOf<D.Form<S, Previous>>, SP, SA, SO>
       /**
-       * Commands and jobs that run periodically. Each occurrence runs once, even if the last run failed or the machine is over
-       * its quota. Occurrences missed during an outage or a pause are coalesced into one run. The leader's crons are the ones in effect, so they may
-       * change without a new version. Default: the previous version's crons.
+       * Commands and jobs that run periodically. Each occurrence runs once, even if the last run failed or
+       * the machine is over its quota. Occurrences missed during an outage or a pause are coalesced into one
+       * run. The leader's crons are the ones in effect, so they may change without a new version. Default:
+       * the previous version's crons.
        */
       readonly crons?: NoInfer<
         D.Crons<
@@ -448,11 +472,12 @@ export const Service =
     MachineLayers.make(name, definition as unknown as WrittenDefinition) as never
 
 /**
- * Implements a contract's handlers, so that a machine can have a file for each feature. Spread the result into the definition of
- * {@link Service}, or combine several results with `Contract.merge`.
+ * Implements a contract's handlers, so that a machine can have a file for each feature. Spread the result
+ * into the definition of {@link Service}, or combine several results with `Contract.merge`.
  *
- * Each command needs `allow` and `apply`, and each query `allow` and `read`; otherwise this throws. A command that only timers
- * and operators run has `allow: () => false`. A job may have {@link JobOptions}. `options.state` is the machine's `state`.
+ * Each command needs `allow` and `apply`, and each query `allow` and `read`; otherwise this throws. A command
+ * that only timers and operators run has `allow: () => false`. A job may have {@link JobOptions}.
+ * `options.state` is the machine's `state`.
  *
  * **Example**
  *
@@ -464,15 +489,20 @@ export const Service =
  * const votes = { commands: { Vote: {} } }
  * const Votes = StateMachine.implement(
  *   votes,
- *   { Vote: { allow: (_total, _payload, caller) => caller.id !== null, apply: (total) => ({ state: total + 1 }) } },
+ *   {
+ *     Vote: {
+ *       allow: (_total, _payload, caller) => caller.id !== null,
+ *       apply: (total) => ({ state: total + 1 })
+ *     }
+ *   },
  *   { state }
  * )
  *
  * class Poll extends StateMachine.Service<Poll>()("app/Poll", { state, initial: 0, ...Votes }) {}
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const implement = <
   const C extends Contract.Contract,

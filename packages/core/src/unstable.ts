@@ -1,9 +1,10 @@
 /**
- * The internals that the other packages of effect-raft need. The test kit checks invariants on the state of a node,
- * replaces its rules, and runs it on a simulated network; the other packages share utilities, such as option parsing.
+ * The internals that the other packages of effect-raft need. The test kit checks invariants on the state of a
+ * node, replaces its rules, and runs it on a simulated network; the other packages share utilities, such as
+ * option parsing.
  *
- * **Not for applications or adapters.** Anything here may change in any release, even a patch release. The packages depend on
- * exactly one version of this package for that reason.
+ * **Not for applications or adapters.** Anything here may change in any release, even a patch release. The
+ * packages depend on exactly one version of this package for that reason.
  *
  * @since 0.1.0
  */

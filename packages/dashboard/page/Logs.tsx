@@ -146,7 +146,9 @@ const Log = ({ extent, node }: { readonly node: NodeFrame; readonly extent: Exte
   </svg>
 )
 
-/** The keys of the elements say which button takes the place of which, so that the focus stays where it is. */
+/**
+ * The keys of the elements say which button takes the place of which, so that the focus stays where it is.
+ */
 const FaultButtons = ({ node: { id, state } }: { readonly node: NodeFrame }) => {
   const button = (place: string, _tag: "Kill" | "Start" | "Pause" | "Continue") => (
     <button

@@ -1,4 +1,7 @@
-/** The nodes' releases, the archive, and the state machines, each with its version or migrations, its size, its commands and its schedule. */
+/**
+ * The nodes' releases, the archive, and the state machines, each with its version or migrations, its size,
+ * its commands and its schedule.
+ */
 import type { MachineActivity, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import { useState } from "preact/hooks"
 import { Calls, OwnWork, type Props, withWordBreaks } from "./Methods.tsx"

@@ -1,6 +1,6 @@
 /**
- * More about one node, in a dialog: its own page, its links, and what an operator can change. Changes of the members and of the leader ask first,
- * and the question names the node.
+ * More about one node, in a dialog: its own page, its links, and what an operator can change. Changes of the
+ * members and of the leader ask first, and the question names the node.
  */
 import type { Frame, Hello, Member } from "@effect-raft/dashboard/internal/Contract"
 import { batch, signal } from "@preact/signals"

@@ -1,4 +1,7 @@
-/** The page: a sentence, the cluster with its logs, the last two minutes, the keys of a store, and the machines. Or the workflows. */
+/**
+ * The page: a sentence, the cluster with its logs, the last two minutes, the keys of a store, and the
+ * machines. Or the workflows.
+ */
 import type { Frame, Hello } from "@effect-raft/dashboard/internal/Contract"
 import { Cluster } from "./Cluster.tsx"
 import * as Actions from "./actions.ts"

@@ -1,4 +1,6 @@
-/** The last two minutes: the leaders as a ribbon, and under it writes and durations on the same axis of time. */
+/**
+ * The last two minutes: the leaders as a ribbon, and under it writes and durations on the same axis of time.
+ */
 import type { Frame, Note } from "@effect-raft/dashboard/internal/Contract"
 import { signal } from "@preact/signals"
 import * as Actions from "./actions.ts"

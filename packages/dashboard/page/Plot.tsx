@@ -17,7 +17,10 @@ const height = 126
 /** The room for the values of the axis. `look.css` has the same. */
 const axisWidth = 58
 
-/** A colour of the look, which depends on the theme. `look.css` registers it, so that the browser returns a colour and not an expression. */
+/**
+ * A colour of the look, which depends on the theme. `look.css` registers it, so that the browser returns a
+ * colour and not an expression.
+ */
 const colour = (name: string) => (): string =>
   getComputedStyle(document.documentElement).getPropertyValue(name)
 

@@ -1,4 +1,7 @@
-/** The schedule of one state machine for operators: its items by state and name, and the buttons that change them. */
+/**
+ * The schedule of one state machine for operators: its items by state and name, and the buttons that change
+ * them.
+ */
 import type { MachineStatus, ScheduledItem, ScheduledItemDetails } from "@effect-raft/core/RaftNode"
 import { useEffect, useRef, useState } from "preact/hooks"
 import * as Request from "./request.ts"

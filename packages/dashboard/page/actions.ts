@@ -26,7 +26,9 @@ const both = (one: string, other: string): ReadonlyArray<Contract.Link> => [
 export const toggle = (one: string, other: string, wasCut: boolean): Promise<void> =>
   cause({ _tag: wasCut ? "Heal" : "Cut", links: both(one, other) })
 
-/** Whether a new node is on its way into the cluster. That takes seconds, or longer if it has much to copy. */
+/**
+ * Whether a new node is on its way into the cluster. That takes seconds, or longer if it has much to copy.
+ */
 export const isAdding = signal(false)
 
 export const add = async (): Promise<void> => {

@@ -6,7 +6,10 @@ import * as state from "./state.ts"
 
 /** The answers of one node in the last seconds, the newest last. */
 export const answers = signal<ReadonlyArray<Activity>>([])
-/** Likewise of the node that serves the page, because each node runs its own queries. Behind a gateway it is the leader. */
+/**
+ * Likewise of the node that serves the page, because each node runs its own queries. Behind a gateway it is
+ * the leader.
+ */
 export const ownAnswers = signal<ReadonlyArray<Activity>>([])
 /** Why the last read has failed; empty if it has not. What was read before stays. */
 export const problem = signal("")

@@ -1,6 +1,6 @@
 /**
- * What the frames of the last two minutes show: writes, durations, and the nodes that led. Numbers of events are counted since the server started
- * to watch, so all of them are differences between two frames.
+ * What the frames of the last two minutes show: writes, durations, and the nodes that led. Numbers of events
+ * are counted since the server started to watch, so all of them are differences between two frames.
  */
 import type { Frame, Note } from "@effect-raft/dashboard/internal/Contract"
 
@@ -8,7 +8,9 @@ export const windowMillis = 120_000
 /** Of frames that follow each other faster, not all are kept. */
 const stepMillis = 500
 
-/** Adds a frame, and drops those that are too old, or later: another server answers now, with another clock. */
+/**
+ * Adds a frame, and drops those that are too old, or later: another server answers now, with another clock.
+ */
 export const keep = (kept: ReadonlyArray<Frame>, frame: Frame): ReadonlyArray<Frame> => {
   const frames = kept.filter(({ atMillis }) => atMillis <= frame.atMillis)
   const last = frames.at(-1)
@@ -34,8 +36,8 @@ export const writesPerSecond = (from: Frame, to: Frame): number => {
 }
 
 /**
- * The duration that a part of the writes between two frames did not exceed, estimated within the bounds of the histogram. `null` if there was
- * no write.
+ * The duration that a part of the writes between two frames did not exceed, estimated within the bounds of
+ * the histogram. `null` if there was no write.
  */
 export const durationMillis = (
   from: Frame,
@@ -73,7 +75,10 @@ export interface Reign {
   readonly toMillis: number
 }
 
-/** The leaders of the last two minutes, with gaps in which there was none. `frames` are not empty, and the last one is the newest. */
+/**
+ * The leaders of the last two minutes, with gaps in which there was none. `frames` are not empty, and the
+ * last one is the newest.
+ */
 export const reignsOf = (notes: ReadonlyArray<Note>, frames: ReadonlyArray<Frame>): ReadonlyArray<Reign> => {
   const nowMillis = frames.at(-1)!.atMillis
   const led = frames.filter((frame) => knownLeaderOf(frame) !== undefined)
@@ -99,7 +104,9 @@ const newestOf = (nodes: Frame["nodes"]): Frame["nodes"][number] | undefined =>
     undefined
   )
 
-/** The leader of the newest term. During a partition there can also be an older one, which can commit nothing. */
+/**
+ * The leader of the newest term. During a partition there can also be an older one, which can commit nothing.
+ */
 export const leaderOf = ({ nodes }: Frame): Frame["nodes"][number] | undefined =>
   newestOf(nodes.filter(({ role, state }) => state === "up" && role === "Leader"))
 

@@ -1,4 +1,7 @@
-/** Requests to the server of the page. None of them throws: the answer is the result, or a sentence that says what is wrong. */
+/**
+ * Requests to the server of the page. None of them throws: the answer is the result, or a sentence that says
+ * what is wrong.
+ */
 
 /** The page may be behind a proxy that serves it below a path of its own. */
 export const relative = (path: string): string => `.${path}`
@@ -8,7 +11,10 @@ export type Answer<A> = { readonly result: A } | { readonly problem: string; rea
 /** The store answers within ten seconds. */
 const storeMillis = 15_000
 
-/** `undefined` if the text is no JSON, as in the answer of a proxy. Only the status 204 stands for an answer without text. */
+/**
+ * `undefined` if the text is no JSON, as in the answer of a proxy. Only the status 204 stands for an answer
+ * without text.
+ */
 const parse = (status: number, text: string): { readonly body: unknown } | undefined => {
   try {
     return { body: status === 204 ? undefined : JSON.parse(text) }
@@ -37,8 +43,9 @@ const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> =
 }
 
 /**
- * When to poll again after a read that has just ended, as a time of `performance.now()`. A slow read gets a long pause, so that
- * the page adds little to a server's load. The pause has a limit, because an election or a busy browser makes a read slow too.
+ * When to poll again after a read that has just ended, as a time of `performance.now()`. A slow read gets a
+ * long pause, so that the page adds little to a server's load. The pause has a limit, because an election or
+ * a busy browser makes a read slow too.
  */
 export const nextPollMillis = (startedMillis: number): number => {
   const endedMillis = performance.now()

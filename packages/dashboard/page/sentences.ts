@@ -1,4 +1,7 @@
-/** What the page says about the cluster in words: which node leads, how many may still fail, and what has happened last. */
+/**
+ * What the page says about the cluster in words: which node leads, how many may still fail, and what has
+ * happened last.
+ */
 import type {
   Fault,
   Frame,
@@ -84,7 +87,10 @@ const healthProblems: Readonly<Record<string, string>> = {
   Contradicted: "has writes that the others have lost"
 }
 
-/** What is wrong with a node that runs, as a predicate; `undefined` if nothing is. A missing leader has other sentences. */
+/**
+ * What is wrong with a node that runs, as a predicate; `undefined` if nothing is. A missing leader has other
+ * sentences.
+ */
 export const describeHealth = ({ health, state }: NodeFrame): string | undefined => {
   if (state !== "up" || health === undefined) return undefined
   const problem = healthProblems[health.state]
@@ -106,7 +112,10 @@ export const describeMigration = ({ health, state }: NodeFrame): string | undefi
 /** Nodes are not asked at the same moment, so under load each of them seems to be a little behind. */
 const toleratedEntries = 10_000
 
-/** Whether a node can soon take part in a majority. Before that it has to copy what it lacks, which can take long. */
+/**
+ * Whether a node can soon take part in a majority. Before that it has to copy what it lacks, which can take
+ * long.
+ */
 const isNear = (leader: NodeFrame, { last }: NodeFrame): boolean =>
   last >= leader.base && leader.commit - last <= toleratedEntries
 
@@ -131,7 +140,10 @@ const withoutLeader = (
     : "No node leads, because none reaches a majority."
 }
 
-/** The sentence at the top. `earlier` is a frame of about a second before: nodes need a moment to follow a new leader. */
+/**
+ * The sentence at the top. `earlier` is a frame of about a second before: nodes need a moment to follow a new
+ * leader.
+ */
 export const headline = ({ members }: Hello, frame: Frame, earlier: Frame = frame): string => {
   const voters = votersOf(members)
   const silent = frame.nodes.flatMap(({ id, state }) =>

@@ -1,4 +1,7 @@
-/** The ends of the logs as rows of squares. Under load a square has about as many entries as are written in a second. */
+/**
+ * The ends of the logs as rows of squares. Under load a square has about as many entries as are written in a
+ * second.
+ */
 import type { NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 
 export const squareCount = 24

@@ -29,7 +29,8 @@ const onFrame = (next: Contract.Frame): void =>
   })
 
 const onNote = (note: Contract.Note): void => {
-  // After a reconnection the server may repeat notes. The leader knows more about its election than the node that has noted it first.
+  // After a reconnection the server may repeat notes. The leader knows more about its election than the node
+  // that has noted it first.
   const others = notes.value.filter(
     (other) =>
       other.atMillis !== note.atMillis &&
@@ -53,7 +54,10 @@ const onHello = (next: Contract.Hello): void => {
 type Events = typeof Contract.Event
 const eventsPath: typeof Contract.eventsPath = "/events"
 const retryMillis = 1_000
-/** The server sends a frame in every second. After a pause of a computer or a network, a dead connection can look like a quiet one. */
+/**
+ * The server sends a frame in every second. After a pause of a computer or a network, a dead connection can
+ * look like a quiet one.
+ */
 const silenceMillis = 5_000
 
 let source: EventSource | undefined
@@ -93,7 +97,9 @@ const connect = (): void => {
   })
 }
 
-/** Listens while the page is visible: a browser allows only six connections to a server, for all of its tabs. */
+/**
+ * Listens while the page is visible: a browser allows only six connections to a server, for all of its tabs.
+ */
 export const listen = (): void => {
   const update = (): void => {
     if (document.hidden) close()

@@ -61,7 +61,9 @@ export const key = signal<string | undefined>(undefined)
 /** Its values, newest first. Empty if there was none, as far as the server remembers. */
 export const versions = signal<ReadonlyArray<Version>>([])
 export const current = computed(() => versions.value[0]?.entry)
-/** Whether the store has told what the key is, or that it does not exist. Before that nothing can be saved. */
+/**
+ * Whether the store has told what the key is, or that it does not exist. Before that nothing can be saved.
+ */
 export const isRead = signal(false)
 
 interface Draft {
@@ -104,7 +106,10 @@ export const textOf = (value: Value, maxLength: number): string =>
 /** As much of a value as a line has room for. */
 export const beginningOf = (value: Value): string => textOf(value, 100)
 
-/** Takes what was typed. Browsers turn all ends of lines into "\n", and a file for Windows would be another one after that. */
+/**
+ * Takes what was typed. Browsers turn all ends of lines into "\n", and a file for Windows would be another
+ * one after that.
+ */
 export const type = (text: string): void => {
   const before = draft.value ?? (current.value === undefined ? undefined : valueOf(current.value))
   const hasReturns = before !== undefined && "value" in before && before.value.includes("\r\n")
@@ -154,7 +159,10 @@ const read = async (
   return { entry: answer.result.entries.find((entry) => entry.key === name) }
 }
 
-/** Reads what has become of the key, and the values before that until one is known, as far as the server remembers them. */
+/**
+ * Reads what has become of the key, and the values before that until one is known, as far as the server
+ * remembers them.
+ */
 const update = async (name: string): Promise<void> => {
   const known = versions.value[0]
   if (isRead.value && known?.entry !== undefined) {

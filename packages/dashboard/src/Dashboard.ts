@@ -1,10 +1,11 @@
 /**
- * A node's web dashboard, for any state machine. It shows which node is the leader, how many nodes may fail, the logs, the rate and latency of
- * writes, and the size, commands and schedule of each machine. If the node serves the key-value store, the page also shows the keys, and with
- * `RaftWorkflowsHttp` the workflows.
+ * A node's web dashboard, for any state machine. It shows which node is the leader, how many nodes may fail,
+ * the logs, the rate and latency of writes, and the size, commands and schedule of each machine. If the node
+ * serves the key-value store, the page also shows the keys, and with `RaftWorkflowsHttp` the workflows.
  *
- * Until a page is opened, the dashboard costs only a few counters per command, and one fiber, which wakes up on elections and
- * membership changes. Everything else starts on the first request, and runs while a page is open.
+ * Until a page is opened, the dashboard costs only a few counters per command, and one fiber, which wakes up
+ * on elections and membership changes. Everything else starts on the first request, and runs while a page is
+ * open.
  *
  * @since 0.1.0
  */
@@ -42,12 +43,17 @@ export { SentMessages } from "./internal/SentMessages.ts"
  * }) {}
  *
  * const members = { n1: "127.0.0.1:7001" }
- * const node = NodeRaft.layer(Counter, { nodeId: "n1", members, directory: "data", http: "127.0.0.1:7101" })
+ * const node = NodeRaft.layer(Counter, {
+ *   nodeId: "n1",
+ *   members,
+ *   directory: "data",
+ *   http: "127.0.0.1:7101"
+ * })
  * const app = Layer.provideMerge(Dashboard.layer, node)
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Layer.effectDiscard(
   Effect.gen(function* () {
@@ -90,12 +96,12 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Laye
 ).pipe(Layer.fresh)
 
 /**
- * Serves the page from the process that started the nodes, as `effect-raft up` does. That page outlives any node, and
- * can have buttons that break the cluster. All other requests are forwarded to the leader. The nodes need {@link layer};
- * provide `NodeHttp.layerServer`.
+ * Serves the page from the process that started the nodes, as `effect-raft up` does. That page outlives any
+ * node, and can have buttons that break the cluster. All other requests are forwarded to the leader. The
+ * nodes need {@link layer}; provide `NodeHttp.layerServer`.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerGateway = (options: GatewayOptions): Layer.Layer<never, InvalidOptions, NodeHttp.Server> =>
   Layer.effectDiscard(

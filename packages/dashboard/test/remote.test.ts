@@ -1,4 +1,7 @@
-/** Requests to other nodes: their URLs, and answers that are passed on when the other node is silent in the middle of one. */
+/**
+ * Requests to other nodes: their URLs, and answers that are passed on when the other node is silent in the
+ * middle of one.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

@@ -1,6 +1,6 @@
 /**
- * A small client for the etcd v3 API, for tools and tests. It talks to one endpoint, either etcd or `EtcdServer`, and never
- * retries. Applications use `Kv`, or the etcd client for their language.
+ * A small client for the etcd v3 API, for tools and tests. It talks to one endpoint, either etcd or
+ * `EtcdServer`, and never retries. Applications use `Kv`, or the etcd client for their language.
  *
  * Messages have the same fields and names as in etcd's API. Ids are `bigint`, enums are numbers.
  *
@@ -30,13 +30,16 @@ export type { Request, RequestInit, Response } from "./internal/protocol/Methods
 /**
  * Where and how a client connects.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
   /** The server's address, such as "127.0.0.1:2379" or "https://etcd-1:2379". */
   readonly endpoint: string
-  /** This client's certificate, and the CA that signed the server's. Default: none; "https:" then trusts the system's authorities. */
+  /**
+   * This client's certificate, and the CA that signed the server's. Default: none; "https:" then trusts the
+   * system's authorities.
+   */
   readonly tls?: Tls.TlsFiles | undefined
   /** The deadline for each non-streaming call. Default: 10 seconds. */
   readonly timeout?: Duration.Input | undefined
@@ -56,16 +59,16 @@ const schema = OptionSchema.struct<Options>()({
 /**
  * gRPC metadata, such as `{ token }` from `Authenticate`, or `{ hasleader: "true" }`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Metadata = Readonly<Record<string, string | undefined>>
 
 /**
  * One connection.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface EtcdClient {
   /** After a deadline (code 4) or with Unavailable (14), a write may have taken effect. */
@@ -97,8 +100,8 @@ export interface EtcdClient {
  * }).pipe(Effect.scoped)
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make: (
   options: Options
@@ -136,7 +139,10 @@ export const make: (
     }
     let connection = open()
     yield* Effect.addFinalizer(() => Effect.sync(() => connection.client.close()))
-    /** grpc-js hides its sockets, so the server is checked again by a new connection whenever the files have changed. */
+    /**
+     * grpc-js hides its sockets, so the server is checked again by a new connection whenever the files have
+     * changed.
+     */
     const connected = () => {
       if (connection.pem !== files?.pem()) {
         connection.client.close()

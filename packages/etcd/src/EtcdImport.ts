@@ -16,8 +16,8 @@ import { codes } from "./internal/protocol/EtcdError.ts"
 /**
  * etcd could not be read, or has data that the store cannot hold. etcd is never changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ImportFailed extends Data.TaggedError("ImportFailed")<{
   readonly message: string
@@ -27,8 +27,8 @@ export class ImportFailed extends Data.TaggedError("ImportFailed")<{
 /**
  * The progress of the copy.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Progress {
   readonly revision: number
@@ -42,8 +42,8 @@ export interface Progress {
 /**
  * The options of {@link read}.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
   /** Metadata sent with each call, such as the `token` of a user who may read everything. */
@@ -62,7 +62,8 @@ const pageBytes = 8 * 1024 * 1024
 const maxPageKeys = 10_000
 
 /**
- * Reads all keys, with their revisions, versions and leases, and returns the bytes of a backup. The backup does not include later writes, history, users or roles.
+ * Reads all keys, with their revisions, versions and leases, and returns the bytes of a backup. The backup
+ * does not include later writes, history, users or roles.
  *
  * **Example**
  *
@@ -78,8 +79,8 @@ const maxPageKeys = 10_000
  * }).pipe(Effect.scoped)
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const read: (
   etcd: EtcdClient,
@@ -100,7 +101,8 @@ export const read: (
       let [keys, bytes] = [0, 0]
       const progress = (): Progress => ({ revision, keys, totalKeys: count, bytes, leases: leases.size })
 
-      // Leases have no history. One that has ended since the revision gets the shortest time, so its keys are deleted here too.
+      // Leases have no history. One that has ended since the revision gets the shortest time, so its keys are
+      // deleted here too.
       const addLease = Effect.fnUntraced(function* (ID: bigint) {
         if (ID === 0n || leases.has(ID)) return
         leases.add(ID)

@@ -1,6 +1,6 @@
 /**
- * Serves the etcd v3 API on a node of the key-value store: gRPC and the JSON gateway, on one port. The guide "etcd's API"
- * lists the differences from etcd.
+ * Serves the etcd v3 API on a node of the key-value store: gRPC and the JSON gateway, on one port. The guide
+ * "etcd's API" lists the differences from etcd.
  *
  * @since 0.1.0
  */
@@ -48,39 +48,49 @@ import * as WatchService from "./internal/services/WatchService.ts"
 /**
  * Where the API listens, and how it is protected.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
   /** The address to listen on, such as "127.0.0.1:2379". */
   readonly listen: string
   /**
-   * The URL at which clients reach the API. Pass it to the node too, as `attributes: { etcd: url }`, so that the other nodes
-   * can list it and forward membership changes to it. Default: derived from `listen`.
+   * The URL at which clients reach the API. Pass it to the node too, as `attributes: { etcd: url }`, so that
+   * the other nodes can list it and forward membership changes to it. Default: derived from `listen`.
    */
   readonly url?: string | undefined
-  /** The node's certificate. Clients must present one too, and its role determines what they may do. Default: no encryption. */
+  /**
+   * The node's certificate. Clients must present one too, and its role determines what they may do. Default:
+   * no encryption.
+   */
   readonly tls?: Tls.TlsFiles | undefined
   /** Whether the server may listen on a non-loopback address without `tls`. Default: false. */
   readonly insecure?: boolean | undefined
   /**
-   * At this limit, the oldest connection that has sent nothing or has no valid certificate is closed; if there is no such connection, new ones are closed instead. Default: an eighth of the process's open file limit, at most 10,000.
+   * At this limit, the oldest connection that has sent nothing or has no valid certificate is closed; if
+   * there is no such connection, new ones are closed instead. Default: an eighth of the process's open file
+   * limit, at most 10,000.
    */
   readonly maxConnections?: number | undefined
   /**
-   * The memory for requests in transit and unread responses, across all connections. Watches, large ranges and large transactions wait once a third of it is in use. A range may use up to half of it, and a range with a `limit` is truncated at an eighth. At the
-   * limit, the connection that uses the most is closed. Default: 256 MiB.
+   * The memory for requests in transit and unread responses, across all connections. Watches, large ranges
+   * and large transactions wait once a third of it is in use. A range may use up to half of it, and a range
+   * with a `limit` is truncated at an eighth. At the limit, the connection that uses the most is closed.
+   * Default: 256 MiB.
    */
   readonly maxHeldBytes?: ByteSize.Input | undefined
-  /** How often a watch with `progress_notify` is sent the current revision while nothing changes. Default: 5 seconds. */
+  /**
+   * How often a watch with `progress_notify` is sent the current revision while nothing changes. Default: 5
+   * seconds.
+   */
   readonly progressInterval?: Duration.Input | undefined
 }
 
 /**
  * A running server.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class EtcdServer extends Context.Service<
   EtcdServer,
@@ -88,7 +98,9 @@ export class EtcdServer extends Context.Service<
 >()("@effect-raft/etcd/EtcdServer") {}
 
 /**
- * Listens until the layer is released. Then streams end with Unavailable, so that their clients fail over to another node, and other calls get two seconds to finish. To accept requests as large as etcd does, start the node with `config: { maxCommandBytes }`, using the value from `Kv`.
+ * Listens until the layer is released. Then streams end with Unavailable, so that their clients fail over to
+ * another node, and other calls get two seconds to finish. To accept requests as large as etcd does, start
+ * the node with `config: { maxCommandBytes }`, using the value from `Kv`.
  *
  * **Example**
  *
@@ -99,12 +111,19 @@ export class EtcdServer extends Context.Service<
  * import { KvMachine } from "@effect-raft/kv/KvMachine"
  * import { NodeRaft } from "@effect-raft/node"
  *
- * const node = NodeRaft.layer(KvMachine, { nodeId: "n1", members: { n1: "127.0.0.1:7001" }, directory: "data/n1" })
- * export const app = EtcdServer.layer({ listen: "127.0.0.1:2379" }).pipe(Layer.provide(Kv.layer), Layer.provideMerge(node))
+ * const node = NodeRaft.layer(KvMachine, {
+ *   nodeId: "n1",
+ *   members: { n1: "127.0.0.1:7001" },
+ *   directory: "data/n1"
+ * })
+ * export const app = EtcdServer.layer({ listen: "127.0.0.1:2379" }).pipe(
+ *   Layer.provide(Kv.layer),
+ *   Layer.provideMerge(node)
+ * )
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (
   options: Options

@@ -1,8 +1,9 @@
 /**
- * Users, roles and permissions for key ranges, as in etcd's Auth service. They are part of the replicated state. Once
- * enabled, they are enforced on every API of the store; see docs/guides/store/etcd-api.md.
+ * Users, roles and permissions for key ranges, as in etcd's Auth service. They are part of the replicated
+ * state. Once enabled, they are enforced on every API of the store; see docs/guides/store/etcd-api.md.
  *
- * The node's own process is trusted: `Kv` and the methods here are checked only while `Caller.Current` is provided.
+ * The node's own process is trusted: `Kv` and the methods here are checked only while `Caller.Current` is
+ * provided.
  *
  * @since 0.1.0
  */
@@ -19,8 +20,9 @@ export type { Credentials, Password, Permission } from "./internal/auth/AuthApi.
 export { AuthError } from "./internal/auth/AuthError.ts"
 
 /**
- * Manages users and roles, and authenticates clients. A `KvError` with the reason `Denied` means that the caller may not do
- * this. All changes need the role root, and a certificate with the role `operator` if the client has one.
+ * Manages users and roles, and authenticates clients. A `KvError` with the reason `Denied` means that the
+ * caller may not do this. All changes need the role root, and a certificate with the role `operator` if the
+ * client has one.
  *
  * **Example**
  *
@@ -40,11 +42,14 @@ export { AuthError } from "./internal/auth/AuthError.ts"
  * })
  * ```
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class Auth extends Context.Service<Auth, AuthApi>()("effect-raft/kv/Auth") {
-  /** Provides `Auth` on a node of the store, and lets native clients log in to that node. Permissions are enforced even without this layer. */
+  /**
+   * Provides `Auth` on a node of the store, and lets native clients log in to that node. Permissions are
+   * enforced even without this layer.
+   */
   static readonly layer: Layer.Layer<
     Auth,
     never,

@@ -9,7 +9,9 @@
  * import { Console, Effect } from "effect"
  * import { Election } from "@effect-raft/kv"
  *
- * const cron = Election.runWhileLeader("cron", { value: "host-1" })(() => Effect.andThen(Console.log("leading"), Effect.never))
+ * const cron = Election.runWhileLeader("cron", { value: "host-1" })(() =>
+ *   Effect.andThen(Console.log("leading"), Effect.never)
+ * )
  * ```
  *
  * @since 0.1.0
@@ -28,12 +30,15 @@ import type { Changes, Reset } from "./internal/Changes.ts"
 import * as Errors from "./internal/Errors.ts"
 
 /**
- * Runs a task while this process is the leader. If it loses leadership, the task is interrupted, and restarts when the process is next elected. The effect completes when the task does. It keeps retrying while the store is unreachable.
+ * Runs a task while this process is the leader. If it loses leadership, the task is interrupted, and restarts
+ * when the process is next elected. The effect completes when the task does. It keeps retrying while the
+ * store is unreachable.
  *
- * For a moment, a suspended leader and its successor can both run the task, so pass the fencing token to everything that the task changes.
+ * For a moment, a suspended leader and its successor can both run the task, so pass the fencing token to
+ * everything that the task changes.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const runWhileLeader =
   (name: string, options?: Lock.Options) =>
@@ -61,8 +66,8 @@ export const runWhileLeader =
 /**
  * The elected process.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Leader extends Lock.Held {
   /** The value that the leader published. */
@@ -72,8 +77,8 @@ export interface Leader extends Lock.Held {
 /**
  * Emits the current leader, and then every change of leader.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const observe = (
   name: string

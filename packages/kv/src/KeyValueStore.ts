@@ -18,11 +18,12 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
 /**
- * Stores the keys under a prefix, which the application does not see. Strings are stored as UTF-8. Binary values get a leading byte of 255, so that `get` can return them in base64, as Effect's stores do. `modify` is atomic; its function is called
- * again if another process has changed the value in the meantime.
+ * Stores the keys under a prefix, which the application does not see. Strings are stored as UTF-8. Binary
+ * values get a leading byte of 255, so that `get` can return them in base64, as Effect's stores do. `modify`
+ * is atomic; its function is called again if another process has changed the value in the meantime.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (options: {
   readonly prefix: string

@@ -1,7 +1,8 @@
 /**
  * The key-value service, a linearizable store.
  *
- * `Kv.layer` is built on the methods of `KvMachine`, so it works the same on a node, in a remote client and in memory.
+ * `Kv.layer` is built on the methods of `KvMachine`, so it works the same on a node, in a remote client and
+ * in memory.
  *
  * @since 0.1.0
  */
@@ -32,37 +33,39 @@ export type { Entry, Revision } from "./internal/store/Entry.ts"
 export type { Bounds, KeyRange } from "./internal/store/KeyRange.ts"
 
 /**
- * The `maxCommandBytes` for nodes that accept every request that etcd does: 1.5 MiB, and 64 KiB for the larger encoding. `effect-raft serve`
- * uses it. A node's own default is 1 MiB.
+ * The `maxCommandBytes` for nodes that accept every request that etcd does: 1.5 MiB, and 64 KiB for the
+ * larger encoding. `effect-raft serve` uses it. A node's own default is 1 MiB.
  *
- * @category constants
  * @since 0.1.0
+ * @category constants
  */
 export const maxCommandBytes = (1536 + 64) * 1024
 
 /**
- * The largest value on nodes with {@link maxCommandBytes}, and the default limit of a remote client: a little more than 1.5 MiB.
+ * The largest value on nodes with {@link maxCommandBytes}, and the default limit of a remote client: a little
+ * more than 1.5 MiB.
  *
- * @category constants
  * @since 0.1.0
+ * @category constants
  */
 export const defaultMaxValueBytes = maxCommandBytes - maxOverheadBytes
 
 /**
  * The options of `Kv.layerWith`.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
   /**
-   * Larger values fail without being sent. Default of a remote client: `defaultMaxValueBytes`.
-   * On a node the default follows from its own setting.
+   * Larger values fail without being sent. Default of a remote client: `defaultMaxValueBytes`. On a node the
+   * default follows from its own setting.
    */
   readonly maxValueBytes?: ByteSize.Input | undefined
   /**
-   * On a node: the total size of all records above which writes fail with `QuotaExceeded`, from 1 byte to 2 GiB. The cluster has
-   * one quota, which this node sets while it is the leader. Default: unchanged, which is 2 GiB in a new cluster.
+   * On a node: the total size of all records above which writes fail with `QuotaExceeded`, from 1 byte to 2
+   * GiB. The cluster has one quota, which this node sets while it is the leader. Default: unchanged, which is
+   * 2 GiB in a new cluster.
    */
   readonly quotaBytes?: ByteSize.Input | undefined
 }
@@ -88,13 +91,14 @@ const schema = OptionSchema.struct<Options>()({
  * }).pipe(Effect.provide(Kv.layerMemory))
  * ```
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class Kv extends Context.Service<Kv, Store>()("effect-raft/kv/Kv") {
   /**
-   * The store on top of `KvMachine`: a node, a remote client, or a test cluster. It is not memoized, so a process can use
-   * it for several clusters or groups. On a node it also logs warnings before the quota is reached.
+   * The store on top of `KvMachine`: a node, a remote client, or a test cluster. It is not memoized, so a
+   * process can use it for several clusters or groups. On a node it also logs warnings before the quota is
+   * reached.
    */
   static readonly layer: Layer.Layer<Kv, never, KvMachine> = Layer.fresh(
     Layer.effect(
@@ -116,10 +120,12 @@ export class Kv extends Context.Service<Kv, Store>()("effect-raft/kv/Kv") {
 
   /**
    * The store on a single node in memory, for tests of applications that use it. It is lost when the layer is
-   * released. Leases expire according to the `Clock`. Values are limited as on a node with the default `maxCommandBytes`.
+   * released. Leases expire according to the `Clock`. Values are limited as on a node with the default
+   * `maxCommandBytes`.
    */
   static readonly layerMemory: Layer.Layer<Kv> = Layer.provide(
-    // Without the warnings about the quota, whose timer would run for every second by which a test moves its clock.
+    // Without the warnings about the quota, whose timer would run for every second by which a test moves its
+    // clock.
     Layer.effect(
       Kv,
       KvMachine.useSync((machine) => KvService.make(machine, 1024 * 1024 - maxOverheadBytes))
@@ -161,8 +167,8 @@ const encoder = new TextEncoder()
 /**
  * Reads a value as UTF-8 text.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const getText = (
   key: string,
@@ -176,8 +182,8 @@ export const getText = (
 /**
  * Writes a string as UTF-8.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const putText = (
   key: string,

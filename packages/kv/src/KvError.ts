@@ -1,6 +1,7 @@
 /**
- * The error of key-value operations: `KvError`, with a tagged `reason`. The reasons and their groups are those of `RaftError`,
- * plus the store's own, which are defined here. The type of each method lists the reasons that it can fail with.
+ * The error of key-value operations: `KvError`, with a tagged `reason`. The reasons and their groups are
+ * those of `RaftError`, plus the store's own, which are defined here. The type of each method lists the
+ * reasons that it can fail with.
  */
 import type * as RaftError from "@effect-raft/core/RaftError"
 import { Invalid, Permanent, Temporary } from "@effect-raft/core/unstable"
@@ -15,8 +16,8 @@ import { format, LeaseId } from "./internal/store/LeaseId.ts"
 /**
  * The condition of the write does not hold. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ConditionFailed extends Permanent<ConditionFailed>()("ConditionFailed", {
   key: Key,
@@ -33,8 +34,8 @@ export class ConditionFailed extends Permanent<ConditionFailed>()("ConditionFail
 /**
  * The key, or a range bound, is invalid. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidKey extends Invalid<InvalidKey>()("InvalidKey", { detail: Schema.String }) {
   override get message() {
@@ -45,8 +46,8 @@ export class InvalidKey extends Invalid<InvalidKey>()("InvalidKey", { detail: Sc
 /**
  * The number is not a valid revision. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidRevision extends Invalid<InvalidRevision>()("InvalidRevision", {
   revision: Schema.Number
@@ -59,8 +60,8 @@ export class InvalidRevision extends Invalid<InvalidRevision>()("InvalidRevision
 /**
  * The limit of a range is not a valid number of entries. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidLimit extends Invalid<InvalidLimit>()("InvalidLimit", {
   limit: Schema.Number
@@ -73,8 +74,8 @@ export class InvalidLimit extends Invalid<InvalidLimit>()("InvalidLimit", {
 /**
  * The value is too large. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ValueTooLarge extends Invalid<ValueTooLarge>()("ValueTooLarge", {
   /** The size of the value, or the number of bytes that were read. */
@@ -89,8 +90,8 @@ export class ValueTooLarge extends Invalid<ValueTooLarge>()("ValueTooLarge", {
 /**
  * The history does not contain the requested revision.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class Compacted extends Temporary<Compacted>()("Compacted", {
   /** The oldest revision in the history. */
@@ -109,8 +110,8 @@ export class Compacted extends Temporary<Compacted>()("Compacted", {
 /**
  * The store has not reached the requested revision. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class FutureRevision extends Permanent<FutureRevision>()("FutureRevision", {
   revision: Schema.Natural,
@@ -124,8 +125,8 @@ export class FutureRevision extends Permanent<FutureRevision>()("FutureRevision"
 /**
  * The lease's TTL is too short, too long or not a duration. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidTtl extends Invalid<InvalidTtl>()("InvalidTtl", {
   /** `NaN` if it is not a duration. */
@@ -141,8 +142,8 @@ export class InvalidTtl extends Invalid<InvalidTtl>()("InvalidTtl", {
 /**
  * The lease id is 0, or not a signed 64-bit integer. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidLeaseId extends Invalid<InvalidLeaseId>()("InvalidLeaseId", {
   /** The id, in decimal. */
@@ -156,8 +157,8 @@ export class InvalidLeaseId extends Invalid<InvalidLeaseId>()("InvalidLeaseId", 
 /**
  * A lease with the chosen id already exists. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class LeaseExists extends Permanent<LeaseExists>()("LeaseExists", { lease: LeaseId }) {
   override get message() {
@@ -168,8 +169,8 @@ export class LeaseExists extends Permanent<LeaseExists>()("LeaseExists", { lease
 /**
  * The lease does not exist: it has expired, was revoked, or was never granted. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class LeaseNotFound extends Permanent<LeaseNotFound>()("LeaseNotFound", { lease: LeaseId }) {
   override get message() {
@@ -180,8 +181,8 @@ export class LeaseNotFound extends Permanent<LeaseNotFound>()("LeaseNotFound", {
 /**
  * The lease already has the maximum number of keys. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class LeaseFull extends Permanent<LeaseFull>()("LeaseFull", { lease: LeaseId }) {
   override get message() {
@@ -192,8 +193,8 @@ export class LeaseFull extends Permanent<LeaseFull>()("LeaseFull", { lease: Leas
 /**
  * The store already has the maximum number of leases. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class TooManyLeases extends Permanent<TooManyLeases>()("TooManyLeases", {}) {
   override get message() {
@@ -204,8 +205,8 @@ export class TooManyLeases extends Permanent<TooManyLeases>()("TooManyLeases", {
 /**
  * This process can no longer rely on its lease. The lease's keys have been deleted, or will be soon.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class LeaseLost extends Permanent<LeaseLost>()("LeaseLost", {
   lease: LeaseId,
@@ -219,8 +220,8 @@ export class LeaseLost extends Permanent<LeaseLost>()("LeaseLost", {
 /**
  * Another process held the lock for as long as the caller was willing to wait.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class LockBusy extends Permanent<LockBusy>()("LockBusy", {
   lock: Schema.String,
@@ -237,8 +238,8 @@ export class LockBusy extends Permanent<LockBusy>()("LockBusy", {
 /**
  * The transaction has too many operations or comparisons, or is nested too deeply. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class TooManyOperations extends Invalid<TooManyOperations>()("TooManyOperations", {
   detail: Schema.String
@@ -251,8 +252,8 @@ export class TooManyOperations extends Invalid<TooManyOperations>()("TooManyOper
 /**
  * The transaction writes a key twice. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class DuplicateKey extends Invalid<DuplicateKey>()("DuplicateKey", { key: Schema.String }) {
   override get message() {
@@ -263,8 +264,8 @@ export class DuplicateKey extends Invalid<DuplicateKey>()("DuplicateKey", { key:
 /**
  * The transaction tries to keep the value or the lease of a key that does not exist. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class KeyNotFound extends Permanent<KeyNotFound>()("KeyNotFound", { key: Key }) {
   override get message() {
@@ -275,8 +276,8 @@ export class KeyNotFound extends Permanent<KeyNotFound>()("KeyNotFound", { key: 
 /**
  * The request removes, compares, sorts or filters too many keys. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class RangeTooLarge extends Permanent<RangeTooLarge>()("RangeTooLarge", {
   /** The number of keys that the request would remove, or has scanned so far. */
@@ -288,10 +289,11 @@ export class RangeTooLarge extends Permanent<RangeTooLarge>()("RangeTooLarge", {
 }
 
 /**
- * The previous entries and `complete` ranges of an answer, or the values to sort by, are too large. Nothing was changed.
+ * The previous entries and `complete` ranges of an answer, or the values to sort by, are too large. Nothing
+ * was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ResultTooLarge extends Permanent<ResultTooLarge>()("ResultTooLarge", {
   bytes: Schema.Natural
@@ -304,8 +306,8 @@ export class ResultTooLarge extends Permanent<ResultTooLarge>()("ResultTooLarge"
 /**
  * A key or value does not match the schema of a `KvSchema`.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class SchemaMismatch extends Permanent<SchemaMismatch>()("SchemaMismatch", {
   key: Schema.String,
@@ -319,8 +321,8 @@ export class SchemaMismatch extends Permanent<SchemaMismatch>()("SchemaMismatch"
 /**
  * The call itself is wrong, and would fail again. It had no effect. `cause` says what is wrong.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type InvalidInput = RaftError.ReasonGroup<
   | RaftError.InvalidInput["cause"]
@@ -348,16 +350,16 @@ type CallReason =
 /**
  * The reasons that all reads share.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type ReadReason = CallReason | RaftError.QueryStalled | RaftError.AnswerTooLarge
 
 /**
  * The reasons that all writes share. If a write may have taken effect, its reason is always `OutcomeUnknown`.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type WriteReason =
   | CallReason
@@ -370,16 +372,16 @@ export type WriteReason =
 /**
  * The reasons why `put` can fail.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type PutReason = WriteReason | ConditionFailed | LeaseNotFound | LeaseFull
 
 /**
  * The reasons why `txn` can fail.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type TxnReason =
   | ReadReason
@@ -393,16 +395,16 @@ export type TxnReason =
 /**
  * The reasons why a lock or an election can fail.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type LockReason = ReadReason | WriteReason | TooManyLeases | LeaseLost | LockBusy
 
 /**
  * Every reason why a method can fail. Tell them apart by `_tag`.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type KvErrorReason =
   | PutReason
@@ -414,10 +416,11 @@ export type KvErrorReason =
   | SchemaMismatch
 
 /**
- * The error of a call that can fail with these reasons. Without the type parameter, it is the error of any method.
+ * The error of a call that can fail with these reasons. Without the type parameter, it is the error of any
+ * method.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class KvError<Reason extends KvErrorReason = KvErrorReason> extends Data.TaggedError("KvError")<{
   readonly reason: Reason
@@ -437,7 +440,9 @@ export class KvError<Reason extends KvErrorReason = KvErrorReason> extends Data.
     return this.reason._tag === "OutcomeUnknown" ? "unknown" : "none"
   }
 
-  /** Whether the same call may succeed later. `outcome` says whether a write may already have taken effect. */
+  /**
+   * Whether the same call may succeed later. `outcome` says whether a write may already have taken effect.
+   */
   get isRetryable(): boolean {
     // The work of the store's queries is bounded, so none of them is the cause of a stall.
     return this.reason.isRetryable || this.reason._tag === "QueryStalled"

@@ -1,5 +1,6 @@
 /**
- * The store over HTTP: its routes for a node's server, for `curl` and the dashboard, and the JSON form of entries.
+ * The store over HTTP: its routes for a node's server, for `curl` and the dashboard, and the JSON form of
+ * entries.
  *
  * Every node answers every request: it forwards writes to the leader, and asks it to confirm reads.
  *
@@ -38,12 +39,17 @@ export { KvApi as api } from "./internal/http/KvApi.ts"
  * import { NodeRaft } from "@effect-raft/node"
  *
  * const members = { n1: "127.0.0.1:7001" }
- * const node = NodeRaft.layer(KvMachine, { nodeId: "n1", members, directory: "data", http: "127.0.0.1:7101" })
+ * const node = NodeRaft.layer(KvMachine, {
+ *   nodeId: "n1",
+ *   members,
+ *   directory: "data",
+ *   http: "127.0.0.1:7101"
+ * })
  * const store = KvHttp.layer.pipe(Layer.provideMerge(Kv.layer), Layer.provideMerge(node))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer: Layer.Layer<
   never,

@@ -1,6 +1,7 @@
 /**
- * The state machine of the key-value store, an ordinary `StateMachine`. Run it with `NodeRaft.layer(KvMachine, …)` and
- * connect to it with `NodeRaft.layerClient(KvMachine, …)`; `Kv.layer` turns either into the service that applications use.
+ * The state machine of the key-value store, an ordinary `StateMachine`. Run it with
+ * `NodeRaft.layer(KvMachine, …)` and connect to it with `NodeRaft.layerClient(KvMachine, …)`; `Kv.layer`
+ * turns either into the service that applications use.
  *
  * A revision is the log index of a write, so it identifies that write.
  *
@@ -113,7 +114,10 @@ const define = <Self>(historyBytes: number) =>
         allow: Rules.toAllow(Rules.changeLease),
         apply: (state, { lease }, meta) => resultOf(state, LeaseCommand.revoke(state.store, lease, meta))
       },
-      /** Deletes expired leases with their keys. The first lease schedules it, and it schedules itself while there are leases. */
+      /**
+       * Deletes expired leases with their keys. The first lease schedules it, and it schedules itself while
+       * there are leases.
+       */
       LeaseExpire: {
         apply: (state, _, meta) => {
           LeaseCommand.expire(state.store, meta)
@@ -196,16 +200,18 @@ const mebibyte = 1024 * 1024
  * import { KvMachine } from "@effect-raft/kv/KvMachine"
  * import { NodeRaft } from "@effect-raft/node"
  *
- * const client = Kv.layer.pipe(Layer.provide(NodeRaft.layerClient(KvMachine, { endpoints: ["127.0.0.1:7201"] })))
+ * const client = Kv.layer.pipe(
+ *   Layer.provide(NodeRaft.layerClient(KvMachine, { endpoints: ["127.0.0.1:7201"] }))
+ * )
  * ```
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class KvMachine extends define<KvMachine>(16 * mebibyte) {
   /**
-   * `KvMachine` for a node that uses up to this much memory for recent changes, which serve watches and reads at an older
-   * revision. Default: 16 MiB. Throws a `RangeError` above 1 GiB.
+   * `KvMachine` for a node that uses up to this much memory for recent changes, which serve watches and reads
+   * at an older revision. Default: 16 MiB. Throws a `RangeError` above 1 GiB.
    */
   static readonly withHistory = (size: ByteSize.Input): ReturnType<typeof define<KvMachine>> => {
     const bytes = ByteSize.toNumberUnsafe(ByteSize.fromInputUnsafe(size))
@@ -218,7 +224,7 @@ export class KvMachine extends define<KvMachine>(16 * mebibyte) {
 /**
  * A command of the store as a value, as in `RaftNode.committed` and in simulations.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type KvCommand = StateMachine.CommandOf<typeof KvMachine>

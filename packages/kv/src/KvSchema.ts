@@ -1,5 +1,6 @@
 /**
- * Typed keys and values: the functions of `Kv` for the keys with a prefix. Values are stored as JSON, so other clients can read them.
+ * Typed keys and values: the functions of `Kv` for the keys with a prefix. Values are stored as JSON, so
+ * other clients can read them.
  *
  * **Example**
  *
@@ -7,7 +8,11 @@
  * import { Schema } from "effect"
  * import { KvSchema } from "@effect-raft/kv"
  *
- * const users = KvSchema.make({ prefix: "users/", key: Schema.String, value: Schema.Struct({ name: Schema.String }) })
+ * const users = KvSchema.make({
+ *   prefix: "users/",
+ *   key: Schema.String,
+ *   value: Schema.Struct({ name: Schema.String })
+ * })
  * const saved = users.put("7", { name: "Ada" })
  * ```
  *
@@ -27,8 +32,8 @@ import * as Errors from "./internal/Errors.ts"
 /**
  * An entry with its decoded key (without the prefix) and decoded value.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Entry<Key, Value> extends Omit<StoredEntry, "key" | "value"> {
   readonly key: Key
@@ -38,8 +43,8 @@ export interface Entry<Key, Value> extends Omit<StoredEntry, "key" | "value"> {
 /**
  * A decoded change to one key.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Change<Key, Value> =
   | { readonly _tag: "Put"; readonly entry: Entry<Key, Value> }
@@ -48,8 +53,8 @@ export type Change<Key, Value> =
 /**
  * All entries, or the changes that follow them; see `Kv.follow`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Followed<Key, Value> =
   | { readonly _tag: "Reset"; readonly revision: number; readonly entries: ReadonlyArray<Entry<Key, Value>> }
@@ -60,10 +65,11 @@ export type Followed<Key, Value> =
     }
 
 /**
- * The functions of `Kv` for a schema. They fail with the reason `SchemaMismatch` if a key or value does not match it.
+ * The functions of `Kv` for a schema. They fail with the reason `SchemaMismatch` if a key or value does not
+ * match it.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface KvSchema<Key, Value> {
   readonly get: (
@@ -104,10 +110,11 @@ export interface KvSchema<Key, Value> {
 }
 
 /**
- * Reads and writes the keys under `prefix`, with one schema for keys and one for values. The values are stored as JSON.
+ * Reads and writes the keys under `prefix`, with one schema for keys and one for values. The values are
+ * stored as JSON.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const make = <Key, Value, EncodedValue>(options: {
   readonly prefix: string

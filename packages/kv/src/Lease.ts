@@ -26,32 +26,32 @@ import * as LeaseId from "./internal/store/LeaseId.ts"
 /**
  * The id of a lease, as in etcd: a signed 64-bit integer other than 0. The store never generates an id twice.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Id = bigint
 
 /**
  * Formats an id in hexadecimal without leading zeros, as in JSON, URLs, the CLI and lock keys.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const formatId: (id: Id) => string = LeaseId.format
 
 /**
  * Parses an id as `formatId` or etcdctl prints it. Returns `undefined` if it is invalid.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const parseId: (text: string) => Id | undefined = LeaseId.parse
 
 /**
  * A lease that is renewed in the background.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Lease {
   /** Pass this as the `lease` option of a put. */
@@ -63,8 +63,8 @@ export interface Lease {
 /**
  * The store's view of a lease.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface LeaseStatus {
   readonly lease: Id
@@ -77,13 +77,13 @@ export interface LeaseStatus {
 /**
  * Low-level lease operations, for processes that handle renewal themselves.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface LeaseOperations {
   /**
-   * Grants a lease with a TTL from 1 second to 285 years, and returns its id. The lease expires unless it is renewed within its TTL. Fails with `LeaseExists` if you choose
-   * an `id` that is in use.
+   * Grants a lease with a TTL from 1 second to 285 years, and returns its id. The lease expires unless it is
+   * renewed within its TTL. Fails with `LeaseExists` if you choose an `id` that is in use.
    */
   readonly grant: (
     ttl: Duration.Input,
@@ -108,8 +108,8 @@ export interface LeaseOperations {
 /**
  * Runs an effect, and interrupts it if the lease is lost. Returns only once the effect has finished.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const whileHeld = <A, E, R, Lost>(
   lease: { readonly lost: Effect.Effect<never, Lost> },

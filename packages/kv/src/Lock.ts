@@ -1,11 +1,14 @@
 /**
  * Distributed locks: mutual exclusion between processes.
  *
- * Each process that wants the lock writes a key with a lease of its own, `deploy/LEASE`. The lock is held by the process whose key was created first;
- * each of the others waits until the key before its own is deleted or overwritten. This is etcd's recipe with etcd's keys, so `etcdctl lock` and etcd's clients share these locks.
+ * Each process that wants the lock writes a key with a lease of its own, `deploy/LEASE`. The lock is held by
+ * the process whose key was created first; each of the others waits until the key before its own is deleted
+ * or overwritten. This is etcd's recipe with etcd's keys, so `etcdctl lock` and etcd's clients share these
+ * locks.
  *
- * A process that was suspended may briefly believe that it still holds a lock that another process has since acquired. So write to this store in
- * transactions with `held.condition`, and give `held.fencingToken` to other systems, which should reject any token lower than the highest they have seen. See
+ * A process that was suspended may briefly believe that it still holds a lock that another process has since
+ * acquired. So write to this store in transactions with `held.condition`, and give `held.fencingToken` to
+ * other systems, which should reject any token lower than the highest they have seen. See
  * docs/guides/store/locks.md.
  *
  * **Example**
@@ -14,7 +17,9 @@
  * import { Console } from "effect"
  * import { Lock } from "@effect-raft/kv"
  *
- * const deploy = Lock.withLock("deploy")((held) => Console.log(`deploying with token ${held.fencingToken}`))
+ * const deploy = Lock.withLock("deploy")((held) =>
+ *   Console.log(`deploying with token ${held.fencingToken}`)
+ * )
  * ```
  *
  * @since 0.1.0
@@ -43,17 +48,23 @@ export type { Held }
 /**
  * The options of a lock, and of an election.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
   /** How long the lock remains held after its holder has crashed. Default: 10 seconds. */
   readonly ttl?: Duration.Input
   /** The value of the holder's key, which describes the holder. Default: empty. */
   readonly value?: string
-  /** How long to wait while others hold the lock, before the call fails with `LockBusy`. 0 does not wait. Default: no limit. */
+  /**
+   * How long to wait while others hold the lock, before the call fails with `LockBusy`. 0 does not wait.
+   * Default: no limit.
+   */
   readonly wait?: Duration.Input
-  /** Runs once if the call has to wait, with the value of the holder's key, or an empty string if the key could not be read. */
+  /**
+   * Runs once if the call has to wait, with the value of the holder's key, or an empty string if the key
+   * could not be read.
+   */
   readonly onWait?: (holder: string) => Effect.Effect<void>
 }
 
@@ -71,11 +82,14 @@ const schema = OptionSchema.struct<Options>()({
 })
 
 /**
- * Waits for the lock, runs `use`, and releases the lock. If the lock is lost, for example because another process has deleted or overwritten its key,
- * `use` is interrupted, and the call fails with `LeaseLost`. It waits for as long as others hold the lock, up to `wait`, and also fails with `LeaseLost` if the store becomes unreachable. If the store is unreachable from the start, the call fails with the error of `kv.lease`.
+ * Waits for the lock, runs `use`, and releases the lock. If the lock is lost, for example because another
+ * process has deleted or overwritten its key, `use` is interrupted, and the call fails with `LeaseLost`. It
+ * waits for as long as others hold the lock, up to `wait`, and also fails with `LeaseLost` if the store
+ * becomes unreachable. If the store is unreachable from the start, the call fails with the error of
+ * `kv.lease`.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const withLock =
   (name: string, options: Options = {}) =>
@@ -130,7 +144,8 @@ const acquire = (
   holderKey: Deferred.Deferred<string>
 ): Effect.Effect<Held, KvError.KvError<KvError.LockReason>> => {
   const key = keyOf(name, lease)
-  // A node that lags behind still forwards renewals. A waiter there would not notice its turn, and would block all after it.
+  // A node that lags behind still forwards renewals. A waiter there would not notice its turn, and would
+  // block all after it.
   const readQueue = keysBelow(kv, name).pipe(
     Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
     Effect.timeoutOrElse({
@@ -139,7 +154,8 @@ const acquire = (
     })
   )
   return Effect.gen(function* () {
-    // After an error the key may be there already. It is written only once, so any later write of it takes the lock away.
+    // After an error the key may be there already. It is written only once, so any later write of it takes
+    // the lock away.
     yield* kv
       .put(key, encoder.encode(value), { lease, ifAbsent: true })
       .pipe(Effect.catchReason("KvError", "ConditionFailed", () => Effect.void))
@@ -170,8 +186,9 @@ const acquire = (
 }
 
 /**
- * The entries under a name without their values, page by page. `kv.entries` needs a stream, of which a client can have only so many, and the
- * holder of a lock must not wait for one. The result includes every key older than the caller's, unless it is deleted in the meantime.
+ * The entries under a name without their values, page by page. `kv.entries` needs a stream, of which a client
+ * can have only so many, and the holder of a lock must not wait for one. The result includes every key older
+ * than the caller's, unless it is deleted in the meantime.
  */
 const keysBelow = (kv: Kv["Service"], name: string) =>
   Stream.runCollect(

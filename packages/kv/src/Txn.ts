@@ -1,11 +1,16 @@
 /**
  * Transactions: functions for comparisons and operations, which are plain data, and the types of the results.
  *
- * All comparisons, including those in nested transactions, are evaluated against the state before the transaction. Operations see the writes of earlier operations. All writes have the same revision, so a transaction can write a key only once.
+ * All comparisons, including those in nested transactions, are evaluated against the state before the
+ * transaction. Operations see the writes of earlier operations. All writes have the same revision, so a
+ * transaction can write a key only once.
  *
- * As in etcd, a transaction has at most 128 comparisons and 128 operations in each branch. A nested transaction gets whatever the longest of these three lists leaves unused. The total is limited to 1,024, and nesting to 8 levels.
+ * As in etcd, a transaction has at most 128 comparisons and 128 operations in each branch. A nested
+ * transaction gets whatever the longest of these three lists leaves unused. The total is limited to 1,024,
+ * and nesting to 8 levels.
  *
- * These functions do not return Effects, so they throw `InvalidOptions` if an option or a range has an unknown name or the wrong type.
+ * These functions do not return Effects, so they throw `InvalidOptions` if an option or a range has an
+ * unknown name or the wrong type.
  *
  * **Example**
  *
@@ -65,10 +70,11 @@ const toBounds = (range: KeyRange.KeyRange): KeyRange.Bounds => {
 }
 
 /**
- * Compares a numeric field of each key in a range with an integer. The comparison holds if it is true for every key. For a missing key, all fields are 0.
+ * Compares a numeric field of each key in a range with an integer. The comparison holds if it is true for
+ * every key. For a missing key, all fields are 0.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const compare = (
   range: KeyRange.KeyRange,
@@ -80,8 +86,8 @@ export const compare = (
 /**
  * Compares the value of each key in a range, byte by byte. Does not hold if the range is empty.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const compareValue = (
   range: KeyRange.KeyRange,
@@ -92,8 +98,8 @@ export const compareValue = (
 /**
  * Compares the lease of each key in a range. A missing key, or a key without a lease, counts as `0n`.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const compareLease = (
   range: KeyRange.KeyRange,
@@ -104,8 +110,8 @@ export const compareLease = (
 /**
  * The key has this revision, so it has not been written since.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const hasRevision = (key: string, revision: Revision): Comparison =>
   compare(key, "revision", "=", revision)
@@ -113,25 +119,25 @@ export const hasRevision = (key: string, revision: Revision): Comparison =>
 /**
  * The key exists.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const exists = (key: string): Comparison => compare(key, "version", ">", 0)
 
 /**
  * The key, or every key in the range, is missing.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const isMissing = (range: KeyRange.KeyRange): Comparison => compare(range, "version", "=", 0)
 
 /**
- * Writes a key. Pass `"keep"` as the value to change only the lease, or as the lease to change only the value. The key must then exist. With `previous`, the
- * result includes the previous entry.
+ * Writes a key. Pass `"keep"` as the value to change only the lease, or as the lease to change only the
+ * value. The key must then exist. With `previous`, the result includes the previous entry.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const put = (
   key: string,
@@ -153,8 +159,8 @@ export { del as delete }
 /**
  * Reads a range.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const range = (range: KeyRange.KeyRange, options?: RangeOptions): RangeOperation => ({
   _tag: "Range",
@@ -162,19 +168,19 @@ export const range = (range: KeyRange.KeyRange, options?: RangeOptions): RangeOp
 })
 
 /**
- * Reads a key. The result has one entry or none. The results of a transaction share a budget of 10,000 entries and 4 MiB; if that is used up, `next`
- * has the key, and the entry has to be read again.
+ * Reads a key. The result has one entry or none. The results of a transaction share a budget of 10,000
+ * entries and 4 MiB; if that is used up, `next` has the key, and the entry has to be read again.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const get = (key: string): RangeOperation => range(key)
 
 /**
  * Nests a transaction inside another.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const txn = <
   const Then extends ReadonlyArray<Operation> = readonly [],
@@ -194,8 +200,8 @@ export const txn = <
 /**
  * Decodes the reply of the command `KvMachine.Txn`, as `Kv.txn` does.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const fromReply: <Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>>(
   reply: TxnCommand.TxnDone

@@ -1,5 +1,6 @@
 /**
- * A key-value store on a replicated state machine. `KvHttp` is imported by its path, because it needs `@effect-raft/node`.
+ * A key-value store on a replicated state machine. `KvHttp` is imported by its path, because it needs
+ * `@effect-raft/node`.
  */
 export * as Auth from "./Auth.ts"
 export * as Election from "./Election.ts"

@@ -1,5 +1,6 @@
 /**
- * The internals that `@effect-raft/etcd` needs to serve watches and locks, and to import the data of an etcd cluster.
+ * The internals that `@effect-raft/etcd` needs to serve watches and locks, and to import the data of an etcd
+ * cluster.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *

@@ -1,4 +1,7 @@
-/** The store is built on the core. Only who imports its HTTP routes has to install `@effect-raft/node`, with TCP and files. */
+/**
+ * The store is built on the core. Only who imports its HTTP routes has to install `@effect-raft/node`, with
+ * TCP and files.
+ */
 import { assert, it } from "@effect/vitest"
 import { globSync, readFileSync } from "node:fs"
 import { dirname, resolve } from "node:path"

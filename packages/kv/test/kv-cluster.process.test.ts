@@ -1,5 +1,6 @@
 /**
- * The whole service on a real cluster: three nodes in this process, each with its HTTP API on a socket of its own.
+ * The whole service on a real cluster: three nodes in this process, each with its HTTP API on a socket of its
+ * own.
  */
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"

@@ -1,5 +1,6 @@
 /**
- * What went wrong in other stores, according to public bug reports, tried here. Each test names one or two of them.
+ * What went wrong in other stores, according to public bug reports, tried here. Each test names one or two of
+ * them.
  */
 import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
 import { assert, describe, it } from "@effect/vitest"

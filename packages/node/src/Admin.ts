@@ -1,6 +1,7 @@
 /**
- * The admin API that every node with the option `http` serves, and its client: status, membership, leadership transfer,
- * the schedule, calls and backup, for any state machines. The `effect-raft` command is built on it.
+ * The admin API that every node with the option `http` serves, and its client: status, membership, leadership
+ * transfer, the schedule, calls and backup, for any state machines. The `effect-raft` command is built on
+ * it.
  *
  * @since 0.1.0
  */
@@ -33,15 +34,16 @@ export { EndpointsInvalid, RequestFailed } from "./internal/admin/Endpoint.ts"
 /**
  * An admin operation failed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class AdminError extends Data.TaggedError("AdminError")<{
   readonly message: string
   /**
-   * `Invalid`: the request, the certificate or the endpoints are wrong. `Refused`: the cluster does not allow it in its
-   * current state. `Unavailable`: no leader could be reached in time; a retry is safe. In these three cases, nothing was changed.
-   * `OutcomeUnknown`: it may have taken effect; check the status to find out.
+   * `Invalid`: the request, the certificate or the endpoints are wrong. `Refused`: the cluster does not allow
+   * it in its current state. `Unavailable`: no leader could be reached in time; a retry is safe. In these
+   * three cases, nothing was changed. `OutcomeUnknown`: it may have taken effect; check the status to find
+   * out.
    */
   readonly kind: "Invalid" | "Refused" | "Unavailable" | "OutcomeUnknown"
   /** Why the leader refused: the tag of a `MembershipRejection`, or of a `RaftError`'s reason. */
@@ -51,17 +53,20 @@ export class AdminError extends Data.TaggedError("AdminError")<{
 /**
  * The nodes to ask.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
   /** The URL of any node, or the URLs of several nodes of one cluster, such as "http://127.0.0.1:7101". */
   readonly endpoints: ReadonlyArray<string>
-  /** The id of the cluster, as in its status. Nodes of other clusters are not used. Default: the cluster of the endpoints. */
+  /**
+   * The id of the cluster, as in its status. Nodes of other clusters are not used. Default: the cluster of
+   * the endpoints.
+   */
   readonly clusterId?: string | undefined
   /**
-   * The timeout for a whole operation, including the search for the leader and all retries. A backup that has already started
-   * may take longer. Default: 10 seconds.
+   * The timeout for a whole operation, including the search for the leader and all retries. A backup that has
+   * already started may take longer. Default: 10 seconds.
    */
   readonly timeout?: Duration.Input | undefined
 }
@@ -73,29 +78,38 @@ const schema = OptionSchema.struct<Options>()({
 })
 
 /**
- * The operations on a cluster. Each finds the leader through the endpoints, and is retried only if it has not taken effect.
+ * The operations on a cluster. Each finds the leader through the endpoints, and is retried only if it has not
+ * taken effect.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Admin {
   /** The leader's status, including the members. */
   readonly status: Effect.Effect<Status, AdminError>
   /**
-   * Changes the membership, and returns the members when the change is committed. `retryOn` names rejections that are
-   * expected to be temporary, such as `LearnerLags`.
+   * Changes the membership, and returns the members when the change is committed. `retryOn` names rejections
+   * that are expected to be temporary, such as `LearnerLags`.
    */
   readonly changeMembership: (
     change: MembershipChange,
     options?: { readonly retryOn?: ReadonlyArray<string> }
   ) => Effect.Effect<ReadonlyArray<Member>, AdminError>
-  /** Transfers leadership to `to`, or to the voter with the highest applied index, and returns the new leader. */
+  /**
+   * Transfers leadership to `to`, or to the voter with the highest applied index, and returns the new leader.
+   */
   readonly transferLeadership: (options?: { readonly to?: string }) => Effect.Effect<string, AdminError>
-  /** Asks a member whether it can stop now (see `Autopilot`). Fails with `Invalid` for an unknown member, and with `Refused` if it has no autopilot. */
+  /**
+   * Asks a member whether it can stop now (see `Autopilot`). Fails with `Invalid` for an unknown member, and
+   * with `Refused` if it has no autopilot.
+   */
   readonly okToStop: (nodeId: string) => Effect.Effect<StopVerdict, AdminError>
   /** The state machines as in the leader's status, with the keys and last errors that a status leaves out. */
   readonly machines: Effect.Effect<ReadonlyArray<MachineStatus>, AdminError>
-  /** Deletes a state machine permanently (see `RaftNode.removeMachine`). Fails with `Invalid` if the machine is unknown, is waiting, or is the last one. */
+  /**
+   * Deletes a state machine permanently (see `RaftNode.removeMachine`). Fails with `Invalid` if the machine
+   * is unknown, is waiting, or is the last one.
+   */
   readonly removeMachine: (name: string) => Effect.Effect<void, AdminError>
   /** Lets a failed migration run again (see `RaftNode.retryMigration`). Returns whether one had failed. */
   readonly retryMigration: (machine: string) => Effect.Effect<boolean, AdminError>
@@ -105,17 +119,27 @@ export interface Admin {
   readonly scheduledItem: (id: string) => Effect.Effect<ScheduledItemDetails | null, AdminError>
   /** Runs a failed item again, and returns whether a failed item had this id. */
   readonly retryScheduled: (id: string) => Effect.Effect<boolean, AdminError>
-  /** Keeps items from starting (see `RaftNode.pauseSchedule`). Fails with `Invalid` for an unknown machine or name. */
+  /**
+   * Keeps items from starting (see `RaftNode.pauseSchedule`). Fails with `Invalid` for an unknown machine or
+   * name.
+   */
   readonly pauseSchedule: (options?: ScheduleSelector) => Effect.Effect<void, AdminError>
   /** Resumes the items with the given name, or lifts every pause if no name is given. */
   readonly resumeSchedule: (options?: ScheduleSelector) => Effect.Effect<void, AdminError>
-  /** Removes an item from the schedule, and returns whether it existed. Fails with `Invalid` if the item is not `cancellable`. */
+  /**
+   * Removes an item from the schedule, and returns whether it existed. Fails with `Invalid` if the item is
+   * not `cancellable`.
+   */
   readonly cancelScheduled: (id: string) => Effect.Effect<boolean, AdminError>
-  /** Calls a command or query, with at most 64 KiB of JSON. Fails with `Invalid` for an unknown name or an invalid payload. */
+  /**
+   * Calls a command or query, with at most 64 KiB of JSON. Fails with `Invalid` for an unknown name or an
+   * invalid payload.
+   */
   readonly call: (call: Call) => Effect.Effect<Answer, AdminError>
   /**
-   * Like `call`, for a query that may take longer than `timeout`: it waits for as long as the node responds to status requests. The node
-   * aborts a SQL query at its `queryTimeout`. With `url` it asks that node instead of the leader.
+   * Like `call`, for a query that may take longer than `timeout`: it waits for as long as the node responds
+   * to status requests. The node aborts a SQL query at its `queryTimeout`. With `url` it asks that node
+   * instead of the leader.
    */
   readonly query: (
     call: Call,
@@ -130,16 +154,17 @@ export interface Admin {
 /**
  * The admin API of one node.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Node = Endpoint.Endpoint<typeof api>
 
 /**
- * A client of the node at a URL, whether or not it is the leader. Its errors say whether a request may have taken effect.
+ * A client of the node at a URL, whether or not it is the leader. Its errors say whether a request may have
+ * taken effect.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const makeNode = (url: string): Effect.Effect<Node, Endpoint.EndpointsInvalid, HttpClient> =>
   Endpoint.make(api, url)
@@ -147,8 +172,8 @@ export const makeNode = (url: string): Effect.Effect<Node, Endpoint.EndpointsInv
 /**
  * The status of the node at a URL, whether or not it is the leader. `timeout` is 1 second by default.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const fetchStatus = (
   url: string,
@@ -157,10 +182,11 @@ export const fetchStatus = (
   Effect.flatMap(makeNode(url), (node) => ask(node, timeout))
 
 /**
- * The id of the cluster that these nodes belong to, if any of them has one. Fails if they belong to several, or to a cluster other than `expected`.
+ * The id of the cluster that these nodes belong to, if any of them has one. Fails if they belong to several,
+ * or to a cluster other than `expected`.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const checkSameCluster = (
   nodes: ReadonlyArray<{ readonly url: string; readonly clusterId: string | null }>,
@@ -194,8 +220,8 @@ export const checkSameCluster = (
  * }).pipe(Effect.provide(FetchHttpClient.layer))
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make: (
   options: Options
@@ -232,7 +258,8 @@ export const make: (
       return { answers, problems, clusterId: yield* checkSameCluster(answers, expected) }
     })
 
-    // A given endpoint is preferred to the URL that other nodes know, because that may be reachable only for them.
+    // A given endpoint is preferred to the URL that other nodes know, because that may be reachable only for
+    // them.
     const leader = Effect.fnUntraced(function* (deadlineMillis: number) {
       const { answers, clusterId, problems } = yield* survey(deadlineMillis)
       let advertised: string | undefined
@@ -490,7 +517,9 @@ const ofOperation = (
   }
 }
 
-/** A state on disk is copied before the first chunk is sent. Meanwhile the node must answer other requests. */
+/**
+ * A state on disk is copied before the first chunk is sent. Meanwhile the node must answer other requests.
+ */
 const firstChunkTimeout = "5 minutes"
 /** The timeout between two chunks. */
 const nextChunkSeconds = 60

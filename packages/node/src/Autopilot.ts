@@ -1,12 +1,13 @@
 /**
  * The autopilot: the cluster manages its own membership, so that no operator has to run `effect-raft member`.
  *
- * * A voter that comes back with a different directory, empty or old, is made a voter again.
- * * With a {@link MemberSource}, the leader adds and removes members until they match the declared members.
- * * With `maxStopDelay`, a node that the majority needs delays its shutdown.
+ * - A voter that comes back with a different directory, empty or old, is made a voter again.
+ * - With a {@link MemberSource}, the leader adds and removes members until they match the declared members.
+ * - With `maxStopDelay`, a node that the majority needs delays its shutdown.
  *
- * Turn it on with the option `autopilot` of `NodeRaft.layer` or `NodeRaft.layerService`. {@link layer} is for a node that
- * you assemble yourself, and for test clusters. It never touches data. The guide "Let the cluster look after itself" explains it.
+ * Turn it on with the option `autopilot` of `NodeRaft.layer` or `NodeRaft.layerService`. {@link layer} is for
+ * a node that you assemble yourself, and for test clusters. It never touches data. The guide "Let the cluster
+ * look after itself" explains it.
  *
  * @since 0.1.0
  */
@@ -33,8 +34,9 @@ export {
 } from "./internal/autopilot/AutopilotServices.ts"
 
 /**
- * Runs the autopilot on a node until the layer is released. `node` is the service of that node: `RaftNode`, or `Raft`. Give every
- * member the same options. It needs nothing but the node and the `Clock`, so it runs in a test cluster under `TestClock`.
+ * Runs the autopilot on a node until the layer is released. `node` is the service of that node: `RaftNode`,
+ * or `Raft`. Give every member the same options. It needs nothing but the node and the `Clock`, so it runs in
+ * a test cluster under `TestClock`.
  *
  * Fails with `InvalidOptions` for an invalid option, or if the node already has an autopilot.
  *
@@ -50,8 +52,8 @@ export {
  * const app = Autopilot.layer(RaftNode, { source })
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = <Node>(
   node: Effect.Effect<Administration, never, Node>,
@@ -63,8 +65,10 @@ export const layer = <Node>(
   )
 
 /**
- * Declares the pods of a StatefulSet as the members: `NAME-0` to `NAME-(replicas - 1)`, so each node's id must be the name of its
- * pod. It reads the StatefulSet's `scale` from the API server, with the pod's service account, which needs only permission to `get` that resource. Fails with `InvalidOptions` outside a pod, and if the pod has no token.
+ * Declares the pods of a StatefulSet as the members: `NAME-0` to `NAME-(replicas - 1)`, so each node's id
+ * must be the name of its pod. It reads the StatefulSet's `scale` from the API server, with the pod's service
+ * account, which needs only permission to `get` that resource. Fails with `InvalidOptions` outside a pod, and
+ * if the pod has no token.
  *
  * **Example**
  *
@@ -77,8 +81,8 @@ export const layer = <Node>(
  * }
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerKubernetes = (options: KubernetesOptions): Layer.Layer<MemberSource, InvalidOptions> =>
   Layer.effect(

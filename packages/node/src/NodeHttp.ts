@@ -1,8 +1,8 @@
 /**
  * The HTTP server of a node, and how an application adds routes to it.
  *
- * `NodeRaft.layer(Counter, { http })` starts the server with the routes of `Admin.api`. Added routes get the same
- * protection: TLS with certificate roles, a check of the `Host` header, no cross-site writes, the header
+ * `NodeRaft.layer(Counter, { http })` starts the server with the routes of `Admin.api`. Added routes get the
+ * same protection: TLS with certificate roles, a check of the `Host` header, no cross-site writes, the header
  * `raft-cluster-id`, and limits on connections, bodies (64 KiB) and memory.
  *
  * @since 0.1.0
@@ -38,14 +38,15 @@ export type { Options, Security } from "./internal/http/Settings.ts"
 /**
  * What a node with the option `http` provides to the layers that add routes.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export type NodeHttp = Server | RefuseBadRequests
 
 /**
- * Serves an `HttpApi` on the node's server, and adds it to `/docs`. The annotations {@link Role} and {@link CrossSite}
- * say who may call an endpoint; without them, anything but a read needs the role `operator`.
+ * Serves an `HttpApi` on the node's server, and adds it to `/docs`. The annotations {@link Role} and
+ * {@link CrossSite} say who may call an endpoint; without them, anything but a read needs the role
+ * `operator`.
  *
  * **Example**
  *
@@ -74,12 +75,17 @@ export type NodeHttp = Server | RefuseBadRequests
  * )
  *
  * const members = { n1: "127.0.0.1:7001" }
- * const node = NodeRaft.layer(Counter, { nodeId: "n1", members, directory: "data", http: "127.0.0.1:7101" })
+ * const node = NodeRaft.layer(Counter, {
+ *   nodeId: "n1",
+ *   members,
+ *   directory: "data",
+ *   http: "127.0.0.1:7101"
+ * })
  * const app = NodeHttp.layerApi(api).pipe(Layer.provide(handlers), Layer.provideMerge(node))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerApi = <Id extends string, Groups extends HttpApiGroup.Constraint>(
   api: HttpApi.HttpApi<Id, Groups>
@@ -94,11 +100,11 @@ const load = (options: Options & Security) =>
   })
 
 /**
- * The server with the admin API, for a node that `NodeRaft.layer` did not start, such as one with other adapters.
- * Start the node with `attributes: { http: url }`, so that its peers know the URL.
+ * The server with the admin API, for a node that `NodeRaft.layer` did not start, such as one with other
+ * adapters. Start the node with `attributes: { http: url }`, so that its peers know the URL.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (
   options: Options & Security
@@ -110,8 +116,8 @@ export const layer = (
 /**
  * An HTTP server without a node and without routes, for a gateway in front of a cluster.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerServer = (
   options: Options & Security
@@ -119,11 +125,11 @@ export const layerServer = (
   Layer.unwrap(Effect.map(load(options), ({ serve, settings }) => serve.layerServer(settings)))
 
 /**
- * An `HttpClient` for nodes with TLS. It presents the certificate in these files, and picks up a renewed one. Without TLS,
- * any `HttpClient` works.
+ * An `HttpClient` for nodes with TLS. It presents the certificate in these files, and picks up a renewed one.
+ * Without TLS, any `HttpClient` works.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerClient = (tls: TlsFiles): Layer.Layer<HttpClient, CredentialsInvalid> =>
   Layer.unwrap(Effect.promise(async () => (await import("./internal/http/HttpClient.ts")).layer(tls)))

@@ -12,17 +12,19 @@ import * as Runtime from "effect/Runtime"
 import * as Log from "./internal/Log.ts"
 
 /**
- * Writes each message as one line of logfmt to standard error. If that is systemd's journal, the line has the priority of its level.
- * While more than 1 MiB is unread, lines are dropped and counted, so that a slow reader cannot fill the process's memory.
+ * Writes each message as one line of logfmt to standard error. If that is systemd's journal, the line has the
+ * priority of its level. While more than 1 MiB is unread, lines are dropped and counted, so that a slow
+ * reader cannot fill the process's memory.
  *
- * @category loggers
  * @since 0.1.0
+ * @category loggers
  */
 export const logger: Logger.Logger<unknown, void> = Log.make()
 
 /**
- * Runs a whole program with {@link logger} in place of Effect's default logger. Other loggers are kept, as is a `Logger` that the
- * program provides to its own layers. The error that ends the program is logged here too, and `runMain` does not print it again.
+ * Runs a whole program with {@link logger} in place of Effect's default logger. Other loggers are kept, as is
+ * a `Logger` that the program provides to its own layers. The error that ends the program is logged here too,
+ * and `runMain` does not print it again.
  *
  * **Example**
  *
@@ -32,14 +34,21 @@ export const logger: Logger.Logger<unknown, void> = Log.make()
  * import { NodeLog, NodeRaft } from "@effect-raft/node"
  * import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
  *
- * class Counter extends StateMachine.Service<Counter>()("app/Counter", { state: Schema.Int, initial: 0 }) {}
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0
+ * }) {}
  *
- * const node = NodeRaft.layer(Counter, { nodeId: "n1", members: { n1: "127.0.0.1:7001" }, directory: "data" })
+ * const node = NodeRaft.layer(Counter, {
+ *   nodeId: "n1",
+ *   members: { n1: "127.0.0.1:7001" },
+ *   directory: "data"
+ * })
  * NodeRaft.launch(node).pipe(NodeLog.provide, NodeRuntime.runMain)
  * ```
  *
- * @category running
  * @since 0.1.0
+ * @category running
  */
 export const provide = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   program.pipe(
@@ -58,10 +67,11 @@ const report = <E>(cause: Cause.Cause<E>): Effect.Effect<void> => {
 }
 
 /**
- * For text that goes to standard error without a `Logger`. If standard error is systemd's journal, each line gets the prefix from
- * which the journal takes its priority, such as `<3>` for an error. Otherwise the text is unchanged.
+ * For text that goes to standard error without a `Logger`. If standard error is systemd's journal, each line
+ * gets the prefix from which the journal takes its priority, such as `<3>` for an error. Otherwise the text
+ * is unchanged.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const withPriority: (level: LogLevel.LogLevel, text: string) => string = Log.withPriority

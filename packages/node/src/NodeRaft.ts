@@ -1,7 +1,7 @@
 /**
- * Runs replicated state machines on Node.js, with their logs in files, their peers and remote clients over TCP, and the admin
- * API over HTTP. {@link layerService} does the same for a service that is built directly on `Raft`, and {@link layerOnDisk} for a
- * storage engine on `OnDiskRaft`.
+ * Runs replicated state machines on Node.js, with their logs in files, their peers and remote clients over
+ * TCP, and the admin API over HTTP. {@link layerService} does the same for a service that is built directly on
+ * `Raft`, and {@link layerOnDisk} for a storage engine on `OnDiskRaft`.
  *
  * @since 0.1.0
  */
@@ -33,8 +33,9 @@ export type { PartialOptions } from "./internal/Environment.ts"
 export type { ClientOptions, DevOptions, Options, ServiceOptions } from "./internal/Options.ts"
 
 /**
- * Runs a node of the cluster, with one state machine or a list of them (see `StateMachine.layer`). With `http`, it also provides the server to layers that add routes, such as
- * `Dashboard.layer` and `NodeHttp.layerApi`.
+ * Runs a node of the cluster, with one state machine or a list of them (see `StateMachine.layer`). With
+ * `http`, it also provides the server to layers that add routes, such as `Dashboard.layer` and
+ * `NodeHttp.layerApi`.
  *
  * **Example**
  *
@@ -51,12 +52,17 @@ export type { ClientOptions, DevOptions, Options, ServiceOptions } from "./inter
  * }) {}
  *
  * const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
- * const node = NodeRaft.layer(Counter, { nodeId: "n1", members, directory: "data/n1", http: "127.0.0.1:7101" })
+ * const node = NodeRaft.layer(Counter, {
+ *   nodeId: "n1",
+ *   members,
+ *   directory: "data/n1",
+ *   http: "127.0.0.1:7101"
+ * })
  * NodeRuntime.runMain(NodeRaft.launch(node))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = <const M extends StateMachine.Machines, Http extends string | NodeHttp.Options = never>(
   machines: M,
@@ -71,10 +77,11 @@ export const layer = <const M extends StateMachine.Machines, Http extends string
   ) as never
 
 /**
- * Runs a node without state machines, and provides `Raft` to a service of your own. With `http`, it serves the same status,
- * probes, metrics, membership changes and leadership transfer as {@link layer}, and `NodeHttp.layerApi` can add the
- * service's routes. The node is ready when it is healthy and the service has taken every committed entry from `applyCh`.
- * The routes for backups, schedules, calls and machines respond with 409. See docs/guides/operate/service-on-raft.md.
+ * Runs a node without state machines, and provides `Raft` to a service of your own. With `http`, it serves
+ * the same status, probes, metrics, membership changes and leadership transfer as {@link layer}, and
+ * `NodeHttp.layerApi` can add the service's routes. The node is ready when it is healthy and the service has
+ * taken every committed entry from `applyCh`. The routes for backups, schedules, calls and machines respond
+ * with 409. See docs/guides/operate/service-on-raft.md.
  *
  * **Example**
  *
@@ -84,15 +91,22 @@ export const layer = <const M extends StateMachine.Machines, Http extends string
  * import { NodeRaft } from "@effect-raft/node"
  * import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
  *
- * const printLog = Raft.use((raft) => Effect.forever(Effect.flatMap(Queue.take(raft.applyCh), Console.log)))
+ * const printLog = Raft.use((raft) =>
+ *   Effect.forever(Effect.flatMap(Queue.take(raft.applyCh), Console.log))
+ * )
  *
  * const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
- * const node = NodeRaft.layerService({ nodeId: "n1", members, directory: "data/n1", http: "127.0.0.1:7101" })
+ * const node = NodeRaft.layerService({
+ *   nodeId: "n1",
+ *   members,
+ *   directory: "data/n1",
+ *   http: "127.0.0.1:7101"
+ * })
  * NodeRuntime.runMain(NodeRaft.launch(node, printLog))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerService = <Http extends string | NodeHttp.Options = never>(
   options: ServiceOptions<Http>
@@ -102,8 +116,9 @@ export const layerService = <Http extends string | NodeHttp.Options = never>(
   ) as never
 
 /**
- * Like {@link layerService}, for a storage engine of your own: provides `OnDiskRaft`, and needs your `OnDiskStateMachine`. `directory`
- * holds only Raft's files, so keep the engine's files next to it, not inside it. See docs/guides/machines/own-storage-engine.md.
+ * Like {@link layerService}, for a storage engine of your own: provides `OnDiskRaft`, and needs your
+ * `OnDiskStateMachine`. `directory` holds only Raft's files, so keep the engine's files next to it, not
+ * inside it. See docs/guides/machines/own-storage-engine.md.
  *
  * **Example**
  *
@@ -116,12 +131,17 @@ export const layerService = <Http extends string | NodeHttp.Options = never>(
  * declare const engine: Layer.Layer<OnDiskStateMachine>
  *
  * const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
- * const node = NodeRaft.layerOnDisk({ nodeId: "n1", members, directory: "data/n1/raft", http: "127.0.0.1:7101" })
+ * const node = NodeRaft.layerOnDisk({
+ *   nodeId: "n1",
+ *   members,
+ *   directory: "data/n1/raft",
+ *   http: "127.0.0.1:7101"
+ * })
  * NodeRuntime.runMain(NodeRaft.launch(Layer.provide(node, engine)))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerOnDisk = <Http extends string | NodeHttp.Options = never>(
   options: Omit<ServiceOptions<Http>, "config"> & Pick<OnDiskRaft.Options, "config">
@@ -138,17 +158,19 @@ export const layerOnDisk = <Http extends string | NodeHttp.Options = never>(
   ) as never
 
 /**
- * Reads a node's options from the JSON in the `RAFT_OPTIONS` environment variable. Pass the result to {@link layerConfig},
- * {@link layerServiceConfig} or {@link layerOnDiskConfig}.
+ * Reads a node's options from the JSON in the `RAFT_OPTIONS` environment variable. Pass the result to
+ * {@link layerConfig}, {@link layerServiceConfig} or {@link layerOnDiskConfig}.
  *
- * The variable overrides `defaults`, and `overrides`, such as your flags, override both. They are merged key by key, including within
- * `config`, `http`, `clients`, `tls`, `autopilot` and `attributes`. `members` and lists are replaced as a whole, and `members` and
- * `join: true` replace each other. `undefined` overrides nothing, and `null` is refused. In the variable, `autopilot.kubernetes` holds the options of `Autopilot.layerKubernetes`, which then becomes the source of members.
+ * The variable overrides `defaults`, and `overrides`, such as your flags, override both. They are merged key
+ * by key, including within `config`, `http`, `clients`, `tls`, `autopilot` and `attributes`. `members` and
+ * lists are replaced as a whole, and `members` and `join: true` replace each other. `undefined` overrides
+ * nothing, and `null` is refused. In the variable, `autopilot.kubernetes` holds the options of
+ * `Autopilot.layerKubernetes`, which then becomes the source of members.
  *
  * Fails with `ConfigError` if the JSON is malformed, or if an option is missing, unknown or invalid.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export const optionsFromEnv = Environment.read as {
   (
@@ -161,7 +183,8 @@ export const optionsFromEnv = Environment.read as {
 type WithHttp = { readonly http: string | NodeHttp.Options }
 
 /**
- * {@link layer} with options from a `Config`, such as {@link optionsFromEnv}, or one that you have made with `Config.all`.
+ * {@link layer} with options from a `Config`, such as {@link optionsFromEnv}, or one that you have made with
+ * `Config.all`.
  *
  * Fails with `ConfigError` if a value is missing or malformed, and otherwise like {@link layer}.
  *
@@ -173,15 +196,18 @@ type WithHttp = { readonly http: string | NodeHttp.Options }
  * import { NodeRaft } from "@effect-raft/node"
  * import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
  *
- * class Counter extends StateMachine.Service<Counter>()("app/Counter", { state: Schema.Int, initial: 0 }) {}
+ * class Counter extends StateMachine.Service<Counter>()("app/Counter", {
+ *   state: Schema.Int,
+ *   initial: 0
+ * }) {}
  *
  * // RAFT_OPTIONS='{ "nodeId": "n1", "members": { "n1": "127.0.0.1:7001" } }'
  * const node = NodeRaft.layerConfig(Counter, NodeRaft.optionsFromEnv({ directory: "data" }))
  * NodeRuntime.runMain(NodeRaft.launch(node))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerConfig: {
   <const M extends StateMachine.Machines>(
@@ -198,8 +224,8 @@ export const layerConfig: {
 /**
  * {@link layerService} with options from a `Config`, such as {@link optionsFromEnv}.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerServiceConfig = <Given extends ServiceOptions>(
   options: Config.Config<Given>
@@ -211,8 +237,8 @@ export const layerServiceConfig = <Given extends ServiceOptions>(
 /**
  * {@link layerOnDisk} with options from a `Config`, such as {@link optionsFromEnv}.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerOnDiskConfig = <Given extends Parameters<typeof layerOnDisk>[0]>(
   options: Config.Config<Given>
@@ -223,14 +249,17 @@ export const layerOnDiskConfig = <Given extends Parameters<typeof layerOnDisk>[0
 > => Layer.unwrap(Effect.map(options, layerOnDisk<WithHttp["http"]>))
 
 /**
- * Runs a single node for development, with HTTP, under `node --watch`. **It discards data, so never use it in production.**
+ * Runs a single node for development, with HTTP, under `node --watch`. **It discards data, so never use it in
+ * production.**
  *
- * After an edit that {@link layer} would refuse, such as a changed Schema or handler, or a machine or version that was removed,
- * it moves its data aside, logs why, and starts empty. The last three copies stay in `directory`. A new version with
- * `previous` keeps the data, and so does every edit to a SQL machine, except to an already applied migration.
- * It waits up to 3 seconds for a previous process to release the directory and the ports.
+ * After an edit that {@link layer} would refuse, such as a changed Schema or handler, or a machine or version
+ * that was removed, it moves its data aside, logs why, and starts empty. The last three copies stay in
+ * `directory`. A new version with `previous` keeps the data, and so does every edit to a SQL machine, except
+ * to an already applied migration. It waits up to 3 seconds for a previous process to release the directory
+ * and the ports.
  *
- * Fails with `InvalidOptions` if `directory` belongs to a real cluster or has other files, and otherwise like {@link layer}.
+ * Fails with `InvalidOptions` if `directory` belongs to a real cluster or has other files, and otherwise like
+ * {@link layer}.
  *
  * **Example**
  *
@@ -249,8 +278,8 @@ export const layerOnDiskConfig = <Given extends Parameters<typeof layerOnDisk>[0
  * NodeRuntime.runMain(NodeRaft.launch(NodeRaft.layerDev(Counter)))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerDev = <const M extends StateMachine.Machines>(
   machines: M,
@@ -270,11 +299,12 @@ export const layerDev = <const M extends StateMachine.Machines>(
 }
 
 /**
- * Moves the data of a stopped {@link layerDev} aside, and returns the directory and the ids with which a backup can be restored
- * in its place. `effect-raft restore --dev` calls it. Fails while the node is running, and for the directory of a real node.
+ * Moves the data of a stopped {@link layerDev} aside, and returns the directory and the ids with which a
+ * backup can be restored in its place. `effect-raft restore --dev` calls it. Fails while the node is running,
+ * and for the directory of a real node.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const clearDev: (directory?: string) => Effect.Effect<
   {
@@ -288,11 +318,11 @@ export const clearDev: (directory?: string) => Effect.Effect<
 > = Dev.clear
 
 /**
- * V8's heap, which determines the quota of in-memory machines. {@link layer} includes it; provide it to a node that you assemble
- * from its ports.
+ * V8's heap, which determines the quota of in-memory machines. {@link layer} includes it; provide it to a node
+ * that you assemble from its ports.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerHeap: Layer.Layer<RaftNode.Heap> = V8Heap.layer
 
@@ -303,8 +333,9 @@ interface Connectable<Self, Own> {
 }
 
 /**
- * Connects to a cluster from a process that is not a node. Takes the class of a state machine or a list of them with {@link ClientOptions},
- * or the class of a `Groups.Service` with its options. `endpoints` are the nodes' addresses for `clients`.
+ * Connects to a cluster from a process that is not a node. Takes the class of a state machine or a list of
+ * them with {@link ClientOptions}, or the class of a `Groups.Service` with its options. `endpoints` are the
+ * nodes' addresses for `clients`.
  *
  * **Example**
  *
@@ -330,8 +361,8 @@ interface Connectable<Self, Own> {
  * NodeRuntime.runMain(Effect.provide(program, client))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerClient: {
   <const M extends ReadonlyArray<StateMachine.Any>>(
@@ -367,22 +398,26 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
 }
 
 /**
- * Runs `app`, which contains a node with state machines, `Raft` or `OnDiskRaft`, like `Layer.launch`, and logs when the node starts, becomes leader and stops. It logs as the node does:
- * a `Logger` or a minimum level that `app` provides to the node applies to these lines too.
+ * Runs `app`, which contains a node with state machines, `Raft` or `OnDiskRaft`, like `Layer.launch`, and
+ * logs when the node starts, becomes leader and stops. It logs as the node does: a `Logger` or a minimum
+ * level that `app` provides to the node applies to these lines too.
  *
- * When it is interrupted, jobs and web servers drain, and then a leader transfers its leadership,
- * while its clients are still connected; under
- * `NodeRuntime.runMain`, SIGTERM and SIGINT then exit with code 0. It fails when the node has stopped because of a failure,
- * for example of its disk or of any state machine, even during that shutdown, so that the process exits and can be restarted.
+ * When it is interrupted, jobs and web servers drain, and then a leader transfers its leadership, while its
+ * clients are still connected; under `NodeRuntime.runMain`, SIGTERM and SIGINT then exit with code 0. It
+ * fails when the node has stopped because of a failure, for example of its disk or of any state machine, even
+ * during that shutdown, so that the process exits and can be restarted.
  *
- * The exit code tells a supervisor whether a restart can help. It is 2 for an invalid setting (`InvalidOptions`, `InvalidAddress`, or a `Config` that
- * is missing or malformed), 5 if the node's state differs from the other nodes' state (`StateDiverged`, `HistoryChanged`), and otherwise 1.
- * An error that has a `Runtime.errorExitCode` keeps it.
+ * The exit code tells a supervisor whether a restart can help. It is 2 for an invalid setting
+ * (`InvalidOptions`, `InvalidAddress`, or a `Config` that is missing or malformed), 5 if the node's state
+ * differs from the other nodes' state (`StateDiverged`, `HistoryChanged`), and otherwise 1. An error that has
+ * a `Runtime.errorExitCode` keeps it.
  *
- * SIGHUP reloads the certificates. If it comes from a terminal that has closed, it stops the node as SIGTERM does.
+ * SIGHUP reloads the certificates. If it comes from a terminal that has closed, it stops the node as SIGTERM
+ * does.
  *
- * `main` runs concurrently, with the services of `app`, and `launch` fails if it fails. Pass the apply loop of a service on `Raft`,
- * or an effect that fails when that loop has ended. It is interrupted only after the leadership transfer.
+ * `main` runs concurrently, with the services of `app`, and `launch` fails if it fails. Pass the apply loop
+ * of a service on `Raft`, or an effect that fails when that loop has ended. It is interrupted only after the
+ * leadership transfer.
  *
  * **Example**
  *
@@ -404,12 +439,13 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
  * NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(CountStarts, NodeRaft.layerDev(Counter))))
  * ```
  *
- * @category running
  * @since 0.1.0
+ * @category running
  */
 export const launch = <A, E, R, E2 = never>(
   app: Layer.Layer<A, E, R> &
-    // No value has the first type. The compiler prints it if a layer hides its node, which it would not do for an alias.
+    // No value has the first type. The compiler prints it if a layer hides its node, which it would not do
+    // for an alias.
     (
       | { readonly "use Layer.provideMerge for the node, not Layer.provide": never }
       | Layer.Layer<RaftNode.RaftNode, unknown, unknown>

@@ -1,4 +1,7 @@
-/** A leader that is stopped transfers its leadership first, and waits for the transfer at most an election timeout. */
+/**
+ * A leader that is stopped transfers its leadership first, and waits for the transfer at most an election
+ * timeout.
+ */
 import { fromReason, NoLeader } from "@effect-raft/core/RaftError"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -1,7 +1,7 @@
 /**
- * Ten thousand interrupted calls on three nodes and a remote client with real sockets, and on a node whose peers never
- * start, where each call that waits for a leader has a timer: afterwards this process has no more sockets and timers
- * than before, and every slot is free.
+ * Ten thousand interrupted calls on three nodes and a remote client with real sockets, and on a node whose
+ * peers never start, where each call that waits for a leader has a timer: afterwards this process has no more
+ * sockets and timers than before, and every slot is free.
  */
 import * as LocalNode from "@effect-raft/core/internal/service/layers/LocalNode"
 import type * as RaftOptions from "@effect-raft/core/internal/service/layers/RaftOptions"
@@ -63,7 +63,8 @@ const startAll = Effect.gen(function* () {
       KvMachine.layerClient({ ...Patient.client, endpoints: clients, exactlyOnce: false })
     ).pipe(Layer.provide(TcpClientTransport.layer()))
   )
-  // Its timers are shared by all calls with the same deadline, and end with the request timeout, so it keeps the short default.
+  // Its timers are shared by all calls with the same deadline, and end with the request timeout, so it keeps
+  // the short default.
   const lonely = yield* Layer.build(
     Layer.effect(Raw, start({ nodeId: ids[0], members: membersAt(6) })).pipe(
       Layer.provide(MemoryStorage.layer),

@@ -1,6 +1,6 @@
 /**
- * Nodes that restart at different addresses than those in their log, over real sockets, because the simulated network has
- * no addresses.
+ * Nodes that restart at different addresses than those in their log, over real sockets, because the simulated
+ * network has no addresses.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"

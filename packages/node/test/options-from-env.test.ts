@@ -1,4 +1,7 @@
-/** How `NodeRaft.optionsFromEnv` merges the defaults, RAFT_OPTIONS and the overrides, and what it says about mistakes. */
+/**
+ * How `NodeRaft.optionsFromEnv` merges the defaults, RAFT_OPTIONS and the overrides, and what it says about
+ * mistakes.
+ */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect, it } from "@effect/vitest"
 import * as ConfigProvider from "effect/ConfigProvider"

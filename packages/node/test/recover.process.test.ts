@@ -1,4 +1,6 @@
-/** The first start after `FileAdmin.recover` takes a snapshot at once, so it must check the state before that. */
+/**
+ * The first start after `FileAdmin.recover` takes a snapshot at once, so it must check the state before that.
+ */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import { assert, it } from "@effect/vitest"

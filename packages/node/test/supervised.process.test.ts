@@ -1,4 +1,7 @@
-/** What a supervisor such as systemd sees of `NodeRaft.launch` with `NodeLog`: exit codes, signals, and the log. */
+/**
+ * What a supervisor such as systemd sees of `NodeRaft.launch` with `NodeLog`: exit codes, signals, and the
+ * log.
+ */
 import { readFileSync, statSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { Authority } from "@effect-raft/test-certificates/Authority"

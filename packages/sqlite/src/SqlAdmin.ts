@@ -12,10 +12,12 @@ import * as Position from "./internal/files/Position.ts"
 import * as Sqlite from "./internal/sql/Sqlite.ts"
 
 /**
- * Verifies the checksum of the node's own record in the database: its log position and sessions. The rows of the
- * application and of the schedule are not read. It changes no data, works while the node is running, and succeeds if there is no database.
+ * Verifies the checksum of the node's own record in the database: its log position and sessions. The rows of
+ * the application and of the schedule are not read. It changes no data, works while the node is running, and
+ * succeeds if there is no database.
  *
- * Fails with `DamagedStore`, or with `IoFailed` if the file cannot be read or this runtime has no suitable SQLite.
+ * Fails with `DamagedStore`, or with `IoFailed` if the file cannot be read or this runtime has no suitable
+ * SQLite.
  *
  * **Example**
  *
@@ -26,8 +28,8 @@ import * as Sqlite from "./internal/sql/Sqlite.ts"
  * const report = FileAdmin.inspect("data/n1", { verifyState: SqlAdmin.verify("data/n1") })
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const verify = (directory: string): Effect.Effect<void, StorageError> =>
   Effect.gen(function* () {
@@ -42,7 +44,10 @@ export const verify = (directory: string): Effect.Effect<void, StorageError> =>
     yield* Position.load(db, path, highest)
   }).pipe(Effect.scoped)
 
-/** Without these parameters, even a read-only connection creates a WAL and rewrites its index, the `-shm` file. */
+/**
+ * Without these parameters, even a read-only connection creates a WAL and rewrites its index, the `-shm`
+ * file.
+ */
 const openReadOnly = (path: string) => {
   const url = process.getBuiltinModule("node:url").pathToFileURL(path)
   if (!Disk.exists(`${path}-wal`)) url.searchParams.set("immutable", "1")

@@ -1,9 +1,10 @@
 /**
- * Turns the backup of a `SqlMachine` into a plain SQLite file, for `sqlite3` or any other tool, and an existing SQLite file
- * into a backup. On the command line: `effect-raft inspect BACKUP --sqlite FILE` and `effect-raft import --sqlite FILE`.
+ * Turns the backup of a `SqlMachine` into a plain SQLite file, for `sqlite3` or any other tool, and an
+ * existing SQLite file into a backup. On the command line: `effect-raft inspect BACKUP --sqlite FILE` and
+ * `effect-raft import --sqlite FILE`.
  *
- * Never open the files in a node's directory with such a tool: a write would make the replicas diverge, and a long read
- * lets the WAL grow.
+ * Never open the files in a node's directory with such a tool: a write would make the replicas diverge, and a
+ * long read lets the WAL grow.
  *
  * @since 0.1.0
  */
@@ -25,8 +26,8 @@ import * as Import from "./internal/files/Import.ts"
 /**
  * The backup is intact, but does not come from a `SqlMachine`, or has a newer format.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class NotADatabase extends Schema.TaggedError<NotADatabase>()("NotADatabase", {
   machine: Schema.String,
@@ -38,9 +39,10 @@ export class NotADatabase extends Schema.TaggedError<NotADatabase>()("NotADataba
 }
 
 /**
- * Writes the database in a backup to the new file `path`, which only its owner can read. It has none of the node's
- * own tables. Memory use is bounded. The file appears only when it is complete, verified and durable. Fails with
- * `StorageError` if it already exists or cannot be written, and with `BackupError` if the backup is damaged.
+ * Writes the database in a backup to the new file `path`, which only its owner can read. It has none of the
+ * node's own tables. Memory use is bounded. The file appears only when it is complete, verified and durable.
+ * Fails with `StorageError` if it already exists or cannot be written, and with `BackupError` if the backup
+ * is damaged.
  *
  * **Example**
  *
@@ -57,8 +59,8 @@ export class NotADatabase extends Schema.TaggedError<NotADatabase>()("NotADataba
  * }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const toFile = <E>(
   backup: Backup<E>,
@@ -93,10 +95,11 @@ const refuseOverwriting = (path: string) =>
   })
 
 /**
- * The file cannot be read, is not a database, is damaged, or contains something that a migration would reject.
+ * The file cannot be read, is not a database, is damaged, or contains something that a migration would
+ * reject.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ImportRejected extends Schema.TaggedError<ImportRejected>()("ImportRejected", {
   path: Schema.String,
@@ -108,21 +111,25 @@ export class ImportRejected extends Schema.TaggedError<ImportRejected>()("Import
 }
 
 /**
- * Returns the bytes of a backup whose state is the database in the SQLite file `path`, as of its last commit. The file and its
- * WAL are only read. A node that is restored from the backup compares its schema with the machine's, and fails to start with
- * `IncompatibleSchema` if they differ.
+ * Returns the bytes of a backup whose state is the database in the SQLite file `path`, as of its last commit.
+ * The file and its WAL are only read. A node that is restored from the backup compares its schema with the
+ * machine's, and fails to start with `IncompatibleSchema` if they differ.
  *
- * Blocks the event loop while it checks and copies the file. Fails with `StorageError` if the copy cannot be written.
+ * Blocks the event loop while it checks and copies the file. Fails with `StorageError` if the copy cannot be
+ * written.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const fromFile = Effect.fnUntraced(function* (
   path: string,
   options: {
     /** The name of the `SqlMachine`. */
     readonly machine: string
-    /** How many of the machine's migrations have already been applied to the database, at least 1. They are not run again. */
+    /**
+     * How many of the machine's migrations have already been applied to the database, at least 1. They are
+     * not run again.
+     */
     readonly migrations: number
     /** Holds a copy of the database until the Scope closes. */
     readonly directory: string

@@ -1,6 +1,6 @@
 /**
- * Operations on a node's data directory: inspect it, restore it from a backup, or recover a cluster that has lost its
- * majority. `effect-raft inspect`, `restore` and `recover` call these functions.
+ * Operations on a node's data directory: inspect it, restore it from a backup, or recover a cluster that has
+ * lost its majority. `effect-raft inspect`, `restore` and `recover` call these functions.
  *
  * @since 0.1.0
  */
@@ -45,9 +45,9 @@ const restoreSchema = OptionSchema.struct<Restore.RestoreOptions<unknown, unknow
 })
 
 /**
- * Reports the contents of a node's store, and whether a node can start on it. It changes nothing, and also works on a
- * damaged directory and while the node is running. Fails with `IoFailed` if it cannot read, and with `NotAStore` if the
- * directory contains other files.
+ * Reports the contents of a node's store, and whether a node can start on it. It changes nothing, and also
+ * works on a damaged directory and while the node is running. Fails with `IoFailed` if it cannot read, and
+ * with `NotAStore` if the directory contains other files.
  *
  * **Example**
  *
@@ -58,13 +58,16 @@ const restoreSchema = OptionSchema.struct<Restore.RestoreOptions<unknown, unknow
  * const verdict = Effect.map(FileAdmin.inspect("./data/n1"), (report) => report.verdict._tag)
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const inspect = (
   directory: string,
   options?: {
-    /** Checks the files of an on-disk state, such as `SqlAdmin.verify(directory)`. Any damage is reported in the verdict. Default: no check. */
+    /**
+     * Checks the files of an on-disk state, such as `SqlAdmin.verify(directory)`. Any damage is reported in
+     * the verdict. Default: no check.
+     */
     readonly verifyState?: Effect.Effect<void, StorageError> | undefined
   }
 ): Effect.Effect<Inspect.InspectionReport, InvalidOptions | StorageError> =>
@@ -75,11 +78,11 @@ export const inspect = (
   )
 
 /**
- * Durably makes the stopped node in this directory the only member of a new cluster. Use it only when a majority of the
- * voters is permanently lost: acknowledged writes that are not in this log are lost.
+ * Durably makes the stopped node in this directory the only member of a new cluster. Use it only when a
+ * majority of the voters is permanently lost: acknowledged writes that are not in this log are lost.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const recover = (
   options: Recover.RecoverOptions
@@ -89,11 +92,11 @@ export const recover = (
   )
 
 /**
- * Creates the store for a node in a new cluster from a snapshot, such as the contents of `Backup.open`. Returns the index
- * after which its log continues.
+ * Creates the store for a node in a new cluster from a snapshot, such as the contents of `Backup.open`.
+ * Returns the index after which its log continues.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const restore = <E, R>(
   options: Restore.RestoreOptions<E, R>
@@ -107,18 +110,20 @@ export const restore = <E, R>(
   )
 
 /**
- * Replaces the store of a stopped node that has no cluster with the store that {@link restore} has created in `from`, on the same file
- * system. Returns false, and changes nothing, if the node has a cluster. After a crash, call it again with the same arguments.
+ * Replaces the store of a stopped node that has no cluster with the store that {@link restore} has created in
+ * `from`, on the same file system. Returns false, and changes nothing, if the node has a cluster. After a
+ * crash, call it again with the same arguments.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const install = (directory: string, from: string): Effect.Effect<boolean, StorageError> =>
   Effect.provide(Install.install(directory, from), NodeLogFileSystem.layer)
 
 /**
- * Renames the directory of a stopped node to `DIRECTORY.1`, and returns that path. Earlier copies become `.2` and `.3`, and
- * a fourth is deleted. Fails with `StoreLocked` while a node is running in one of them, and with `NotAStore` if one has other files.
+ * Renames the directory of a stopped node to `DIRECTORY.1`, and returns that path. Earlier copies become `.2`
+ * and `.3`, and a fourth is deleted. Fails with `StoreLocked` while a node is running in one of them, and
+ * with `NotAStore` if one has other files.
  *
  * For development: a member of a real cluster must not restart without its votes and its log.
  *
@@ -128,20 +133,23 @@ export const install = (directory: string, from: string): Effect.Effect<boolean,
  * import { FileAdmin } from "@effect-raft/storage-file"
  * import { Effect } from "effect"
  *
- * const program = Effect.flatMap(FileAdmin.moveAside("./data/n1"), (path) => Effect.log(`The old data is in ${path}`))
+ * const program = Effect.flatMap(FileAdmin.moveAside("./data/n1"), (path) =>
+ *   Effect.log(`The old data is in ${path}`)
+ * )
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const moveAside = (directory: string): Effect.Effect<string, StorageError> =>
   Effect.provide(MoveAside.moveAside(directory), NodeLogFileSystem.layer)
 
 /**
- * Creates a directory and its missing parents as the store does: durably, and accessible only to this user. Fails with `IoFailed`.
+ * Creates a directory and its missing parents as the store does: durably, and accessible only to this user.
+ * Fails with `IoFailed`.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const makeDirectory = (directory: string): Effect.Effect<void, StorageError> =>
   Effect.uninterruptible(
@@ -152,11 +160,11 @@ export const makeDirectory = (directory: string): Effect.Effect<void, StorageErr
   )
 
 /**
- * Makes a directory's entries durable (fsync), such as the name of a backup that was renamed into it. It does nothing on
- * Windows. Fails with `IoFailed`.
+ * Makes a directory's entries durable (fsync), such as the name of a backup that was renamed into it. It does
+ * nothing on Windows. Fails with `IoFailed`.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const syncDirectory = (directory: string): Effect.Effect<void, StorageError> =>
   Effect.tryPromise({

@@ -1,7 +1,8 @@
 /**
  * A file-based `RaftStorage`: a directory for each node, with a write-ahead log and snapshots.
  *
- * The directory is locked while a store in it is open. It always belongs to the same node and must not contain other files.
+ * The directory is locked while a store in it is open. It always belongs to the same node and must not
+ * contain other files.
  *
  * @since 0.1.0
  */
@@ -18,8 +19,8 @@ import * as NodeLogFileSystem from "./internal/fs/NodeLogFileSystem.ts"
 /**
  * The location and size of the files.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Options {
   /** Created if it does not exist. Pass a function if one process runs several nodes. */
@@ -44,8 +45,8 @@ const schema = OptionSchema.struct<Options>()({
  * const storage = FileStorage.layer({ directory: "./data/n1", segmentBytes: "64 MiB" })
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (options: Options): Layer.Layer<RaftStorage, InvalidOptions> =>
   OptionSchema.decode(schema, options).pipe(

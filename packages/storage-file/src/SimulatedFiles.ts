@@ -1,10 +1,11 @@
 /**
- * The write-ahead log for the simulator: the real `FileStorage` of each node on in-memory files, with power failures, torn writes, and
- * fsyncs that are slow, hang or fail.
+ * The write-ahead log for the simulator: the real `FileStorage` of each node on in-memory files, with power
+ * failures, torn writes, and fsyncs that are slow, hang or fail.
  *
- * Segments and chunks are small, so that a short run uses many of them. A crash with the fate "Lost" is a power failure, after which a
- * random part of the unsynced bytes and names survives. With the fate "Kept" only the process exits, and a later power failure can still
- * lose unsynced data. At each start the contents are compared with what was acknowledged.
+ * Segments and chunks are small, so that a short run uses many of them. A crash with the fate "Lost" is a
+ * power failure, after which a random part of the unsynced bytes and names survives. With the fate "Kept"
+ * only the process exits, and a later power failure can still lose unsynced data. At each start the contents
+ * are compared with what was acknowledged.
  *
  * This module needs `@effect-raft/testing`, which is an optional peer dependency.
  *
@@ -38,8 +39,8 @@ interface Machine {
 /**
  * Makes the disks of a run. Pass it to `RaftTest.simulate` as the option `disks`.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make: Faults.MakeDisk = ({ onEvent, seed }) => {
   const machines = new Map<string, Machine>()
@@ -178,8 +179,8 @@ const release = (machine: Machine): void => {
 const operationsAhead = [0, 6] as const
 
 /**
- * Makes one of the next operations fail with a disk error, or with a power failure, after which nothing works until the node is
- * restarted.
+ * Makes one of the next operations fail with a disk error, or with a power failure, after which nothing works
+ * until the node is restarted.
  */
 const failSoon = ({ rng, disk, onEvent }: Machine, fate: Faults.Fate): void => {
   const operations = rng.within(operationsAhead)

@@ -1,4 +1,7 @@
-/** The store in files keeps the contract, on real files and on those in memory, and reads its segments in order. */
+/**
+ * The store in files keeps the contract, on real files and on those in memory, and reads its segments in
+ * order.
+ */
 import { readdirSync } from "node:fs"
 import { join } from "node:path"
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"

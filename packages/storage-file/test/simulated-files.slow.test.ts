@@ -1,6 +1,6 @@
 /**
- * The simulator on the write-ahead log: whole clusters of nodes on files that lose and tear writes, and fail. All
- * checks pass, all kinds of failures occur, and a seed gives the same run again.
+ * The simulator on the write-ahead log: whole clusters of nodes on files that lose and tear writes, and fail.
+ * All checks pass, all kinds of failures occur, and a seed gives the same run again.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"

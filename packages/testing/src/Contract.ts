@@ -1,5 +1,6 @@
 /**
- * What the test suites for adapters have in common: `RaftStorageContract`, `RaftTransportContract` and `OnDiskStateMachineContract`.
+ * What the test suites for adapters have in common: `RaftStorageContract`, `RaftTransportContract` and
+ * `OnDiskStateMachineContract`.
  *
  * @since 0.1.0
  */
@@ -9,8 +10,8 @@ import * as Schema from "effect/Schema"
 /**
  * An adapter does not meet a requirement of its port.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ContractViolation extends Schema.TaggedError<ContractViolation>()("ContractViolation", {
   detail: Schema.String
@@ -23,8 +24,8 @@ export class ContractViolation extends Schema.TaggedError<ContractViolation>()("
 /**
  * One requirement. `run` fails or dies if it is not met. `E` is the port's error type.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Case<E, R = never> {
   readonly name: string

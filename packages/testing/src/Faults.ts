@@ -1,5 +1,6 @@
 /**
- * Fault injection for tests: what links do to messages, what disks do in a crash, and the random numbers behind both.
+ * Fault injection for tests: what links do to messages, what disks do in a crash, and the random numbers
+ * behind both.
  *
  * @since 0.1.0
  */

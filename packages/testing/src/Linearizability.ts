@@ -1,6 +1,7 @@
 /**
- * Records what clients saw, and checks that it is linearizable: that each operation could have taken effect at a single instant between its call and its return (Herlihy and Wing, 1990). It knows nothing about the cluster, so it also works
- * for real processes. See docs/concepts/linearizability.md.
+ * Records what clients saw, and checks that it is linearizable: that each operation could have taken effect
+ * at a single instant between its call and its return (Herlihy and Wing, 1990). It knows nothing about the
+ * cluster, so it also works for real processes. See docs/concepts/linearizability.md.
  *
  * @since 0.1.0
  */

@@ -1,7 +1,8 @@
 /**
  * The requirements for every `OnDiskStateMachine`, as named effects for any test runner.
  *
- * A case passes if its effect succeeds. Each case uses its own location names, so they can all share one empty directory:
+ * A case passes if its effect succeeds. Each case uses its own location names, so they can all share one
+ * empty directory:
  *
  * ```ts
  * const open = (name: string) => MyEngine.layer(`${directory}/${name}`)
@@ -11,7 +12,8 @@
  * }
  * ```
  *
- * The cases can interrupt and close a real engine, but they cannot cut its power. So they can detect a no-op `flush` only if the engine runs on `RaftTest.Disk`.
+ * The cases can interrupt and close a real engine, but they cannot cut its power. So they can detect a no-op
+ * `flush` only if the engine runs on `RaftTest.Disk`.
  *
  * @since 0.1.0
  */
@@ -43,20 +45,26 @@ import * as Difference from "./internal/invariants/Difference.ts"
 /**
  * The engine under test. `A` is what its layer provides besides the port.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ContractOptions<A = never, R = never> {
   /**
-   * Opens the engine at the named location; the name can be used as a directory name. A new location is empty, and a reopened one still has its data. The layer may ask for a `RaftTest.Disk`, which has the same name.
+   * Opens the engine at the named location; the name can be used as a directory name. A new location is
+   * empty, and a reopened one still has its data. The layer may ask for a `RaftTest.Disk`, which has the same
+   * name.
    */
   readonly open: (name: string) => Layer.Layer<A | OnDiskStateMachine, unknown, R>
   /**
-   * At least four commands, which are applied in this order to an empty engine. Both halves of the list must change the state. The
-   * cases find more bugs if later commands depend on earlier ones, and if the second half creates keys that the first does not.
+   * At least four commands, which are applied in this order to an empty engine. Both halves of the list must
+   * change the state. The cases find more bugs if later commands depend on earlier ones, and if the second
+   * half creates keys that the first does not.
    */
   readonly commands: ReadonlyArray<Uint8Array>
-  /** Reads the whole state as plain data, without the position. Default: the bytes of an export, which must then be equal for equal states. */
+  /**
+   * Reads the whole state as plain data, without the position. Default: the bytes of an export, which must
+   * then be equal for equal states.
+   */
   readonly observe?: Effect.Effect<unknown, unknown, NoInfer<A> | OnDiskStateMachine | Disk> | undefined
 }
 
@@ -69,8 +77,8 @@ const schema = OptionSchema.struct<ContractOptions>()({
 /**
  * All cases. An engine error also fails the case with `ContractViolation`.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const cases = <A = never, R = never>(
   options: ContractOptions<A, R>
@@ -90,7 +98,9 @@ export const cases = <A = never, R = never>(
     )
   }))
 
-/** The commands in two halves, and an engine's state after each half when it applies one command at a time. */
+/**
+ * The commands in two halves, and an engine's state after each half when it applies one command at a time.
+ */
 const makeSample = Effect.fnUntraced(function* (session: Session, all: ReadonlyArray<Uint8Array>) {
   if (all.length < 4) return yield* violated(`expected at least 4 commands, got ${all.length}`)
   const middle = Math.ceil(all.length / 2)
@@ -118,7 +128,10 @@ type Sample = Effect.Success<ReturnType<typeof makeSample>>
 
 const isSame = (one: unknown, other: unknown): boolean => Difference.find(one, other) === undefined
 
-/** Returns the results as arrays of numbers, so that a `Buffer` equals a `Uint8Array`. `from` is the number of earlier commands. */
+/**
+ * Returns the results as arrays of numbers, so that a `Buffer` equals a `Uint8Array`. `from` is the number of
+ * earlier commands.
+ */
 const applyInBatches = Effect.fnUntraced(function* (
   engine: Engine,
   commands: ReadonlyArray<Uint8Array>,

@@ -47,12 +47,13 @@ import {
 /**
  * What the cases may assume about the storage under test.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ContractOptions<R = never> {
   /**
-   * "Many": the service has a store for each owner. "One": its stores belong to the first node that opens one.
+   * "Many": the service has a store for each owner. "One": its stores belong to the first node that opens
+   * one.
    */
   readonly homes: "Many" | "One"
   /** Simulates a power failure: everything that was not durable is lost. */
@@ -67,8 +68,8 @@ const schema = OptionSchema.struct<ContractOptions>()({
 /**
  * All cases that apply to the store.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const cases = <R = never>(options: ContractOptions<R>): ReadonlyArray<ContractCase<R>> => [
   ...[...shortScripts, ...LogBaseScripts.shortScripts].map((script) => ({

@@ -1,11 +1,12 @@
 /**
- * Tests state machines, and the application around them, in a complete in-memory cluster: real nodes, a simulated network and disks, and virtual time.
+ * Tests state machines, and the application around them, in a complete in-memory cluster: real nodes, a
+ * simulated network and disks, and virtual time.
  *
- * {@link make} starts a cluster for a particular situation, such as a partition. {@link simulate} runs the machines under
- * random faults. {@link makeService} and {@link simulateService} do the same for your own service on `Raft`, and
- * {@link makeOnDisk} and {@link simulateOnDisk} for a storage engine under `OnDiskRaft`. All of them check the
- * safety properties of the Raft paper (figure 3) at each step of each node, and fail if a node stops on its own or a fiber of your
- * application dies unnoticed.
+ * {@link make} starts a cluster for a particular situation, such as a partition. {@link simulate} runs the
+ * machines under random faults. {@link makeService} and {@link simulateService} do the same for your own
+ * service on `Raft`, and {@link makeOnDisk} and {@link simulateOnDisk} for a storage engine under `OnDiskRaft`.
+ * All of them check the safety properties of the Raft paper (figure 3) at each step of each node, and fail if
+ * a node stops on its own or a fiber of your application dies unnoticed.
  *
  * @since 0.1.0
  */
@@ -72,9 +73,10 @@ export {
 export { holdClock } from "./internal/time/TestClockMover.ts"
 
 /**
- * A `TestClock` that is unaffected by real time, for a test that calls `TestClock.adjust` itself. The clock of `it.effect` waits only one
- * real second for the fibers that a timer wakes, and then fires the next timer, so a breakpoint or a busy host changes the run. This one
- * waits as long as they run. The trade-off is that it does not warn when a test forgets to advance the clock. A cluster's waiting methods, such as `advance`,
+ * A `TestClock` that is unaffected by real time, for a test that calls `TestClock.adjust` itself. The clock
+ * of `it.effect` waits only one real second for the fibers that a timer wakes, and then fires the next timer,
+ * so a breakpoint or a busy host changes the run. This one waits as long as they run. The trade-off is that
+ * it does not warn when a test forgets to advance the clock. A cluster's waiting methods, such as `advance`,
  * have no such limit on any `TestClock`.
  *
  * **Example**
@@ -88,8 +90,8 @@ export { holdClock } from "./internal/time/TestClockMover.ts"
  * it.effect("a day passes", () => Effect.provide(TestClock.adjust("1 day"), RaftTest.layerClock))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerClock: Layer.Layer<TestClock.TestClock> = Layer.fresh(
   TestClock.layer({ warningDelay: Duration.infinity })
@@ -98,19 +100,23 @@ export const layerClock: Layer.Layer<TestClock.TestClock> = Layer.fresh(
 /**
  * The settings of a cluster; all are optional.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Options<M extends Machines, A = never, E = never, R = never> extends Control.ClusterOptions {
   /** The `config` of every node. */
   readonly config?: RaftConfig | undefined
   /** Conditions on the states: `[RaftTest.invariant(Bank, (accounts) => …)]`. */
   readonly invariants?: ReadonlyArray<Invariant> | undefined
-  /** Earlier versions or releases of the machines, or only some of them, which the nodes run until {@link Cluster.deploy}. */
+  /**
+   * Earlier versions or releases of the machines, or only some of them, which the nodes run until
+   * {@link Cluster.deploy}.
+   */
   readonly startWith?: Versions<M> | undefined
   /**
-   * The application that runs inside each node, such as `Shop.layerJobs(…)`. It is rebuilt on every start, with that node's
-   * machines, their `Node`s and `RaftNode`. Its other requirements come from the caller of `make`, and all nodes share them.
+   * The application that runs inside each node, such as `Shop.layerJobs(…)`. It is rebuilt on every start,
+   * with that node's machines, their `Node`s and `RaftNode`. Its other requirements come from the caller of
+   * `make`, and all nodes share them.
    */
   readonly app?: Layer.Layer<A, E, R> | undefined
 }
@@ -124,23 +130,33 @@ const schema = OptionSchema.struct<Options<Machines>>()({
 })
 
 /**
- * A running cluster. Virtual time passes only in the methods of `client`, `at` and `remote`, while a node starts, stops or builds its `app`, and in
- * `awaitLeader`, `until`, `drive` and `advance`. Each returns at the exact virtual time at which it completes, no matter how many fibers are waiting concurrently. A node id or a machine that the cluster does not have is a defect.
+ * A running cluster. Virtual time passes only in the methods of `client`, `at` and `remote`, while a node
+ * starts, stops or builds its `app`, and in `awaitLeader`, `until`, `drive` and `advance`. Each returns at
+ * the exact virtual time at which it completes, no matter how many fibers are waiting concurrently. A node id
+ * or a machine that the cluster does not have is a defect.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Cluster<M extends Machines, A = never, E = never> extends Control.ClusterControl<E> {
   /**
-   * A state machine's service, as returned by `yield* Counter`, called through a running node that knows the leader. Its
-   * commands are retried and applied exactly once.
+   * A state machine's service, as returned by `yield* Counter`, called through a running node that knows the
+   * leader. Its commands are retried and applied exactly once.
    */
   readonly client: <One extends Each<M>>(machine: One) => One["Service"]
-  /** The machine's methods, called through one node, without retries: `error.outcome` says whether a command may have been applied. */
+  /**
+   * The machine's methods, called through one node, without retries: `error.outcome` says whether a command
+   * may have been applied.
+   */
   readonly at: <One extends Each<M>>(machine: One, nodeId: string) => One["Service"]
-  /** Like `at`, for a remote client that has this version of the state machine, such as one that has not been upgraded yet. */
+  /**
+   * Like `at`, for a remote client that has this version of the state machine, such as one that has not been
+   * upgraded yet.
+   */
   readonly remote: <One extends Version<M>>(machine: One, nodeId: string) => One["Service"]
-  /** The `RaftNode` from a node's most recent start. Its calls do not advance the clock: pass them to `drive`. */
+  /**
+   * The `RaftNode` from a node's most recent start. Its calls do not advance the clock: pass them to `drive`.
+   */
   readonly node: (nodeId: string) => RaftNode["Service"]
   /** Like `node`, for what `yield* Counter.Node` returns in that node. */
   readonly machineNode: <One extends Each<M>>(
@@ -149,12 +165,17 @@ export interface Cluster<M extends Machines, A = never, E = never> extends Contr
   ) => MachineNode<StateOf<One>, CommandOf<One>, One["Service"]>
   /** A running node's current state, which may be stale. */
   readonly stateOf: <One extends Each<M>>(machine: One, nodeId: string) => StateOf<One>
-  /** The services of `app` in a running node, and its dependencies, for `Effect.provide`. Use them with `drive`. */
+  /**
+   * The services of `app` in a running node, and its dependencies, for `Effect.provide`. Use them with
+   * `drive`.
+   */
   readonly app: (nodeId: string) => Context.Context<A | Services<M>>
 
   /**
-   * Restarts a node with other versions or releases of the machines, or only some of them, as in a rolling upgrade or a rollback.
-   * It waits up to 10 seconds, times `timeoutScale`, until the node has caught up with the log and applied its migrations. If the node stops in the meantime because it cannot run that log, `deploy` fails with the reason, such as `BinaryTooOld` or `MigrationFailed`.
+   * Restarts a node with other versions or releases of the machines, or only some of them, as in a rolling
+   * upgrade or a rollback. It waits up to 10 seconds, times `timeoutScale`, until the node has caught up with
+   * the log and applied its migrations. If the node stops in the meantime because it cannot run that log,
+   * `deploy` fails with the reason, such as `BinaryTooOld` or `MigrationFailed`.
    */
   readonly deploy: (nodeId: string, machines: Versions<M>) => Effect.Effect<void, StartError | E>
 }
@@ -165,7 +186,8 @@ type Version<M extends Machines> = Any & { readonly key: Each<M>["key"] }
 type Versions<M extends Machines> = Version<M> | ReadonlyArray<Version<M>>
 
 /**
- * A condition that is checked on every node after every command of this machine. The test fails if it returns `false` or throws.
+ * A condition that is checked on every node after every command of this machine. The test fails if it returns
+ * `false` or throws.
  *
  * **Example**
  *
@@ -184,8 +206,8 @@ type Versions<M extends Machines> = Version<M> | ReadonlyArray<Version<M>>
  * const cluster = RaftTest.make(Counter, { invariants: [neverNegative] })
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const invariant = <M extends Any>(
   machine: M,
@@ -196,11 +218,12 @@ export const invariant = <M extends Any>(
 })
 
 /**
- * Starts a cluster with one machine or a list of them, which runs until the scope closes. It needs the `TestClock`, which `it.effect` provides. The current call
- * dies, with the seed and the last events, if a safety property or an invariant is violated, if two nodes diverge, if a node stops on its own
- * or a fiber of `app` dies unobserved (see `expectFailure`), or if
- * an in-memory machine's handler reads a clock, draws a random number, mutates the state or returns one that its Schema rejects. When the scope
- * closes, the states of all nodes are compared.
+ * Starts a cluster with one machine or a list of them, which runs until the scope closes. It needs the
+ * `TestClock`, which `it.effect` provides. The current call dies, with the seed and the last events, if a
+ * safety property or an invariant is violated, if two nodes diverge, if a node stops on its own or a fiber of
+ * `app` dies unobserved (see `expectFailure`), or if an in-memory machine's handler reads a clock, draws a
+ * random number, mutates the state or returns one that its Schema rejects. When the scope closes, the states
+ * of all nodes are compared.
  *
  * **Example**
  *
@@ -226,8 +249,8 @@ export const invariant = <M extends Any>(
  * )
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make = <const M extends Machines, A = never, E = never, R = never>(
   machines: M,
@@ -271,8 +294,8 @@ export const make = <const M extends Machines, A = never, E = never, R = never>(
 /**
  * The settings of {@link makeService}; all are optional.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ServiceOptions<A = never> extends Control.ClusterOptions, ServiceNodes.ServiceChecks<A> {
   /** The `config` of every node. */
@@ -286,18 +309,19 @@ const serviceSchema = OptionSchema.struct<ServiceOptions>()({
 })
 
 /**
- * A running cluster of a service on `Raft`. Virtual time passes only while a node starts, stops or builds its service, and in
- * `awaitLeader`, `until`, `drive` and `advance`. A node id that the cluster does not have is a defect.
+ * A running cluster of a service on `Raft`. Virtual time passes only while a node starts, stops or builds its
+ * service, and in `awaitLeader`, `until`, `drive` and `advance`. A node id that the cluster does not have is
+ * a defect.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ServiceCluster<A, E = never> extends Control.ClusterControl<E> {
   /** The `Raft` from a node's most recent start. Its calls do not advance the clock: pass them to `drive`. */
   readonly node: (nodeId: string) => Raft.Raft["Service"]
   /**
-   * The network as seen by the named client, for calls such as `cluster.client("ann").connect(KvServer, "n1").get("k")`. From then
-   * on, `partition`, `cut` and `setLinks` accept that name.
+   * The network as seen by the named client, for calls such as `cluster.client("ann").connect(KvServer,
+   * "n1").get("k")`. From then on, `partition`, `cut` and `setLinks` accept that name.
    */
   readonly client: (name: string) => Network["Service"]
   /** A running node's services, for inspecting it without going through the network. */
@@ -305,12 +329,14 @@ export interface ServiceCluster<A, E = never> extends Control.ClusterControl<E> 
 }
 
 /**
- * Starts a cluster in which each node runs `Raft` with your service on top, until the scope closes. It needs the `TestClock`, which
- * `it.effect` provides. The service is the cluster's `app`: it is rebuilt each time a node starts, and stops with the node. Its
- * requirements other than `Raft`, {@link Network} and {@link Disk} come from the caller, and all nodes share them. To read `applyCh` in the test itself, pass `Layer.empty`.
+ * Starts a cluster in which each node runs `Raft` with your service on top, until the scope closes. It needs
+ * the `TestClock`, which `it.effect` provides. The service is the cluster's `app`: it is rebuilt each time a
+ * node starts, and stops with the node. Its requirements other than `Raft`, {@link Network} and {@link Disk}
+ * come from the caller, and all nodes share them. To read `applyCh` in the test itself, pass `Layer.empty`.
  *
- * The safety properties of Raft are checked as in {@link make}. The test also fails if a fiber of the service dies unobserved, or if the
- * fiber that reads `applyCh` ends. The test kit cannot see your service's state, so check its answers, or set `compareSnapshots`.
+ * The safety properties of Raft are checked as in {@link make}. The test also fails if a fiber of the service
+ * dies unobserved, or if the fiber that reads `applyCh` ends. The test kit cannot see your service's state,
+ * so check its answers, or set `compareSnapshots`.
  *
  * **Example**
  *
@@ -330,8 +356,8 @@ export interface ServiceCluster<A, E = never> extends Control.ClusterControl<E> 
  * )
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const makeService = <A, E, R>(
   service: Layer.Layer<A, E, R>,
@@ -356,11 +382,14 @@ export const makeService = <A, E, R>(
 /**
  * The settings of {@link makeOnDisk}; all are optional.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface OnDiskOptions<A = never> extends Omit<ServiceOptions<A>, "compareSnapshots" | "config"> {
-  /** The `config` of every node. Set `snapshotEveryEntries` and `snapshotTrailingEntries` low, so that a follower that was down needs a copy of the state. */
+  /**
+   * The `config` of every node. Set `snapshotEveryEntries` and `snapshotTrailingEntries` low, so that a
+   * follower that was down needs a copy of the state.
+   */
   readonly config?: OnDiskRaft.Options["config"]
 }
 
@@ -370,26 +399,32 @@ const onDiskSchema = OptionSchema.struct<OnDiskOptions>()({
 })
 
 /**
- * A running cluster of a service on `OnDiskRaft`. `A` is what both layers provide, and `E` is their error type.
+ * A running cluster of a service on `OnDiskRaft`. `A` is what both layers provide, and `E` is their error
+ * type.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface OnDiskCluster<A, E = never> extends Omit<ServiceCluster<A, E>, "app" | "node"> {
-  /** The `OnDiskRaft` from a node's most recent start. Its calls do not advance the clock: pass them to `drive`. */
+  /**
+   * The `OnDiskRaft` from a node's most recent start. Its calls do not advance the clock: pass them to
+   * `drive`.
+   */
   readonly node: (nodeId: string) => OnDiskRaft.OnDiskRaft["Service"]
   /** A running node's services, for inspecting it without going through the network. */
   readonly app: (nodeId: string) => Context.Context<A | OnDiskRaft.OnDiskRaft | Disk>
 }
 
 /**
- * Like {@link makeService}, for a service on `OnDiskRaft`. Each time a node starts, `stateMachine` is built first, then Raft, and then
- * `service`, which gets everything that `stateMachine` provides, as well as `OnDiskRaft` and {@link Network}. Both layers can ask for the
- * node's {@link Disk}. The test also fails if two nodes return different results for a command.
+ * Like {@link makeService}, for a service on `OnDiskRaft`. Each time a node starts, `stateMachine` is built
+ * first, then Raft, and then `service`, which gets everything that `stateMachine` provides, as well as
+ * `OnDiskRaft` and {@link Network}. Both layers can ask for the node's {@link Disk}. The test also fails if
+ * two nodes return different results for a command.
  *
- * `stateMachine` may be a real engine, in a directory named after `Disk.name`. The kit uses {@link holdClock} to build and close
- * that layer, for all calls to the port, and for the queries of `read`, so runs are deterministic. `kill` waits until the engine has
- * closed. It cannot make a real engine lose its unflushed writes, though.
+ * `stateMachine` may be a real engine, in a directory named after `Disk.name`. The kit uses {@link holdClock}
+ * to build and close that layer, for all calls to the port, and for the queries of `read`, so runs are
+ * deterministic. `kill` waits until the engine has closed. It cannot make a real engine lose its unflushed
+ * writes, though.
  *
  * **Example**
  *
@@ -411,8 +446,8 @@ export interface OnDiskCluster<A, E = never> extends Omit<ServiceCluster<A, E>, 
  * )
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const makeOnDisk = <Engine, E1, R1, A, E2, R2>(
   stateMachine: Layer.Layer<Engine | OnDiskRaft.OnDiskStateMachine, E1, R1>,

@@ -1,8 +1,9 @@
 /**
  * The requirements for every `RaftTransport`, as named effects for any test runner.
  *
- * A message arrives unchanged or not at all, messages on a working link arrive in order, messages from other clusters
- * do not arrive, and `send` never waits. The cases use only the port, and wait for events, never for a fixed time.
+ * A message arrives unchanged or not at all, messages on a working link arrive in order, messages from other
+ * clusters do not arrive, and `send` never waits. The cases use only the port, and wait for events, never for
+ * a fixed time.
  *
  * ```ts
  * for (const { name, run } of RaftTransportContract.cases(myNetwork)) it.live(name, () => run)
@@ -41,16 +42,16 @@ export type { Site } from "./internal/contracts/TransportContractNode.ts"
 /**
  * Creates a new network, and returns an effect that creates one site on it per node.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Network = Effect.Effect<Sites, TransportError, Scope.Scope>
 
 /**
  * All cases, each on a new network.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const cases = (network: Network): ReadonlyArray<Case<TransportError>> =>
   requirements.map(({ name, test }) => ({
@@ -209,7 +210,8 @@ const requirements: ReadonlyArray<Requirement> = [
     })
   },
   {
-    // Bootstrap members learn each other's identity from introductions, so without them no cluster is ever created.
+    // Bootstrap members learn each other's identity from introductions, so without them no cluster is ever
+    // created.
     name: "peers receive each other's introductions before any message, and again after reintroduce",
     test: Effect.fnUntraced(function* (site) {
       const { a: one, b: other } = yield* pair(site)

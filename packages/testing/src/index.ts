@@ -1,4 +1,7 @@
-/** Test replicated state machines and adapters: in-memory clusters, seeded faults, simulation, contract suites. */
+/**
+ * Test replicated state machines and adapters: in-memory clusters, seeded faults, simulation, contract
+ * suites.
+ */
 export * as Contract from "./Contract.ts"
 export * as Faults from "./Faults.ts"
 export * as Linearizability from "./Linearizability.ts"

@@ -29,8 +29,8 @@ export type { Options }
 /**
  * The address on which the node listens for clients, with the actual port if port 0 was requested.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class ClientAddress extends Context.Service<ClientAddress, PeerAddress>()(
   "@effect-raft/transport-tcp/ClientAddress"
@@ -39,8 +39,8 @@ export class ClientAddress extends Context.Service<ClientAddress, PeerAddress>()
 /**
  * A listener for clients.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface TcpClientServer {
   readonly listener: ClientListener
@@ -51,8 +51,8 @@ export interface TcpClientServer {
 /**
  * Listens until the scope closes.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make: (
   options: Options
@@ -110,8 +110,8 @@ const isEveryAddress = (address: PeerAddress): boolean => {
  * const clients = TcpClientServer.layer({ listen: "127.0.0.1:7201", maxAnswerBytes: "4 MiB" })
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (options: Options): Layer.Layer<ClientAddress, InvalidOptions | TransportError> =>
   Layer.effectContext(

@@ -2,7 +2,8 @@
  * Connects clients to nodes over TCP.
  *
  * The client sends a ping when it has not received, or not sent, anything for a while. It closes the
- * connection if no reply comes. A node that is suspended, or whose machine is down, does not close its connections itself.
+ * connection if no reply comes. A node that is suspended, or whose machine is down, does not close its
+ * connections itself.
  *
  * @since 0.1.0
  */
@@ -36,8 +37,8 @@ import * as SecureSocket from "./internal/tls/SecureSocket.ts"
 /**
  * Settings of a client's transport; all have a default.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Options {
   /** Whether connections without `tls` may leave this machine. Default: false. */
@@ -47,8 +48,8 @@ export interface Options {
   /** A connection is closed when nothing has arrived for this long. Default: 2 seconds. */
   readonly idleTimeout?: Duration.Input | undefined
   /**
-   * The credentials to log in with, as the value of an HTTP `Authorization` header. Without TLS they are sent in plain text.
-   * Default: none.
+   * The credentials to log in with, as the value of an HTTP `Authorization` header. Without TLS they are sent
+   * in plain text. Default: none.
    */
   readonly authorization?: Redacted.Redacted | undefined
 }
@@ -78,8 +79,8 @@ type Settings = Schema.Struct.Type<typeof fields> & { readonly security: Credent
  * const transport = TcpClientTransport.layer({ idleTimeout: "5 seconds" })
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (options: Options = {}): Layer.Layer<RaftClientTransport, InvalidOptions> =>
   Layer.effect(RaftClientTransport, make(options))
@@ -97,8 +98,8 @@ export const layer = (options: Options = {}): Layer.Layer<RaftClientTransport, I
  * })
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerTls = (
   options: Omit<Options, "insecure"> & { readonly tls: TlsFiles }
@@ -113,8 +114,8 @@ export const layerTls = (
 /**
  * The service that {@link layer} provides.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make = (options: Options = {}): Effect.Effect<RaftClientTransport["Service"], InvalidOptions> =>
   Effect.map(OptionSchema.decode(plainSchema, options), (decoded) =>

@@ -1,10 +1,11 @@
 /**
  * Sends Raft messages between nodes over TCP.
  *
- * The layer owns the listening port and the connections. Several groups can share it, with one node per group, and can be opened
- * and closed while it runs. Each group has its own connections. When a node closes, its connections, fibers and timers end; when the layer closes, the port is
- * closed. With `tls` both ends present certificates that prove their node ids. Without it, addresses outside this machine are
- * refused unless `insecure` is set.
+ * The layer owns the listening port and the connections. Several groups can share it, with one node per
+ * group, and can be opened and closed while it runs. Each group has its own connections. When a node closes,
+ * its connections, fibers and timers end; when the layer closes, the port is closed. With `tls` both ends
+ * present certificates that prove their node ids. Without it, addresses outside this machine are refused
+ * unless `insecure` is set.
  *
  * @since 0.1.0
  */
@@ -40,15 +41,15 @@ export { lookupForSocket as lookup } from "./internal/net/Address.ts"
 /**
  * Settings of a transport; all but `listen` have a default.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Options {
   /** Where to listen for peers: "127.0.0.1:7001", "[::1]:7001", "db-1:7001". Port 0 picks any free port. */
   readonly listen: PeerAddress
   /**
-   * Certificates. Connections are encrypted, and each end proves its node id. Either all nodes of a cluster have
-   * certificates or none. The certificate's common name or one of its DNS names must be the node id.
+   * Certificates. Connections are encrypted, and each end proves its node id. Either all nodes of a cluster
+   * have certificates or none. The certificate's common name or one of its DNS names must be the node id.
    */
   readonly tls?: TlsFiles | undefined
   /** Whether connections without `tls` may leave this machine. Default: false. */
@@ -62,8 +63,8 @@ export interface Options {
   /** A connection is closed when nothing has arrived for this long. Default: 5 seconds. */
   readonly idleTimeout?: Duration.Input | undefined
   /**
-   * At the limit, a new connection evicts the oldest one that is still in its handshake, or is closed. Each peer uses one connection per group. Default: 1024, or an eighth of
-   * the process's open file limit.
+   * At the limit, a new connection evicts the oldest one that is still in its handshake, or is closed. Each
+   * peer uses one connection per group. Default: 1024, or an eighth of the process's open file limit.
    */
   readonly maxConnections?: number | undefined
 }
@@ -81,8 +82,8 @@ const schema = OptionSchema.struct<Options>()({
 /**
  * The address on which a transport listens, with the actual port if port 0 was requested.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class ListenAddress extends Context.Service<ListenAddress, PeerAddress>()(
   "@effect-raft/transport-tcp/ListenAddress"
@@ -91,8 +92,8 @@ export class ListenAddress extends Context.Service<ListenAddress, PeerAddress>()
 /**
  * The connections between nodes, and the address on which this node listens.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface TcpTransport {
   readonly transport: RaftTransport["Service"]
@@ -102,8 +103,8 @@ export interface TcpTransport {
 /**
  * Listens until the scope closes.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make: (
   options: Options
@@ -157,8 +158,8 @@ export const make: (
  * const peers = TcpTransport.layer({ listen: "127.0.0.1:7001", idleTimeout: "10 seconds" })
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (
   options: Options

@@ -1,7 +1,8 @@
 /**
  * Mutual TLS with certificates in files, as the transports use it (docs/guides/operate/tls.md).
  *
- * The files are reloaded every ten seconds. To renew a certificate, replace the files; new connections use the new one.
+ * The files are reloaded every ten seconds. To renew a certificate, replace the files; new connections use
+ * the new one.
  *
  * @since 0.1.0
  */

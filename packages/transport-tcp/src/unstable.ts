@@ -1,6 +1,7 @@
 /**
- * The internals that the HTTP, etcd and web servers share with the transports: the listener behind all ports of a
- * node, with its connection limit, its memory budget, its request queue and its HTTP server, and the TLS credentials.
+ * The internals that the HTTP, etcd and web servers share with the transports: the listener behind all ports
+ * of a node, with its connection limit, its memory budget, its request queue and its HTTP server, and the TLS
+ * credentials.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *

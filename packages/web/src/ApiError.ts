@@ -1,5 +1,6 @@
 /**
- * A failure that the contract does not declare, whether it arrives over HTTP or the socket. A page may import this module.
+ * A failure that the contract does not declare, whether it arrives over HTTP or the socket. A page may import
+ * this module.
  *
  * @since 0.1.0
  */
@@ -8,13 +9,14 @@ import * as Schema from "effect/Schema"
 /**
  * The Schema of an `ApiError`.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export const ApiError = Schema.TaggedStruct("ApiError", {
   /**
-   * The HTTP status. 400, 413, 415: the input is invalid, too large, or not JSON. 401, 403: denied. 409: a database constraint was violated. 410: the command ran, but its reply is too large.
-   * 422: the idempotency key was already used for a different call. 429: over a limit. 500: a failure that a retry does not fix.
+   * The HTTP status. 400, 413, 415: the input is invalid, too large, or not JSON. 401, 403: denied. 409: a
+   * database constraint was violated. 410: the command ran, but its reply is too large. 422: the idempotency
+   * key was already used for a different call. 429: over a limit. 500: a failure that a retry does not fix.
    * 503: no leader, or overloaded; retry. 504: no result in time. 507: over the quota.
    */
   status: Schema.Int,
@@ -23,14 +25,16 @@ export const ApiError = Schema.TaggedStruct("ApiError", {
   message: Schema.String,
   /** With 400, the path of the invalid field, such as "items.0.count". */
   field: Schema.optionalKey(Schema.String),
-  /** With 503: the server is up, but overloaded. Wait at least a second before retrying, and longer each time. */
+  /**
+   * With 503: the server is up, but overloaded. Wait at least a second before retrying, and longer each time.
+   */
   isOverloaded: Schema.optionalKey(Schema.Boolean)
 })
 
 /**
  * The JSON body of a failed response, and the error of the typed client and of the atoms.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type ApiError = typeof ApiError.Type

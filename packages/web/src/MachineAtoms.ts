@@ -1,6 +1,7 @@
 /**
- * The live queries and commands of a contract as atoms, over one WebSocket to `MachineWeb`. Start with {@link make}. React reads
- * each of them with `useAtomValue` of `@effect/atom-react`. This module does not load any server code.
+ * The live queries and commands of a contract as atoms, over one WebSocket to `MachineWeb`. Start with
+ * {@link make}. React reads each of them with `useAtomValue` of `@effect/atom-react`. This module does not
+ * load any server code.
  *
  * @since 0.1.0
  */
@@ -12,16 +13,19 @@ import type { ApiError } from "./ApiError.ts"
 import * as Atoms from "./internal/page/Atoms.ts"
 
 /**
- * Changes the answer of a live query until the page's state includes the command, if the page shows that query. `apply` runs again
- * on each newer state, and must not modify its argument. It does not run while the query has no answer, as after a declared error.
- * If it throws, the query shows that defect for as long as the update lasts.
+ * Changes the answer of a live query until the page's state includes the command, if the page shows that
+ * query. `apply` runs again on each newer state, and must not modify its argument. It does not run while the
+ * query has no answer, as after a declared error. If it throws, the query shows that defect for as long as
+ * the update lasts.
  *
- * For a list, pass the payload without `after`, `through` and `limit`. `apply` then gets the rows of all loaded pages as one array.
+ * For a list, pass the payload without `after`, `through` and `limit`. `apply` then gets the rows of all
+ * loaded pages as one array.
  *
- * `read` returns the answer of another live query in the same state, without optimistic updates, or `undefined` if the page has none.
+ * `read` returns the answer of another live query in the same state, without optimistic updates, or
+ * `undefined` if the page has none.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Update<Queries> = <Name extends keyof Queries>(
   query: Name,
@@ -41,8 +45,8 @@ export type Update<Queries> = <Name extends keyof Queries>(
 /**
  * The second argument of `list`.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface ListOptions<Row, Cursor> {
   /** A row's position in the list, such as its id. No two rows may have the same cursor. */
@@ -54,8 +58,8 @@ export interface ListOptions<Row, Cursor> {
 /**
  * What a list shows.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface List<Row> {
   /** The rows from the beginning of the list, without gaps, in query order. */
@@ -76,40 +80,50 @@ type OptionsOf<Query> = [Bounds, Success<Query>] extends [keyof Input<Query>, Re
   : "a list's query needs an array as its success, and after, through and limit in its payload"
 
 /**
- * The atoms of the commands `C` and the queries `Q`. Each registry opens one socket when it first needs it, and closes it ten seconds
- * after the last of these atoms was last used. During server-side rendering, the queries have no answer and open no socket.
+ * The atoms of the commands `C` and the queries `Q`. Each registry opens one socket when it first needs it,
+ * and closes it ten seconds after the last of these atoms was last used. During server-side rendering, the
+ * queries have no answer and open no socket.
  *
- * A payload is copied when it is passed, so it may be modified afterwards. An optional field may be `undefined`.
+ * A payload is copied when it is passed, so it may be modified afterwards. An optional field may be
+ * `undefined`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface MachineAtoms<C, Q> {
   /**
-   * The current answer of a query; equal arguments give the same atom. It is `waiting` while it has optimistic updates or has
-   * lost its server. When the page detects that its login has changed, the atom resets and discards its answer.
+   * The current answer of a query; equal arguments give the same atom. It is `waiting` while it has
+   * optimistic updates or has lost its server. When the page detects that its login has changed, the atom
+   * resets and discards its answer.
    *
-   * All live queries of a registry show the same committed state, and change in one batch. That state never moves backward, even when
-   * the page moves to another server. A declared error, 401 or 403 is part of that state, and clears as soon as its cause does. While a query
-   * is denied, the page also checks for a new login, at least every 30 seconds. If it hits a limit or throws, the query is retried with backoff, at least once a minute.
+   * All live queries of a registry show the same committed state, and change in one batch. That state never
+   * moves backward, even when the page moves to another server. A declared error, 401 or 403 is part of that
+   * state, and clears as soon as its cause does. While a query is denied, the page also checks for a new
+   * login, at least every 30 seconds. If it hits a limit or throws, the query is retried with backoff, at
+   * least once a minute.
    *
-   * An answer, and each row of an array in it, keeps its object identity for as long as it does not change. A query that is no longer
-   * used stays live for ten seconds, so its answer is available immediately if it is used again. This applies to the 256 most recent such queries, except while a slow query is holding the page back.
+   * An answer, and each row of an array in it, keeps its object identity for as long as it does not change. A
+   * query that is no longer used stays live for ten seconds, so its answer is available immediately if it is
+   * used again. This applies to the 256 most recent such queries, except while a slow query is holding the
+   * page back.
    */
   readonly live: <Name extends keyof Q>(
     name: Name,
     payload: Input<Q[Name]>
   ) => Atom.Atom<AsyncResult.AsyncResult<Success<Q[Name]>, Failure<Q[Name]> | ApiError>>
   /**
-   * A live list that grows page by page. Call this once, outside of components. It returns a function from a payload to an atom, and setting
-   * that atom loads the next page: `const [result, loadMore] = useAtom(messages({ channel }))`.
+   * A live list that grows page by page. Call this once, outside of components. It returns a function from a
+   * payload to an atom, and setting that atom loads the next page: `const [result, loadMore] =
+   * useAtom(messages({ channel }))`.
    *
-   * The query returns an array, and its payload has three optional fields. It must return all rows that come `after` one cursor
-   * in its order, up to and including the cursor `through`, and at most `limit` of them. An absent field does not restrict the rows.
+   * The query returns an array, and its payload has three optional fields. It must return all rows that come
+   * `after` one cursor in its order, up to and including the cursor `through`, and at most `limit` of them.
+   * An absent field does not restrict the rows.
    *
-   * All guarantees of `live` apply to the whole list. A row that was loaded stays until it is deleted or moves beyond the
-   * last page, and any row inserted within the loaded range appears. Each page is one live query, and grows with the rows that are
-   * inserted into it. If a page fails, the list shows its error, and setting the atom then starts over from the first page.
+   * All guarantees of `live` apply to the whole list. A row that was loaded stays until it is deleted or
+   * moves beyond the last page, and any row inserted within the loaded range appears. Each page is one live
+   * query, and grows with the rows that are inserted into it. If a page fails, the list shows its error, and
+   * setting the atom then starts over from the first page.
    */
   readonly list: <Name extends keyof Q>(
     name: Name,
@@ -119,10 +133,13 @@ export interface MachineAtoms<C, Q> {
     payload: Omit<Input<Q[Name]>, Bounds>
   ) => Atom.Writable<AsyncResult.AsyncResult<List<RowOf<Q[Name]>>, Failure<Q[Name]> | ApiError>, void>
   /**
-   * The answer of a query that runs once, when the atom is first used; equal arguments give the same atom. Refresh the atom to run the query again. Use it for a search or a report: writes do not rerun it, and slow SQL runs outside of the node's event loop.
+   * The answer of a query that runs once, when the atom is first used; equal arguments give the same atom.
+   * Refresh the atom to run the query again. Use it for a search or a report: writes do not rerun it, and
+   * slow SQL runs outside of the node's event loop.
    *
-   * The answer is linearizable, but is not part of the live queries' state, and optimistic updates do not change it. A 503 or 504 is
-   * retried for two minutes. When the login changes, the atom discards its answer and reruns the query.
+   * The answer is linearizable, but is not part of the live queries' state, and optimistic updates do not
+   * change it. A 503 or 504 is retried for two minutes. When the login changes, the atom discards its answer
+   * and reruns the query.
    */
   readonly once: <Name extends keyof Q>(
     name: Name,
@@ -131,15 +148,16 @@ export interface MachineAtoms<C, Q> {
   /**
    * A function that sends a command. Create the atom once, outside of components.
    *
-   * Commands take effect in call order. Up to 100 are sent without waiting for a reply, and at most 1,000 may be
-   * pending. Each is retried with the same idempotency key until two minutes after the call, and takes effect at most once. The
-   * `outcome` of an `ApiError` covers all attempts.
+   * Commands take effect in call order. Up to 100 are sent without waiting for a reply, and at most 1,000 may
+   * be pending. Each is retried with the same idempotency key until two minutes after the call, and takes
+   * effect at most once. The `outcome` of an `ApiError` covers all attempts.
    *
-   * A command belongs to the caller of the page's latest socket, and fails with 401 if the login changes before it has run. On a page
-   * that has tried all its `urls` and never had a socket, it fails with 503.
+   * A command belongs to the caller of the page's latest socket, and fails with 401 if the login changes
+   * before it has run. On a page that has tried all its `urls` and never had a socket, it fails with 503.
    *
-   * The function resolves when the live queries include the command, even if it failed with a declared error. The `optimistic` updates are removed in the same batch. If the page loses all servers between the reply and that state, it resolves with the reply
-   * after those two minutes.
+   * The function resolves when the live queries include the command, even if it failed with a declared error.
+   * The `optimistic` updates are removed in the same batch. If the page loses all servers between the reply
+   * and that state, it resolves with the reply after those two minutes.
    */
   readonly command: <Name extends keyof C>(
     name: Name,
@@ -147,13 +165,21 @@ export interface MachineAtoms<C, Q> {
   ) => Atom.Atom<
     (payload: Input<C[Name]>) => Promise<Exit.Exit<Success<C[Name]>, Failure<C[Name]> | ApiError>>
   >
-  /** Whether the socket is open and no live query has lost its server. A frozen server is noticed within 7 seconds. */
+  /**
+   * Whether the socket is open and no live query has lost its server. A frozen server is noticed within 7
+   * seconds.
+   */
   readonly isConnected: Atom.Atom<boolean>
-  /** How many commands have not resolved yet. They may be lost if the tab closes, so warn the user while there are any. */
+  /**
+   * How many commands have not resolved yet. They may be lost if the tab closes, so warn the user while there
+   * are any.
+   */
   readonly pendingCommands: Atom.Atom<number>
   /**
-   * For a login or logout: `reconnect(() => fetch("/logout", { method: "POST" }))`. Closes the socket, discards all answers, and
-   * fails the pending commands with 401, without waiting for a server. Then it runs `changeUser`, and reconnects, even if that fails. Afterwards the other tabs with these `urls` reconnect too.
+   * For a login or logout: `reconnect(() => fetch("/logout", { method: "POST" }))`. Closes the socket,
+   * discards all answers, and fails the pending commands with 401, without waiting for a server. Then it runs
+   * `changeUser`, and reconnects, even if that fails. Afterwards the other tabs with these `urls` reconnect
+   * too.
    */
   readonly reconnect: Atom.Atom<<A = void>(changeUser?: () => Promise<A>) => Promise<A>>
 }
@@ -161,18 +187,23 @@ export interface MachineAtoms<C, Q> {
 /**
  * The second argument of {@link make}.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
-  /** The servers' WebSocket URLs, which are tried in turn: "wss://example.com/board", or "/board" at the page's own origin. */
+  /**
+   * The servers' WebSocket URLs, which are tried in turn: "wss://example.com/board", or "/board" at the
+   * page's own origin.
+   */
   readonly urls: ReadonlyArray<string>
   /**
-   * For a login without a cookie: returns the user's current token, or nothing if nobody is logged in. It is called for each new
-   * socket, so at least every five minutes. The server's `caller` finds the token in the `authorization` header; it is never in a URL.
+   * For a login without a cookie: returns the user's current token, or nothing if nobody is logged in. It is
+   * called for each new socket, so at least every five minutes. The server's `caller` finds the token in the
+   * `authorization` header; it is never in a URL.
    *
-   * If the server treats a token as anonymous, the function is called once more, with `forceRefresh`. A new token for the same user
-   * changes nothing on the page. If the function throws, or takes more than ten seconds, the page behaves as in an outage.
+   * If the server treats a token as anonymous, the function is called once more, with `forceRefresh`. A new
+   * token for the same user changes nothing on the page. If the function throws, or takes more than ten
+   * seconds, the page behaves as in an outage.
    */
   readonly token?:
     | ((options: {
@@ -184,8 +215,9 @@ export interface Options {
 /**
  * Makes the atoms of a contract. Throws if `urls` is empty or invalid.
  *
- * A page keeps working with a later release that adds methods, result fields, or payload fields that are optional or
- * have a constructor default. A removed method fails with the status 400, and a result that the page cannot decode with 500.
+ * A page keeps working with a later release that adds methods, result fields, or payload fields that are
+ * optional or have a constructor default. A removed method fails with the status 400, and a result that the
+ * page cannot decode with 500.
  *
  * **Example**
  *
@@ -203,8 +235,8 @@ export interface Options {
  * const add = board.command("Add", ({ title }, update) => update("Cards", {}, (all) => [...all, title]))
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make = <C extends Contract>(
   contract: C,
@@ -214,19 +246,21 @@ export const make = <C extends Contract>(
   Atoms.make(contract, options) as never
 
 /**
- * Lets a component keep its previous answer while a different payload loads, instead of flashing a spinner. Each component needs
- * its own `keep`, and passes it the atom of its current payload:
+ * Lets a component keep its previous answer while a different payload loads, instead of flashing a spinner.
+ * Each component needs its own `keep`, and passes it the atom of its current payload:
  *
  * ```text
  * const [keep] = useState(MachineAtoms.keepPrevious)
  * const found = useAtomValue(keep(chat.once("Search", { text })))
  * ```
  *
- * While that atom has no result, the returned one shows the last atom that had an answer, as `waiting`. That atom stays in use in the meantime, so a live answer still belongs to the page's state, and no answer outlasts a logout. Its rows belong to the previous
- * payload, so a command about a row should take what it needs from that row.
+ * While that atom has no result, the returned one shows the last atom that had an answer, as `waiting`. That
+ * atom stays in use in the meantime, so a live answer still belongs to the page's state, and no answer
+ * outlasts a logout. Its rows belong to the previous payload, so a command about a row should take what it
+ * needs from that row.
  *
- * @category combinators
  * @since 0.1.0
+ * @category combinators
  */
 export const keepPrevious = (): (<A extends Atom.Atom<AsyncResult.AsyncResult<unknown, unknown>>>(
   atom: A

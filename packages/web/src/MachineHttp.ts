@@ -1,6 +1,6 @@
 /**
- * A contract as an Effect `HttpApi` group. OpenAPI, the typed client and middleware work as for any group. This module
- * does not load any server code; `MachineWeb` has the handlers.
+ * A contract as an Effect `HttpApi` group. OpenAPI, the typed client and middleware work as for any group.
+ * This module does not load any server code; `MachineWeb` has the handlers.
  *
  * @since 0.1.0
  */
@@ -62,13 +62,18 @@ type Queries<Id extends string, All> = {
 /**
  * The routes for the commands and queries of `contract`, and for no others.
  *
- * - A command is `POST /<id>/<Name>`, with its payload as a JSON object; `{}` if it has none. With an `Idempotency-Key` header, a retry gets the first reply and is not applied again.
- * - A query is `GET /<id>/<Name>`, with a parameter for each field. Values are JSON, except that strings (and `Date`s) are not quoted.
- * - A live query, "Name.changes", is `GET /<id>/<Name>/changes`: server-sent events, each with a complete answer. It survives a leader change. It fails with 503 when it expires, or when its node stops or has not been up to date for 10 seconds.
+ * - A command is `POST /<id>/<Name>`, with its payload as a JSON object; `{}` if it has none. With an
+ *   `Idempotency-Key` header, a retry gets the first reply and is not applied again.
+ * - A query is `GET /<id>/<Name>`, with a parameter for each field. Values are JSON, except that strings (and
+ *   `Date`s) are not quoted.
+ * - A live query, "Name.changes", is `GET /<id>/<Name>/changes`: server-sent events, each with a complete
+ *   answer. It survives a leader change. It fails with 503 when it expires, or when its node stops or has not
+ *   been up to date for 10 seconds.
  * - `GET /<id>` is the WebSocket of `MachineAtoms`.
  *
- * The response is the success value as JSON, or 204 if there is none. A declared error uses its `httpApiStatus` annotation as its
- * status; by default 409 for a command, and 404 for a query. Any other failure is an `ApiError`.
+ * The response is the success value as JSON, or 204 if there is none. A declared error uses its
+ * `httpApiStatus` annotation as its status; by default 409 for a command, and 404 for a query. Any other
+ * failure is an `ApiError`.
  *
  * **Example**
  *
@@ -85,8 +90,8 @@ type Queries<Id extends string, All> = {
  * const Api = HttpApi.make("todos").add(MachineHttp.group("todos", contract))
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const group = <const Id extends string, C extends Contract.Contract>(
   id: Id,

@@ -1,6 +1,7 @@
 /**
- * Serves the contract of a state machine to web users: the routes of `MachineHttp.group`, and the WebSocket of
- * `MachineAtoms`. The machine can come from a node, from `layerClient` in a separate web process, or from `layerMemory`.
+ * Serves the contract of a state machine to web users: the routes of `MachineHttp.group`, and the WebSocket
+ * of `MachineAtoms`. The machine can come from a node, from `layerClient` in a separate web process, or from
+ * `layerMemory`.
  *
  * @since 0.1.0
  */
@@ -45,17 +46,21 @@ import * as SocketHandler from "./internal/SocketHandler.ts"
 import * as SocketQueries from "./internal/SocketQueries.ts"
 
 /**
- * How much may be open at a time in one process, over HTTP and sockets together. Exceeding a total results in 503, and exceeding a per-caller limit in 429. Anonymous callers share half of each total.
+ * How much may be open at a time in one process, over HTTP and sockets together. Exceeding a total results in
+ * 503, and exceeding a per-caller limit in 429. Anonymous callers share half of each total.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Limits {
   /** Open WebSockets. Default: 10,000. */
   readonly sockets?: number
   /** WebSockets per caller. Default: 32. */
   readonly socketsPerCaller?: number
-  /** Commands in flight; the same limit applies separately to queries. Each counts once for every 64 KiB of its input. Default: 2,048. */
+  /**
+   * Commands in flight; the same limit applies separately to queries. Each counts once for every 64 KiB of
+   * its input. Default: 2,048.
+   */
   readonly calls?: number
   /** Commands per caller; the same limit applies separately to queries. Default: 256. */
   readonly callsPerCaller?: number
@@ -63,7 +68,10 @@ export interface Limits {
   readonly subscriptions?: number
   /** Live queries per caller. Default: 1,024. */
   readonly subscriptionsPerCaller?: number
-  /** Bytes received so far for unfinished HTTP bodies over 16 KiB; the same limit applies separately to queued WebSocket calls. Default: 256 MiB. */
+  /**
+   * Bytes received so far for unfinished HTTP bodies over 16 KiB; the same limit applies separately to queued
+   * WebSocket calls. Default: 256 MiB.
+   */
   readonly uploadBytes?: number
   /** Upload bytes per caller. Must be at least the size of your largest command. Default: 16 MiB. */
   readonly uploadBytesPerCaller?: number
@@ -72,27 +80,30 @@ export interface Limits {
 /**
  * Who is calling, from where, and how much.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Options<R = never> {
   /**
-   * Returns `Caller.web(id)`. It runs for each HTTP request and once per socket. Without a valid login, return
-   * `Caller.web(null)` and let `allow` refuse, because a page cannot see why its socket was refused. Never derive an id from an unverified token: anyone who can invent ids bypasses all per-caller limits.
+   * Returns `Caller.web(id)`. It runs for each HTTP request and once per socket. Without a valid login,
+   * return `Caller.web(null)` and let `allow` refuse, because a page cannot see why its socket was refused.
+   * Never derive an id from an unverified token: anyone who can invent ids bypasses all per-caller limits.
    *
    * A page's `token` is in the `authorization` header, as `Bearer TOKEN`, if the server is a `WebServer`.
    *
-   * The function may query the machine. At most 256 calls run at a time. After a `RaftError` or 5 seconds, the request gets a 503.
+   * The function may query the machine. At most 256 calls run at a time. After a `RaftError` or 5 seconds,
+   * the request gets a 503.
    */
   readonly caller: (request: HttpServerRequest) => Effect.Effect<Caller.Caller, ApiError | RaftError, R>
   /**
-   * The origins of the pages, such as "https://example.com". A request with any other `Origin` gets 403. Default: the
-   * request's `Host`. For cross-origin HTTP, also add `HttpRouter.cors`.
+   * The origins of the pages, such as "https://example.com". A request with any other `Origin` gets 403.
+   * Default: the request's `Host`. For cross-origin HTTP, also add `HttpRouter.cors`.
    */
   readonly origins?: ReadonlyArray<string> | undefined
   /**
-   * A socket or live query ends within this time, so that a logout takes effect; a page renews its socket transparently. Default and
-   * maximum: 5 minutes, because a request must not wait in a socket until its idempotency key is forgotten.
+   * A socket or live query ends within this time, so that a logout takes effect; a page renews its socket
+   * transparently. Default and maximum: 5 minutes, because a request must not wait in a socket until its
+   * idempotency key is forgotten.
    */
   readonly maxConnectionAge?: Duration.Input | undefined
   /** How many sockets, calls and live queries may be open at once. */
@@ -147,11 +158,12 @@ const addHeaders = HttpEffect.appendPreResponseHandler((_, response) => {
 })
 
 /**
- * Like {@link layer}, for a `MachineHttp.group(id, contract)` that you have added to your own `api`. The group's prefix and
- * middleware also apply to its WebSocket upgrade. Put your own endpoints in a separate group.
+ * Like {@link layer}, for a `MachineHttp.group(id, contract)` that you have added to your own `api`. The
+ * group's prefix and middleware also apply to its WebSocket upgrade. Put your own endpoints in a separate
+ * group.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerGroup = <
   ApiId extends string,
@@ -210,10 +222,14 @@ export const layerGroup = <
 type RouterServices = Layer.Services<ReturnType<typeof HttpApiBuilder.layer<string, never>>>
 
 /**
- * Adds the routes of `contract` to the `HttpRouter`: `/<id>/<Name>`, the socket at `/<id>`, and `/<id>/openapi.json`. Serve
- * them with `WebServer.layer`. Fails with `InvalidOptions` if the machine lacks a method of the contract, or an `allow` rule for it.
+ * Adds the routes of `contract` to the `HttpRouter`: `/<id>/<Name>`, the socket at `/<id>`, and
+ * `/<id>/openapi.json`. Serve them with `WebServer.layer`. Fails with `InvalidOptions` if the machine lacks a
+ * method of the contract, or an `allow` rule for it.
  *
- * Input is validated before it is proposed. A command is limited to `HttpIncomingMessage.MaxBodySize`, by default 1 MiB, and a query to 16 KiB. Unknown fields are ignored, except that a node responds with 503 while the members disagree on a SQL machine's API. A server that uses `layerClient` always ignores them, so deploy all such servers before the page that sends a new field.
+ * Input is validated before it is proposed. A command is limited to `HttpIncomingMessage.MaxBodySize`, by
+ * default 1 MiB, and a query to 16 KiB. Unknown fields are ignored, except that a node responds with 503
+ * while the members disagree on a SQL machine's API. A server that uses `layerClient` always ignores them, so
+ * deploy all such servers before the page that sends a new field.
  *
  * **Example**
  *
@@ -233,8 +249,8 @@ type RouterServices = Layer.Services<ReturnType<typeof HttpApiBuilder.layer<stri
  * })
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = <C extends Contract.Contract, M extends Implementation<C>, R = never>(
   id: string,
@@ -247,7 +263,10 @@ export const layer = <C extends Contract.Contract, M extends Implementation<C>, 
   return Layer.provide(HttpApiBuilder.layer(api, { openapiPath: `/${id}/openapi.json` }), handlers) as never
 }
 
-/** The server runs a streamed body after its route has returned. Without this, the body would call as an operator. */
+/**
+ * The server runs a streamed body after its route has returned. Without this, the body would call as an
+ * operator.
+ */
 const provideCallerToBody = (response: HttpServerResponse.HttpServerResponse, caller: Caller.Caller) => {
   if (response.body._tag !== "Stream") return response
   const { contentLength, contentType, stream } = response.body
@@ -260,14 +279,16 @@ const provideCallerToBody = (response: HttpServerResponse.HttpServerResponse, ca
 }
 
 /**
- * Makes your own routes call the machine as the web user: `Layer.provide(MyRoutes, MachineWeb.layerCaller(options))`. Without it, they call
- * as the node's own process, which skips every `allow`.
+ * Makes your own routes call the machine as the web user: `Layer.provide(MyRoutes,
+ * MachineWeb.layerCaller(options))`. Without it, they call as the node's own process, which skips every
+ * `allow`.
  *
- * It checks `origins`, runs `caller`, and provides the result as `Caller.Current`, including to a streamed body. If that fails, the
- * response is an `ApiError`, and the route does not run. `limits` and `maxConnectionAge` do not apply to these routes.
+ * It checks `origins`, runs `caller`, and provides the result as `Caller.Current`, including to a streamed
+ * body. If that fails, the response is an `ApiError`, and the route does not run. `limits` and
+ * `maxConnectionAge` do not apply to these routes.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerCaller = <R = never>(
   options: Pick<Options<R>, "caller" | "origins">

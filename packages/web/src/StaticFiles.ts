@@ -1,5 +1,7 @@
 /**
- * Serves a page's built files from memory. Effect's `HttpStaticServer` opens a file for each request. In a node's process, an attacker could use that to exhaust the file descriptors and the threads that the Raft log needs.
+ * Serves a page's built files from memory. Effect's `HttpStaticServer` opens a file for each request. In a
+ * node's process, an attacker could use that to exhaust the file descriptors and the threads that the Raft
+ * log needs.
  *
  * @since 0.1.0
  */
@@ -22,15 +24,15 @@ import { gzip } from "node:zlib"
 /**
  * Where the files are, and which of them never change.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Options {
   /** The build directory. It may be missing, as it is while a development server is serving the page. */
   readonly root: string
   /**
-   * The folder in `root` whose files have a hash in their names, such as Vite's "assets". Browsers cache those for a year, and
-   * revalidate all other files on each use. Default: none.
+   * The folder in `root` whose files have a hash in their names, such as Vite's "assets". Browsers cache
+   * those for a year, and revalidate all other files on each use. Default: none.
    */
   readonly immutable?: string | undefined
 }
@@ -47,8 +49,8 @@ const acceptsGzip = (header = "") =>
   header.split(",").some((coding) => /^gzip\b/i.test(coding.trim()) && !/q=0(\.0*)?$/i.test(coding.trim()))
 
 /**
- * Browsers ask for HTML by name only when they navigate, not for scripts, images or `fetch`. `Sec-Fetch-Mode` would be more
- * exact, but they omit it over plain HTTP.
+ * Browsers ask for HTML by name only when they navigate, not for scripts, images or `fetch`. `Sec-Fetch-Mode`
+ * would be more exact, but they omit it over plain HTTP.
  */
 const isNavigation = ({ headers }: HttpServerRequest) => headers["accept"]?.includes("text/html") === true
 
@@ -85,11 +87,13 @@ const prepareFile = Effect.fnUntraced(function* (
 })
 
 /**
- * Adds the route `GET /*`. It reads all files once, when it starts, and compresses them with gzip. A request for a folder gets its `index.html`. Source maps (`*.map`) are not served. Range requests are not supported, so put videos elsewhere.
+ * Adds the route `GET /*`. It reads all files once, when it starts, and compresses them with gzip. A request
+ * for a folder gets its `index.html`. Source maps (`*.map`) are not served. Range requests are not supported,
+ * so put videos elsewhere.
  *
- * When a browser navigates to a path that has no file and no other route, such as `/channels/2`, it gets the `index.html` of
- * `root`, so that the page's own router can handle the path. A navigation is a request whose `Accept` header names `text/html`.
- * Other requests for such a path get 404.
+ * When a browser navigates to a path that has no file and no other route, such as `/channels/2`, it gets the
+ * `index.html` of `root`, so that the page's own router can handle the path. A navigation is a request whose
+ * `Accept` header names `text/html`. Other requests for such a path get 404.
  *
  * **Example**
  *
@@ -102,8 +106,8 @@ const prepareFile = Effect.fnUntraced(function* (
  * const Server = HttpRouter.serve(Page).pipe(Layer.provide(WebServer.layer({ port: 3000 })))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = (
   options: Options

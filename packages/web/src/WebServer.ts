@@ -1,6 +1,6 @@
 /**
- * Node's HTTP server for `HttpRouter.serve`, set up to run behind a proxy: it has `/readyz`, drains before it stops, and
- * bounds WebSocket frames and buffers.
+ * Node's HTTP server for `HttpRouter.serve`, set up to run behind a proxy: it has `/readyz`, drains before it
+ * stops, and bounds WebSocket frames and buffers.
  *
  * @since 0.1.0
  */
@@ -37,41 +37,47 @@ import * as SlicedEvents from "./internal/SlicedEvents.ts"
 /**
  * Where the server listens, and how it stops.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Options<R = never> {
   /** The address to listen on. Default: "127.0.0.1". */
   readonly host?: string | undefined
   /** The TCP port to listen on. */
   readonly port: number
-  /** How long the server keeps serving after it reports that it is not ready. Make this longer than the proxy takes to notice. Default: 5 seconds. */
+  /**
+   * How long the server keeps serving after it reports that it is not ready. Make this longer than the proxy
+   * takes to notice. Default: 5 seconds.
+   */
   readonly drainDelay?: Duration.Input | undefined
   /** How long open requests may then take to finish. Default: 10 seconds. */
   readonly drainTimeout?: Duration.Input | undefined
   /**
-   * How long an idle connection stays open. Make this longer than the proxy's idle timeout, or the proxy may send a request just as the connection closes. Default:
-   * 620 seconds; nginx uses 60, Caddy 120, and Google's load balancer 600.
+   * How long an idle connection stays open. Make this longer than the proxy's idle timeout, or the proxy may
+   * send a request just as the connection closes. Default: 620 seconds; nginx uses 60, Caddy 120, and
+   * Google's load balancer 600.
    */
   readonly idleTimeout?: Duration.Input | undefined
   /** Limits across all connections. */
   readonly limits?:
     | {
         /**
-         * The total size of unsent responses and incomplete socket messages. Above this limit, the connections that hold the most are
-         * closed within 250 ms. Default: 256 MiB.
+         * The total size of unsent responses and incomplete socket messages. Above this limit, the
+         * connections that hold the most are closed within 250 ms. Default: 256 MiB.
          */
         readonly bufferedBytes?: number
         /**
-         * Open connections. At this limit, a new connection evicts the one that has been idle longest, or is closed if none is idle. Sockets and event streams
-         * may use seven eighths of them. Default: a third of the process's open file limit, at most 20,000.
+         * Open connections. At this limit, a new connection evicts the one that has been idle longest, or is
+         * closed if none is idle. Sockets and event streams may use seven eighths of them. Default: a third
+         * of the process's open file limit, at most 20,000.
          */
         readonly connections?: number
       }
     | undefined
   /**
-   * `/readyz` answers 200 if this succeeds within 5 seconds, and otherwise 503. Default: `ready` of the process's node.
-   * A separate web process has no node. If its `MachineWeb` routes have a query, it is ready only while a node accepts its client.
+   * `/readyz` answers 200 if this succeeds within 5 seconds, and otherwise 503. Default: `ready` of the
+   * process's node. A separate web process has no node. If its `MachineWeb` routes have a query, it is ready
+   * only while a node accepts its client.
    */
   readonly ready?: Effect.Effect<unknown, unknown, R> | undefined
 }
@@ -110,7 +116,8 @@ const toInvalidAddress = ({ cause }: ServeError) => {
     option: isPort ? "port" : "host",
     detail: `the web server cannot start (${message}); expected ${expected}`
   })
-  // The port may be free or the network up at the next attempt, so the process must not exit as it does for a wrong setting.
+  // The port may be free or the network up at the next attempt, so the process must not exit as it does for a
+  // wrong setting.
   return Object.assign(error, { [Runtime.errorExitCode]: 1 })
 }
 
@@ -143,7 +150,8 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
   const listening = yield* NodeHttpServer.make(() => server, {
     host,
     port,
-    // With Node's 511, most of the pages that return together would wait for TCP's retransmissions, up to a minute.
+    // With Node's 511, most of the pages that return together would wait for TCP's retransmissions, up to a
+    // minute.
     backlog: defaultLimits.sockets,
     // A larger frame closes its socket. Below that, an oversized command fails alone.
     websocket: {
@@ -228,19 +236,23 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
 })
 
 /**
- * The `HttpServer`. On SIGTERM under `NodeRaft.launch`, or when it is released, `/readyz` starts returning 503 and the server keeps serving for `drainDelay`. Then it stops listening, closes sockets and live queries, and finishes in-flight requests. Only then does the
- * node stop.
+ * The `HttpServer`. On SIGTERM under `NodeRaft.launch`, or when it is released, `/readyz` starts returning
+ * 503 and the server keeps serving for `drainDelay`. Then it stops listening, closes sockets and live
+ * queries, and finishes in-flight requests. Only then does the node stop.
  *
  * Fails with `InvalidOptions` if it cannot listen.
  *
  * A route that fails with a `RaftError` is answered with an `ApiError`, such as 503 while there is no leader.
  *
- * When requests arrive faster than the process can start them, they are queued. Once callers begin to give up, the requests that have waited
- * longest are answered with 503, before any route or middleware runs. `/readyz` never waits.
+ * When requests arrive faster than the process can start them, they are queued. Once callers begin to give
+ * up, the requests that have waited longest are answered with 503, before any route or middleware runs.
+ * `/readyz` never waits.
  *
- * A route reads a body of at most `HttpIncomingMessage.MaxBodySize`, by default 1 MiB. A socket is closed if a frame is more than twice that size, or if 16 MiB are waiting to be sent.
- * It is read at no more than about 1,000 frames a second. A request's headers must arrive within 20 seconds. Its body may pause for up to 20 seconds, must average 500 bytes a second, and may take up to five minutes.
- * Pipelined requests run one at a time, and the connection is closed if more than 16 are waiting.
+ * A route reads a body of at most `HttpIncomingMessage.MaxBodySize`, by default 1 MiB. A socket is closed if
+ * a frame is more than twice that size, or if 16 MiB are waiting to be sent. It is read at no more than about
+ * 1,000 frames a second. A request's headers must arrive within 20 seconds. Its body may pause for up to 20
+ * seconds, must average 500 bytes a second, and may take up to five minutes. Pipelined requests run one at a
+ * time, and the connection is closed if more than 16 are waiting.
  *
  * **Example**
  *
@@ -253,8 +265,8 @@ const make = Effect.fnUntraced(function* <R>(options: Options<R>) {
  * const Server = HttpRouter.serve(Routes).pipe(Layer.provide(WebServer.layer({ port: 3000 })))
  * ```
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer = <R = never>(
   options: Options<R>

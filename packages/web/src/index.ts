@@ -1,4 +1,5 @@
-// A bundler for browsers loads `internal/browser.ts` instead of this file. Add a module there too if a page may use it.
+// A bundler for browsers loads `internal/browser.ts` instead of this file. Add a module there too if a page
+// may use it.
 
 /**
  * A failure that the contract does not declare. A page may import it.

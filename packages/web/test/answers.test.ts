@@ -1,4 +1,7 @@
-/** An answer that stays in its process is copied instead of encoded. Its caller must not notice the difference. */
+/**
+ * An answer that stays in its process is copied instead of encoded. Its caller must not notice the
+ * difference.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"

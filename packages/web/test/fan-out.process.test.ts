@@ -109,7 +109,8 @@ const subscribeAll = Effect.fnUntraced(function* (counter: Counter["Service"], d
   const connections = Array.from({ length: subscribers }, () =>
     connect(Number(new URL(url).port), "127.0.0.1")
   )
-  // Once a later connection has an answer, these are accepted, and their requests arrive together as a proxy's do.
+  // Once a later connection has an answer, these are accepted, and their requests arrive together as a
+  // proxy's do.
   yield* Effect.promise(async () => (await fetch(new URL("/readyz", url))).text())
   const subscribe = (connection: Socket) =>
     doors[door]!(url, connection, (text) => Queue.offerUnsafe(answers, text))

@@ -1,4 +1,7 @@
-/** Twenty bodies of nested brackets that are parsed in one go block the event loop for longer than an election timeout. */
+/**
+ * Twenty bodies of nested brackets that are parsed in one go block the event loop for longer than an election
+ * timeout.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import { expect, it } from "@effect/vitest"
 import { Effect } from "effect"

@@ -1,4 +1,7 @@
-/** The web port of a saturated process. Each login and each call takes a millisecond of a clock that only they move. */
+/**
+ * The web port of a saturated process. Each login and each call takes a millisecond of a clock that only they
+ * move.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import { fromReason, Overloaded, type RaftError } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -75,7 +78,10 @@ const start = Effect.fnUntraced(function* (
   )
   const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
 
-  /** A connection that the server has accepted and answered once. `send` does not wait, so that many requests arrive in one turn. */
+  /**
+   * A connection that the server has accepted and answered once. `send` does not wait, so that many requests
+   * arrive in one turn.
+   */
   const connect = Effect.fnUntraced(function* (user: string) {
     const socket = createConnection(Number(new URL(url).port), "127.0.0.1").setEncoding("utf8")
     yield* Effect.addFinalizer(() => Effect.sync(() => socket.destroy()))

@@ -1,4 +1,6 @@
-/** The schema does not reach the callers of an HTTP API, and their control characters do not reach the log. */
+/**
+ * The schema does not reach the callers of an HTTP API, and their control characters do not reach the log.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as MachineHttp from "@effect-raft/web/MachineHttp"
 import * as MachineWeb from "@effect-raft/web/MachineWeb"

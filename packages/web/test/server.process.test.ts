@@ -85,7 +85,8 @@ it.effect("a page hears from the server while its large command arrives, and not
   Effect.gen(function* () {
     const { cluster, connect, get } = yield* serve()
     const { frames, send, socket } = yield* connect(ann)
-    // The server has read what was sent, and the client its reaction, by the time that a later request is answered.
+    // The server has read what was sent, and the client its reaction, by the time that a later request is
+    // answered.
     const settle = Effect.flatMap(get("/notes/Mine"), readText)
     const sendForASecond = Effect.fnUntraced(function* (part?: string) {
       if (part !== undefined) socket.send(part, { fin: false })

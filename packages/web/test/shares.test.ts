@@ -1,8 +1,13 @@
-/** A server whose commands take 10 ms each, one after the other, in a process that is not short of CPU time. */
+/**
+ * A server whose commands take 10 ms each, one after the other, in a process that is not short of CPU time.
+ */
 import { expect, it } from "vitest"
 import * as Shares from "../src/internal/Shares.ts"
 
-/** Each user keeps that many calls running for 20 s. Returns, for the last 10 s, each user's refusals and longest wait. */
+/**
+ * Each user keeps that many calls running for 20 s. Returns, for the last 10 s, each user's refusals and
+ * longest wait.
+ */
 const simulate = (users: Record<string, number>) => {
   const shares = Shares.make()
   const queue: Array<{ id: string; beganMillis: number; end: ReturnType<typeof shares.begin> }> = []

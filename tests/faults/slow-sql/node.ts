@@ -1,4 +1,7 @@
-/** A node of `Ledger`. Its arguments are the options as JSON, and the number of its release, each of which adds a migration. */
+/**
+ * A node of `Ledger`. Its arguments are the options as JSON, and the number of its release, each of which
+ * adds a migration.
+ */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { makeLedger } from "../../support/fixtures/Ledger.ts"

@@ -1,4 +1,7 @@
-/** One example of each situation in which a call can fail. A reason has several if its fields change what a caller is told. */
+/**
+ * One example of each situation in which a call can fail. A reason has several if its fields change what a
+ * caller is told.
+ */
 import * as Errors from "@effect-raft/core/RaftError"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"

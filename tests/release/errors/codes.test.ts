@@ -1,6 +1,7 @@
 /**
- * What a caller is told in each situation, at every door. Programs decide by these codes, so they are a promise, however the
- * reasons are named and grouped. `codes.txt` is the table: change a row only on purpose.
+ * What a caller is told in each situation, at every door. Programs decide by these codes, so they are a
+ * promise, however the reasons are named and grouped. `codes.txt` is the table: change a row only on
+ * purpose.
  */
 import { fromReason, Overloaded, type RaftError, SpecificReason } from "@effect-raft/core/RaftError"
 import { JsonCall } from "@effect-raft/core/unstable"

@@ -1,4 +1,7 @@
-/** Commands, queries and subscriptions of each kind for the key-value store. The revision of a command is its position, from 1. */
+/**
+ * Commands, queries and subscriptions of each kind for the key-value store. The revision of a command is its
+ * position, from 1.
+ */
 import type { KvCommand } from "@effect-raft/kv/KvMachine"
 import * as KeyRange from "@effect-raft/kv/internal/store/KeyRange"
 import * as Fixture from "../../support/fixtures/KvFixture.ts"

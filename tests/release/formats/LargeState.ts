@@ -1,4 +1,7 @@
-/** A state in which each kind of container is too large for one frame. Recordings are compared with it, so do not change it. */
+/**
+ * A state in which each kind of container is too large for one frame. Recordings are compared with it, so do
+ * not change it.
+ */
 import * as Zlib from "node:zlib"
 import * as StateCodec from "@effect-raft/core/internal/machines/state/StateCodec"
 import { Bytes, Chunk, HashMap, HashSet, Option, Schema } from "effect"

@@ -1,8 +1,8 @@
 /**
  * The state machines: their commands, which are in logs, their snapshots, and what clients ask them.
  *
- * A recording is repeated with the current binary. Old commands must give the same replies and the same state as then, or nodes that
- * read an old log differ from those that have read it before.
+ * A recording is repeated with the current binary. Old commands must give the same replies and the same state
+ * as then, or nodes that read an old log differ from those that have read it before.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"

@@ -1,7 +1,10 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 
-/** Runs with a real clock that is set to `time`. Timers, keys and failed jobs expire, so today's date must not count. */
+/**
+ * Runs with a real clock that is set to `time`. Timers, keys and failed jobs expire, so today's date must not
+ * count.
+ */
 export const startingAt =
   (time: string) =>
   <A, E, R>(effect: Effect.Effect<A, E, R>) =>

@@ -1,8 +1,8 @@
 /**
  * The application whose files are recorded: a shop in SQLite, and its venue in memory.
  *
- * It does not import the template, which may change. Recordings depend on the migrations and Schemas here, and on the venue's
- * handler, so only add to them.
+ * It does not import the template, which may change. Recordings depend on the migrations and Schemas here,
+ * and on the venue's handler, so only add to them.
  */
 import { Caller, type RaftConfig, RaftNode, RaftTransport, StateMachine } from "@effect-raft/core"
 import { SqlMachine } from "@effect-raft/sqlite"
@@ -78,7 +78,10 @@ const define = (migrationCount: number) =>
           sql.run`INSERT INTO notes VALUES ('report of ' || date('now'))`
         }
       },
-      /** The UPDATE visits rows in the order of their ids because of the node's triggers, and would otherwise follow the index. */
+      /**
+       * The UPDATE visits rows in the order of their ids because of the node's triggers, and would otherwise
+       * follow the index.
+       */
       DrawLots: {
         payload: { above: Schema.Int },
         apply: (sql, { above }) => {

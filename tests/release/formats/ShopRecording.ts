@@ -111,7 +111,8 @@ export const record = Effect.fnUntraced(function* (directory: string) {
   // Without the backups that follow the migrations, an export has to replay all segments.
   for (const name of fs.globSync("archive/*/backups/*", { cwd: directory }).toSorted().slice(1))
     fs.rmSync(path.join(directory, name))
-  // In the place of the database, it is as if that had lost its last commits, so that a start must replay them.
+  // In the place of the database, it is as if that had lost its last commits, so that a start must replay
+  // them.
   fs.writeFileSync(path.join(directory, "earlier.db"), earlierDatabase)
   return {
     ...expected,

@@ -1,4 +1,7 @@
-/** A node of the key-value store and of a second machine, with its data in a directory, and its HTTP API. It has no peers. */
+/**
+ * A node of the key-value store and of a second machine, with its data in a directory, and its HTTP API. It
+ * has no peers.
+ */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as LocalNode from "@effect-raft/core/internal/service/layers/LocalNode"
 import { toContext, toList } from "@effect-raft/core/internal/service/layers/MachineLayers"

@@ -1,4 +1,7 @@
-/** An application whose SQL depends on the version of SQLite in `Draw` and in an index. This file is also its `--module`. */
+/**
+ * An application whose SQL depends on the version of SQLite in `Draw` and in an index. This file is also its
+ * `--module`.
+ */
 import { SqlMachine } from "@effect-raft/sqlite"
 import * as Schema from "effect/Schema"
 

@@ -1,4 +1,7 @@
-/** The program that runs on Bun and Deno. Its arguments are the name of a role, and that role's options as JSON. */
+/**
+ * The program that runs on Bun and Deno. Its arguments are the name of a role, and that role's options as
+ * JSON.
+ */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"

@@ -29,8 +29,8 @@ export interface Request {
 }
 
 /**
- * Sends a request. The status is 0 without an answer. Of a successful answer it reads everything, only the head, or nothing:
- * that plays a client which hangs.
+ * Sends a request. The status is 0 without an answer. Of a successful answer it reads everything, only the
+ * head, or nothing: that plays a client which hangs.
  */
 export const send = (
   url: string,

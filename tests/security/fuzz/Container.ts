@@ -1,6 +1,6 @@
 /**
- * Loaded before a node: tells it that it runs in a container of 1 GiB, and records its peak RSS and the longest block of
- * its event loop in the file `$USAGE_FILE`.
+ * Loaded before a node: tells it that it runs in a container of 1 GiB, and records its peak RSS and the
+ * longest block of its event loop in the file `$USAGE_FILE`.
  */
 import { renameSync, writeFileSync } from "node:fs"
 import { monitorEventLoopDelay } from "node:perf_hooks"

@@ -1,4 +1,7 @@
-/** Draws valid transactions of the key-value store at and around its limits. The data stays below `maxDataBytes`. */
+/**
+ * Draws valid transactions of the key-value store at and around its limits. The data stays below
+ * `maxDataBytes`.
+ */
 import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 
 const largeKeys = 24

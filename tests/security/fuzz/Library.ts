@@ -12,7 +12,10 @@ import * as Stream from "effect/Stream"
 import { show, type Values } from "./Values.ts"
 import type { Machine } from "@effect-raft/core/internal/machines/definition/Machine"
 
-/** What is wrong with the end of a call, if anything. It may succeed, or fail with a typed error that has a message. */
+/**
+ * What is wrong with the end of a call, if anything. It may succeed, or fail with a typed error that has a
+ * message.
+ */
 export const judge = <A, E, R>(call: Effect.Effect<A, E, R>): Effect.Effect<string | undefined, never, R> =>
   Effect.map(Effect.exit(Effect.timeoutOption(call, "20 seconds")), (exit) => {
     if (Exit.isSuccess(exit)) return exit.value._tag === "None" ? "does not end" : undefined
@@ -33,7 +36,8 @@ const methodsIn = (service: object, prefix = ""): Array<readonly [path: string, 
   Object.entries(service).flatMap(([name, member]) => {
     // `clientService` is the end of the native protocol, and takes what a listener has decoded.
     if (Effect.isEffect(member) || Stream.isStream(member) || name === "clientService") return []
-    // Only `layerJobs`, the admin API, the dashboard, the archive and the autopilot use these, after they have validated the input.
+    // Only `layerJobs`, the admin API, the dashboard, the archive and the autopilot use these, after they
+    // have validated the input.
     if (name === "~runJobs" || name === "~machines" || name === "~archive") return []
     if (name === "~autopilot" || name === "~logging" || name === "applyCh") return []
     if (!Predicate.isObjectKeyword(member)) return []

@@ -80,7 +80,10 @@ const sessionRecords = (values: Values, opened: Uint8Array, command: () => Uint8
   })
 }
 
-/** Opens query sets with odd indexes, and sends each some valid updates and then any. Their ids begin at `firstId`. */
+/**
+ * Opens query sets with odd indexes, and sends each some valid updates and then any. Their ids begin at
+ * `firstId`.
+ */
 const querySets = (values: Values, queries: ReadonlyArray<Uint8Array>, firstId: number, count: number) => {
   const numbers = values.derive(Schema.Natural).filter(Schema.is(Schema.Natural))
   const anyId = () => values.pick(values.pick([[0, 1, 2], numbers]))

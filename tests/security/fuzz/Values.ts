@@ -1,6 +1,7 @@
 /**
- * Derives inputs from a Schema: valid values, values on both sides of each check, and values of the wrong type. Each input
- * differs from a valid one in a single place, so that it passes the other checks and gets as far as it can.
+ * Derives inputs from a Schema: valid values, values on both sides of each check, and values of the wrong
+ * type. Each input differs from a valid one in a single place, so that it passes the other checks and gets as
+ * far as it can.
  */
 import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as Arbitrary from "effect/Arbitrary"
@@ -34,7 +35,10 @@ export class Values {
   private readonly rng = new Rng()
   private readonly hints: ReadonlyArray<unknown>
 
-  /** `hints` mean something to the receiver, such as an existing key. Each is used wherever a Schema accepts it. */
+  /**
+   * `hints` mean something to the receiver, such as an existing key. Each is used wherever a Schema accepts
+   * it.
+   */
   constructor(seed: number, hints: ReadonlyArray<unknown> = []) {
     this.rng.reset(seed, 0)
     this.hints = hints
@@ -56,7 +60,9 @@ export class Values {
     return [...this.withTypes(type, 0), ...this.arbitrary(type, 8)]
   }
 
-  /** Copies of an encoded value that are cut off, too long, changed in one place, or end in an endless varint. */
+  /**
+   * Copies of an encoded value that are cut off, too long, changed in one place, or end in an endless varint.
+   */
   damage(bytes: Uint8Array): ReadonlyArray<Uint8Array> {
     const at = () => this.rng.within([0, Math.max(0, bytes.length - 1)])
     const changed = Uint8Array.from(bytes)
@@ -160,8 +166,8 @@ const accepts = (ast: SchemaAST.AST): ((value: unknown) => boolean) => {
 }
 
 /**
- * The last accepted and the first rejected value on the way from `from` to `to`. A binary search also finds the limit of a
- * filter that does not declare it.
+ * The last accepted and the first rejected value on the way from `from` to `to`. A binary search also finds
+ * the limit of a filter that does not declare it.
  */
 const aroundLimit = <A>(
   is: (value: A) => boolean,

@@ -1,4 +1,7 @@
-/** What a stranger can send to a web port, as the bytes of whole connections. An HTTP client would refuse to send most of it. */
+/**
+ * What a stranger can send to a web port, as the bytes of whole connections. An HTTP client would refuse to
+ * send most of it.
+ */
 import type { Contract } from "@effect-raft/core/Contract"
 import { payloadOf } from "@effect-raft/web/internal/Endpoints"
 import * as Rpcs from "@effect-raft/web/internal/Rpcs"
@@ -59,7 +62,10 @@ const toFrame = (content: string | Uint8Array, first = 0x81) => {
   return Buffer.concat([Uint8Array.of(first, ...length, 0, 0, 0, 0), data])
 }
 
-/** At most `count` exchanges of each kind with the contract at `/<id>`. `routes` are further ones, such as "PUT /session". */
+/**
+ * At most `count` exchanges of each kind with the contract at `/<id>`. `routes` are further ones, such as
+ * "PUT /session".
+ */
 export const derive = (
   values: Values,
   count: number,
@@ -179,7 +185,10 @@ export const derive = (
   ]
 }
 
-/** Returns what the server has sent until the connection closed, or until the first answer of a socket or stream. */
+/**
+ * Returns what the server has sent until the connection closed, or until the first answer of a socket or
+ * stream.
+ */
 export const send = Effect.fnUntraced(function* (
   port: number,
   { abort, bytes }: Exchange

@@ -1,4 +1,7 @@
-/** A node of the shop of `effect-raft init` that also runs `Profiles`. Arguments: its options as JSON, and the port of `Profiles`. */
+/**
+ * A node of the shop of `effect-raft init` that also runs `Profiles`. Arguments: its options as JSON, and the
+ * port of `Profiles`.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import * as Effect from "effect/Effect"

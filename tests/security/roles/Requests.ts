@@ -1,6 +1,6 @@
 /**
- * Every request that a node can get, over HTTP and over the native protocol. They are made from the node's own routes and kinds of requests, so
- * a new one is among them.
+ * Every request that a node can get, over HTTP and over the native protocol. They are made from the node's
+ * own routes and kinds of requests, so a new one is among them.
  */
 import * as NodeFs from "node:fs"
 import * as NodeHttps from "node:https"
@@ -108,7 +108,8 @@ export const makeHttp = (port: number, files: Files) => {
       const { body, method, path, type } = question
       const headers = {
         ...(type !== undefined && { "content-type": type }),
-        // Node sends the body of a DELETE without its length, and the server would take it for a malformed second request.
+        // Node sends the body of a DELETE without its length, and the server would take it for a malformed
+        // second request.
         ...(body !== undefined && { "content-length": Buffer.byteLength(body) })
       }
       const request = NodeHttps.request(

@@ -1,6 +1,6 @@
 /**
- * Attacks a web port on loopback for some seconds, and prints how many connections it has opened. Arguments: the attack, the
- * port, the seconds, and the cookies of its accounts. Without any, it invents cookies.
+ * Attacks a web port on loopback for some seconds, and prints how many connections it has opened. Arguments:
+ * the attack, the port, the seconds, and the cookies of its accounts. Without any, it invents cookies.
  */
 import { createConnection, type Socket } from "node:net"
 import { WebSocket } from "ws"
@@ -10,7 +10,10 @@ const [name, port, seconds, ...cookies] = process.argv.slice(2)
 const cookieOf = (at: number) => cookies[at % cookies.length] ?? `session=invented${at}`
 let opened = 0
 
-/** Keeps so many connections open. The server is expected to close them, so an error only leads to the next one. */
+/**
+ * Keeps so many connections open. The server is expected to close them, so an error only leads to the next
+ * one.
+ */
 const keepOpen = (count: number, pauseMillis: number, open: (at: number) => Socket | WebSocket) => {
   const again = (at: number) => {
     const connection = open(at)

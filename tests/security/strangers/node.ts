@@ -1,6 +1,6 @@
 /**
- * The shop of `effect-raft init` with its login, beside methods that a stranger can abuse: one has large answers, and two throw.
- * Arguments: the node's options as JSON, and the web port.
+ * The shop of `effect-raft init` with its login, beside methods that a stranger can abuse: one has large
+ * answers, and two throw. Arguments: the node's options as JSON, and the web port.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"

@@ -1,7 +1,9 @@
 /**
- * The requirements for every state on disk (the module `OnDisk` of the core), which SQLite's files and the simulator's must meet.
+ * The requirements for every state on disk (the module `OnDisk` of the core), which SQLite's files and the
+ * simulator's must meet.
  *
- * A case passes if its effect succeeds. The cases use the state as a list of numbers, and each gets new directories.
+ * A case passes if its effect succeeds. The cases use the state as a list of numbers, and each gets new
+ * directories.
  */
 import { IoFailed, StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"

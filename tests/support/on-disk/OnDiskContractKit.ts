@@ -1,4 +1,7 @@
-/** Tools for the cases of `OnDiskContract`. A state is always the numbers from 1 to some last one, which is also its position. */
+/**
+ * Tools for the cases of `OnDiskContract`. A state is always the numbers from 1 to some last one, which is
+ * also its position.
+ */
 import type { Copy, Files } from "@effect-raft/core/unstable"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import type { Structure } from "@effect-raft/core/StateMachine"
@@ -23,7 +26,10 @@ export interface ContractOptions<State, R = never> {
   readonly items: (state: State) => ReadonlyArray<number>
   /** Makes a new, empty directory each time that it is run. */
   readonly directory: Effect.Effect<string, never, R | Scope.Scope>
-  /** Simulates a power failure while the files are open: what is not durable may be lost. The files are closed next. */
+  /**
+   * Simulates a power failure while the files are open: what is not durable may be lost. The files are closed
+   * next.
+   */
   readonly losePower?: (directory: string) => Effect.Effect<void, never, R>
 }
 

@@ -1,5 +1,6 @@
 /**
- * The performance budget: its rows with their limits, and the Markdown table of its runs for docs/PERFORMANCE.md.
+ * The performance budget: its rows with their limits, and the Markdown table of its runs for
+ * docs/PERFORMANCE.md.
  */
 import * as Measurement from "./Measurement.ts"
 import * as Runs from "./Runs.ts"

@@ -18,8 +18,8 @@ export interface Load<A, E, R> {
   /** One operation of the client with this number. */
   readonly operation: (client: number) => Effect.Effect<A, E, R>
   /**
-   * What is wrong with an answer, if anything: a defect of the measured subject. Checked here, because another effect around
-   * each operation would cost as much as a third of a quick one.
+   * What is wrong with an answer, if anything: a defect of the measured subject. Checked here, because
+   * another effect around each operation would cost as much as a third of a quick one.
    */
   readonly validateAnswer?: (answer: A) => string | undefined
   /** Called when the warm-up is over. */
@@ -75,7 +75,8 @@ export const run = <A, E, R>(load: Load<A, E, R>): Effect.Effect<LoadResult, nev
             if (nowMillis <= endMillis) {
               longestGapMillis = Math.max(longestGapMillis, nowMillis - succeededMillis)
               if (hasBegun) succeededMillis = nowMillis
-              // By the time of the answer. Leaving out what was sent before the start would cost a slow subject more than a fast one.
+              // By the time of the answer. Leaving out what was sent before the start would cost a slow
+              // subject more than a fast one.
               if (nowMillis >= beginMillis) {
                 latencies.record(Math.max(1, Math.round((nowMillis - sentMillis) * 1_000_000)))
               }

@@ -1,6 +1,6 @@
 /**
- * One measurement: scenario, subject, case and figures. A measurement is one line
- * of JSON, so that runs of different days and machines can be put side by side by any tool.
+ * One measurement: scenario, subject, case and figures. A measurement is one line of JSON, so that runs of
+ * different days and machines can be put side by side by any tool.
  */
 import * as Schema from "effect/Schema"
 

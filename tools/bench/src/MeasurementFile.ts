@@ -1,4 +1,6 @@
-/** A file with one measurement in each line: what `--json` writes, and what the documentation is made from. */
+/**
+ * A file with one measurement in each line: what `--json` writes, and what the documentation is made from.
+ */
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as Measurement from "./Measurement.ts"

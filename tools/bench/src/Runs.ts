@@ -1,6 +1,7 @@
 /**
- * What several runs amount to. Rounds of one run share their processes, with their compiled code and their luck, so they agree
- * better than runs do. A run therefore counts as one value, the median of its rounds, and a ratio is given as the range of all runs.
+ * What several runs amount to. Rounds of one run share their processes, with their compiled code and their
+ * luck, so they agree better than runs do. A run therefore counts as one value, the median of its rounds, and
+ * a ratio is given as the range of all runs.
  */
 import { describe, type Measurement } from "./Measurement.ts"
 import * as Statistics from "./Statistics.ts"
@@ -58,7 +59,9 @@ export const formatVerdict = (ratios: ReadonlyArray<number>, limit: Limit): stri
     : `${bound}: **missed** in ${misses.length} of ${ratios.length}`
 }
 
-/** A table, and below it the failed operations, which would make a throughput look better or worse than it is. */
+/**
+ * A table, and below it the failed operations, which would make a throughput look better or worse than it is.
+ */
 export const markdown = (
   heading: ReadonlyArray<string>,
   body: ReadonlyArray<ReadonlyArray<string>>,

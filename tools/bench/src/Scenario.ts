@@ -1,6 +1,6 @@
 /**
- * What a scenario is, and what it is given: how long to measure, a directory on the disk to be measured,
- * and somewhere to put what it finds. A scenario is a file in `scenarios/`.
+ * What a scenario is, and what it is given: how long to measure, a directory on the disk to be measured, and
+ * somewhere to put what it finds. A scenario is a file in `scenarios/`.
  */
 import * as CliError from "effect/cli/CliError"
 import * as Console from "effect/Console"
@@ -75,7 +75,10 @@ export interface Load<E, R> extends Omit<Variant<E, R>, "measure"> {
   readonly measure: (seconds: number) => Effect.Effect<Figures, E, R>
 }
 
-/** Warms up all subjects of one case, and measures them at once afterwards, before another case makes V8 discard code. */
+/**
+ * Warms up all subjects of one case, and measures them at once afterwards, before another case makes V8
+ * discard code.
+ */
 export const warmInTurns = Effect.fnUntraced(function* <E, R>(
   bench: Bench,
   position: WarmUp.Position,
@@ -99,8 +102,8 @@ export const warmInTurns = Effect.fnUntraced(function* <E, R>(
 })
 
 /**
- * Measures the variants in turns, round after round, so that what the machine does besides falls on all
- * of them alike.
+ * Measures the variants in turns, round after round, so that what the machine does besides falls on all of
+ * them alike.
  */
 export const inTurns = <E, R>(
   bench: Bench,

@@ -1,6 +1,6 @@
 /**
- * The table at the end of a scenario: the cases in rows, a subject after the other, with the median of
- * every figure over the rounds and, where a scenario names a baseline, the ratio to it.
+ * The table at the end of a scenario: the cases in rows, a subject after the other, with the median of every
+ * figure over the rounds and, where a scenario names a baseline, the ratio to it.
  */
 import * as Measurement from "./Measurement.ts"
 import * as Statistics from "./Statistics.ts"

@@ -1,8 +1,10 @@
 /**
- * Runs a load on its subjects until it stops getting cheaper. V8 keeps optimizing for tens of thousands of operations, and a database
- * fills its caches, so a fixed warm-up measures how far each side has come on that day.
+ * Runs a load on its subjects until it stops getting cheaper. V8 keeps optimizing for tens of thousands of
+ * operations, and a database fills its caches, so a fixed warm-up measures how far each side has come on that
+ * day.
  *
- * The subjects take short turns, as in the measurement. A Node process that has been idle for minutes is cold again.
+ * The subjects take short turns, as in the measurement. A Node process that has been idle for minutes is cold
+ * again.
  */
 import * as Effect from "effect/Effect"
 import { sumAll } from "effect/Number"
@@ -14,8 +16,8 @@ type Figures = Measurement["figures"]
 const [coldSeconds, turnSeconds, maxSeconds] = [1, 3, 240]
 
 /**
- * The first load of a process also warms up the code that all loads share, and its gains come too slowly to tell them from noise.
- * V8 decides by counts, so the minimum is a count, for the average subject.
+ * The first load of a process also warms up the code that all loads share, and its gains come too slowly to
+ * tell them from noise. V8 decides by counts, so the minimum is a count, for the average subject.
  */
 export const minOperations = { first: 100_000, later: 0 }
 

@@ -24,7 +24,8 @@ layer(NodeServices.layer)((it) => {
     "%s has three recorded runs, each a whole one",
     (scenario) =>
       Effect.gen(function* () {
-        // Each door of `overload` has its own servers, and so can be measured by itself. The other scenarios have no doors.
+        // Each door of `overload` has its own servers, and so can be measured by itself. The other scenarios
+        // have no doors.
         const doors = Map.groupBy((yield* recorded)[scenario], (one) => one.case["door"])
         const sizes = Array.from(doors.values(), (measurements) =>
           Array.from(Map.groupBy(measurements, ({ run }) => run).values(), ({ length }) => length)

@@ -1,6 +1,6 @@
 /**
- * Where the real node uses each pattern of `examples/go-patterns`. The learn page shows this code, read from the
- * source when it is built, and docs/tutorials/from-go-to-effect.md links it.
+ * Where the real node uses each pattern of `examples/go-patterns`. The learn page shows this code, read from
+ * the source when it is built, and docs/tutorials/from-go-to-effect.md links it.
  */
 import * as fs from "node:fs"
 import * as path from "node:path"

@@ -1,5 +1,6 @@
 /**
- * The learn page and docs/tutorials/from-go-to-effect.md point into the source of the node. These tests fail when it has moved.
+ * The learn page and docs/tutorials/from-go-to-effect.md point into the source of the node. These tests fail
+ * when it has moved.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as fs from "node:fs"

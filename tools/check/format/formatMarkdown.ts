@@ -3,9 +3,10 @@ import { format } from "oxfmt"
 const codeBlockOrTableRow = /^ *(`{3,})[^]*?^ *\1$|^ *\|.*\|$/gm
 
 /**
- * Wraps the prose of a page with oxfmt, and then undoes two things for which oxfmt has no option. It pads every table cell to
- * the width of its column, which doubles the size of our tables. And it separates a code block from its marker, such as
- * `<!-- example: … -->`. The code itself stays as it is, because most blocks are excerpts of files.
+ * Wraps the prose of a page with oxfmt, and then undoes two things for which oxfmt has no option. It pads
+ * every table cell to the width of its column, which doubles the size of our tables. And it separates a code
+ * block from its marker, such as `<!-- example: … -->`. The code itself stays as it is, because most blocks
+ * are excerpts of files.
  */
 export const formatMarkdown = async (file: string, text: string, printWidth: number): Promise<string> => {
   const options = { printWidth, proseWrap: "always", embeddedLanguageFormatting: "off" } as const

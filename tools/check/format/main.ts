@@ -1,6 +1,6 @@
 /**
- * `pnpm format`: wraps line comments and Markdown, and runs oxfmt for everything else. With `--check`, it only names the files that
- * would change.
+ * `pnpm format`: wraps line comments and Markdown, and runs oxfmt for everything else. With `--check`, it
+ * only names the files that would change.
  */
 import { execFileSync, spawnSync } from "node:child_process"
 import { existsSync, readFileSync, writeFileSync } from "node:fs"

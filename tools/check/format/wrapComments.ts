@@ -5,8 +5,8 @@ const paragraph = new RegExp(String.raw`^( *)${prose}(?:\n\1${prose})*`, "gm")
 const oneLineDocstring = /^( *)\/\*\* ((?:(?!\*\/).)*) \*\/$/gm
 
 /**
- * Wraps the comments that oxfmt leaves too long: all `//` comments, and one-line docstrings whose text would fit without the
- * delimiters. A paragraph that fits keeps its line breaks.
+ * Wraps the comments that oxfmt leaves too long: all `//` comments, and one-line docstrings whose text would
+ * fit without the delimiters. A paragraph that fits keeps its line breaks.
  */
 export const wrapComments = (source: string, printWidth: number): string =>
   source

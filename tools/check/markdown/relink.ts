@@ -1,6 +1,7 @@
 /**
- * Changes the relative links of a Markdown text, for a copy of it elsewhere. `to` returns the new target, or `undefined` if the copy has none: then
- * only the text of the link remains. Anchors stay, and so does everything inside code.
+ * Changes the relative links of a Markdown text, for a copy of it elsewhere. `to` returns the new target, or
+ * `undefined` if the copy has none: then only the text of the link remains. Anchors stay, and so does
+ * everything inside code.
  */
 export const relink = (markdown: string, to: (target: string) => string | undefined): string =>
   markdown.replaceAll(

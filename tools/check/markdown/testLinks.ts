@@ -1,6 +1,6 @@
 /**
- * The tests that a Markdown text names: links to test files, with the words that name a test in them. A
- * guide that says how a promise is tested must not outlive the test.
+ * The tests that a Markdown text names: links to test files, with the words that name a test in them. A guide
+ * that says how a promise is tested must not outlive the test.
  */
 
 export interface TestLink {

@@ -1,6 +1,6 @@
 /**
- * The address of a repository's page, from that of a git remote, without the name and password that CI systems put into it. `undefined` if the
- * remote is a directory.
+ * The address of a repository's page, from that of a git remote, without the name and password that CI
+ * systems put into it. `undefined` if the remote is a directory.
  */
 export const webAddress = (remote: string): string | undefined => {
   const address = remote.trim().replace(/(\.git)?\/?$/, "")

@@ -1,8 +1,8 @@
 /**
  * The recorded counts, and their comparison with those of a run.
  *
- * The file is a table with tabs: a column for each case, and a row for each counter and each file. Its first cell names the
- * versions of Node and Effect.
+ * The file is a table with tabs: a column for each case, and a row for each counter and each file. Its first
+ * cell names the versions of Node and Effect.
  */
 import * as Result from "effect/Result"
 import * as Counts from "./Counts.ts"

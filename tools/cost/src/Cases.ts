@@ -1,4 +1,7 @@
-/** The workloads. To add one, add a line to `cases`, with a new `Subject` for another machine or protocol, and record again. */
+/**
+ * The workloads. To add one, add a line to `cases`, with a new `Subject` for another machine or protocol, and
+ * record again.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
 import { RaftNode } from "@effect-raft/core/RaftNode"

@@ -1,7 +1,10 @@
 /** Turns the calls of a window into counts per operation. */
 import type { Window } from "./Measure.ts"
 
-/** The counts of one case per operation, by the name of a counter or of a file. A file without calls is absent. */
+/**
+ * The counts of one case per operation, by the name of a counter or of a file. A file without calls is
+ * absent.
+ */
 export type Counts = ReadonlyMap<string, number>
 
 const isIn =
@@ -25,7 +28,9 @@ export const counters: ReadonlyArray<string> = Object.keys(definitions)
 
 const rootUrl = new URL("../../../", import.meta.url).href
 
-/** A module's name on every machine: its path in its dependency or in the repository, or Node's name for it. */
+/**
+ * A module's name on every machine: its path in its dependency or in the repository, or Node's name for it.
+ */
 export const toFileName = (url: string): string => {
   const path = url.startsWith(rootUrl) ? url.slice(rootUrl.length) : url
   return path.replace(/.*node_modules\//, "") || "(eval)"

@@ -1,6 +1,6 @@
 /**
- * Calls etcd's API with no more work than gRPC needs, for the cost check and the benchmarks. With `EtcdClient`, most of
- * the counted calls and of a load generator's CPU time would be those of grpc-js.
+ * Calls etcd's API with no more work than gRPC needs, for the cost check and the benchmarks. With
+ * `EtcdClient`, most of the counted calls and of a load generator's CPU time would be those of grpc-js.
  *
  * It is in this folder because the cost check does not count the functions here.
  */

@@ -1,4 +1,7 @@
-/** Runs a case. Its callers move in lockstep: each makes one call per round, and a round ends when the nodes are idle. */
+/**
+ * Runs a case. Its callers move in lockstep: each makes one call per round, and a round ends when the nodes
+ * are idle.
+ */
 import * as Effect from "effect/Effect"
 import * as References from "effect/References"
 import { getHeapStatistics } from "node:v8"

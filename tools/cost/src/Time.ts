@@ -1,7 +1,7 @@
 /**
- * Stops the clocks and timers of this process. Otherwise time slices, heartbeats and the fsync policy would react to a busy
- * machine, and the counts with them. It replaces globals and not Effect's `Clock`, because the calls of the real `Clock` are
- * part of the cost.
+ * Stops the clocks and timers of this process. Otherwise time slices, heartbeats and the fsync policy would
+ * react to a busy machine, and the counts with them. It replaces globals and not Effect's `Clock`, because
+ * the calls of the real `Clock` are part of the cost.
  */
 import * as Effect from "effect/Effect"
 
@@ -17,7 +17,10 @@ interface Timer {
 const pending = new Map<unknown, Timer>()
 let stoppedAt: { readonly nanos: bigint; readonly millis: number } | undefined
 
-/** One delay for all held timers keeps them in one of Node's lists. Sorting several lists depends on the real time. */
+/**
+ * One delay for all held timers keeps them in one of Node's lists. Sorting several lists depends on the real
+ * time.
+ */
 const heldMillis = 2 ** 31 - 1
 
 const arm = (fire: () => void, millis: number | undefined) =>

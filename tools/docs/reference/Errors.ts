@@ -1,4 +1,7 @@
-/** The reasons of `RaftError` and `KvError`. The advice is written here; the compiler demands one for each reason. */
+/**
+ * The reasons of `RaftError` and `KvError`. The advice is written here; the compiler demands one for each
+ * reason.
+ */
 import { readdirSync } from "node:fs"
 import * as path from "node:path"
 import * as RaftError from "../../../packages/core/src/RaftError.ts"
@@ -107,7 +110,10 @@ const classes = [...SpecificReason.members, Compacted, MembershipRejected, Trans
 
 const causesOf = (tag: string): Record<string, string> | undefined => causeAdvice[tag as Group["_tag"]]
 
-/** Asks the real getter of the reason or of all its causes, with two values of each field on which its result can depend. */
+/**
+ * Asks the real getter of the reason or of all its causes, with two values of each field on which its result
+ * can depend.
+ */
 const describe = (tag: string, property: "outcome" | "isRetryable"): string => {
   const values = Object.keys(causesOf(tag) ?? { [tag]: "" }).flatMap((name) =>
     [false, true].map((flag) => {

@@ -1,4 +1,7 @@
-/** Reads docstrings and constants from the packages' sources. Whatever it cannot find is an error, so a rename is noticed. */
+/**
+ * Reads docstrings and constants from the packages' sources. Whatever it cannot find is an error, so a rename
+ * is noticed.
+ */
 import { readFileSync } from "node:fs"
 import * as path from "node:path"
 import { runInNewContext } from "node:vm"
@@ -26,9 +29,9 @@ const sentencesOf = (comment: string): ReadonlyArray<string> =>
     .split(/(?<=\.) | (?=Default: )/)
 
 /**
- * The fields of an object type, each with the sentences of its docstring. `start` is the name of an interface or a type, or
- * else the whole first line of an anonymous type. The formatter's indentation tells where the type ends, and which
- * fields belong to a nested one.
+ * The fields of an object type, each with the sentences of its docstring. `start` is the name of an interface
+ * or a type, or else the whole first line of an anonymous type. The formatter's indentation tells where the
+ * type ends, and which fields belong to a nested one.
  */
 export const fieldsOf = (file: string, start: string) => {
   const head = /^\w+$/.test(start)

@@ -1,4 +1,7 @@
-/** `pnpm docs:reference`: writes four pages of docs/reference from the sources. A test fails while one is out of date. */
+/**
+ * `pnpm docs:reference`: writes four pages of docs/reference from the sources. A test fails while one is out
+ * of date.
+ */
 import { writeFileSync } from "node:fs"
 import * as path from "node:path"
 import { causes, kvCauses, kvErrors, methodErrors, otherErrors, overloadKinds } from "./Errors.ts"

@@ -2,7 +2,9 @@
 import * as fs from "node:fs"
 import * as path from "node:path"
 
-/** One line for each link or image that leads nowhere. TypeDoc's pages and the learn page are only targets. */
+/**
+ * One line for each link or image that leads nowhere. TypeDoc's pages and the learn page are only targets.
+ */
 export const brokenLinks = (site: string, base: string): ReadonlyArray<string> => {
   const origin = "http://site"
   const exists = (url: URL): boolean => {

@@ -1,6 +1,6 @@
 /**
- * The pages of the site: the landing page, docs/README.md and everything that their links reach. A linked source file becomes
- * a highlighted page, so the site needs no git remote.
+ * The pages of the site: the landing page, docs/README.md and everything that their links reach. A linked
+ * source file becomes a highlighted page, so the site needs no git remote.
  */
 import * as fs from "node:fs"
 import * as path from "node:path"

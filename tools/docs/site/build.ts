@@ -1,6 +1,6 @@
 /**
- * `pnpm docs:build`: writes the documentation site to `site`, and fails on a broken link. `DOCS_BASE=/effect-raft/`
- * builds it for that path of a host, as GitHub Pages needs.
+ * `pnpm docs:build`: writes the documentation site to `site`, and fails on a broken link.
+ * `DOCS_BASE=/effect-raft/` builds it for that path of a host, as GitHub Pages needs.
  */
 import { execSync, spawn } from "node:child_process"
 import { once } from "node:events"

@@ -1,4 +1,7 @@
-/** `pnpm run docs`: builds the site, serves it on 127.0.0.1 and opens it. Without `run`, pnpm takes its own command `docs`. */
+/**
+ * `pnpm run docs`: builds the site, serves it on 127.0.0.1 and opens it. Without `run`, pnpm takes its own
+ * command `docs`.
+ */
 import { spawn } from "node:child_process"
 import { once } from "node:events"
 import * as fs from "node:fs"

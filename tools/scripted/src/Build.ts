@@ -1,8 +1,9 @@
 /**
  * Short constructors for logs, snapshots, memberships and settings.
  *
- * A log is written as the list of its entries' terms, as in the figures of the paper: `[1, 1, 2]` has three entries.
- * The content of an entry is derived from its index and term, so equal entries are equal in all logs.
+ * A log is written as the list of its entries' terms, as in the figures of the paper: `[1, 1, 2]` has three
+ * entries. The content of an entry is derived from its index and term, so equal entries are equal in all
+ * logs.
  */
 import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
 import { toPayload } from "@effect-raft/core/internal/raft/model/Membership"

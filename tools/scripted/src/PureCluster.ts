@@ -1,7 +1,8 @@
 /**
- * A cluster without fibers, clocks or sockets: some nodes, and a list of the messages between them. Nothing happens by
- * itself: the test selects which message arrives next, which timer fires, which disk finishes a write and which node
- * loses its power. So a script can describe a case step by step, and a seed can try unusual orders.
+ * A cluster without fibers, clocks or sockets: some nodes, and a list of the messages between them. Nothing
+ * happens by itself: the test selects which message arrives next, which timer fires, which disk finishes a
+ * write and which node loses its power. So a script can describe a case step by step, and a seed can try
+ * unusual orders.
  */
 import * as Election from "@effect-raft/core/internal/raft/consensus/Election"
 import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
@@ -86,7 +87,8 @@ export class PureCluster {
   }
 
   /**
-   * A message arrives, if its receiver is up. It stays in flight as well where `again`: the network duplicated it.
+   * A message arrives, if its receiver is up. It stays in flight as well where `again`: the network
+   * duplicated it.
    */
   deliver(envelope: Envelope, options: { readonly again: boolean } = { again: false }): void {
     const { from, to, message } = envelope
@@ -128,8 +130,8 @@ export class PureCluster {
   }
 
   /**
-   * The node's snapshot sender for `peer` looks at the state once, and sends the next chunk that the peer has not got;
-   * again with every heartbeat, because it may be lost. Returns whether it sent something.
+   * The node's snapshot sender for `peer` looks at the state once, and sends the next chunk that the peer has
+   * not got; again with every heartbeat, because it may be lost. Returns whether it sent something.
    */
   sendSnapshot(node: SimulatedNode, peer: NodeId): boolean {
     const { newest, bytes } = node.snapshots

@@ -1,6 +1,7 @@
 /**
- * The properties that must hold after every step of a script: those of the simulator, and the requirements for disks and
- * reads, which only a script can observe exactly. The checks do not use the rules that they check.
+ * The properties that must hold after every step of a script: those of the simulator, and the requirements
+ * for disks and reads, which only a script can observe exactly. The checks do not use the rules that they
+ * check.
  */
 import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
 import type * as NodeState from "@effect-raft/core/internal/raft/consensus/NodeState"

@@ -1,13 +1,13 @@
 /**
  * Scripts: scenarios of a cluster, with the resulting trace under each command.
  *
- * A line that begins with `> ` is a command, and the indented lines under it are its trace; everything else is prose.
- * {@link run} executes the commands and returns the same text with the new traces. So a test compares the two texts,
- * and an update writes the new one to the file.
+ * A line that begins with `> ` is a command, and the indented lines under it are its trace; everything else
+ * is prose. {@link run} executes the commands and returns the same text with the new traces. So a test
+ * compares the two texts, and an update writes the new one to the file.
  *
- * Nothing happens without a command: messages are not delivered and timers do not fire. There are two exceptions:
- * disks, which are instant without the option `slow disks`, and the fibers of a node, which immediately send what the
- * rules request.
+ * Nothing happens without a command: messages are not delivered and timers do not fire. There are two
+ * exceptions: disks, which are instant without the option `slow disks`, and the fibers of a node, which
+ * immediately send what the rules request.
  *
  * `tools/scripted/scripts` has the scripts of the tests; its README lists the commands.
  */
@@ -286,7 +286,10 @@ export class ScriptedCluster {
     return this.apart.includes(from) !== this.apart.includes(to)
   }
 
-  /** What happens without a command: instant disks finish their writes, and fibers send what the rules request. */
+  /**
+   * What happens without a command: instant disks finish their writes, and fibers send what the rules
+   * request.
+   */
   private runFibers(): void {
     for (const node of this.nodes) {
       while (!this.hasSlowDisks && node.isUp && hasWork(node)) {

@@ -1,8 +1,8 @@
 /**
  * One node without fibers: the rules, and a disk that finishes writes when the test says so.
  *
- * It does what the actor does with fibers: it writes in the order of the tickets, sends some messages only after a
- * write is durable, and loses everything else in a crash.
+ * It does what the actor does with fibers: it writes in the order of the tickets, sends some messages only
+ * after a write is durable, and loses everything else in a crash.
  */
 import * as Configurations from "@effect-raft/core/internal/raft/consensus/Configurations"
 import * as FirstElection from "@effect-raft/core/internal/raft/consensus/FirstElection"
@@ -64,8 +64,8 @@ export class SimulatedNode {
   readonly stored: RaftStorage.StoredState
   readonly snapshots: SimulatedSnapshots
   /**
-   * The terms of the entries that a crash leaves, from index 1 on. For compacted entries they are those of the
-   * snapshot.
+   * The terms of the entries that a crash leaves, from index 1 on. For compacted entries they are those of
+   * the snapshot.
    */
   readonly storedTerms: Array<number>
   /** The state machine: the terms of all applied entries. A crash removes it. */

@@ -1,9 +1,9 @@
 /**
- * The snapshots of one simulated node: the newest on its disk, unfinished ones, and the part that a leader has sent so
- * far.
+ * The snapshots of one simulated node: the newest on its disk, unfinished ones, and the part that a leader
+ * has sent so far.
  *
- * A snapshot is the list of the terms of all entries that it covers, as JSON. So a test can compare the snapshot from
- * which a machine is restored with the committed entries.
+ * A snapshot is the list of the terms of all entries that it covers, as JSON. So a test can compare the
+ * snapshot from which a machine is restored with the committed entries.
  */
 import type { InstallSnapshot } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import type { SnapshotReceived, SnapshotTaken } from "@effect-raft/core/internal/raft/consensus/Event"
@@ -49,7 +49,9 @@ export class SimulatedSnapshots {
     return true
   }
 
-  /** Stores a chunk. Returns the offset of the next missing byte, or `undefined` if the snapshot is complete. */
+  /**
+   * Stores a chunk. Returns the offset of the next missing byte, or `undefined` if the snapshot is complete.
+   */
   keep(from: NodeId, { snapshot: meta, data, offset, sizeBytes }: InstallSnapshot): number | undefined {
     if (this.unfinished.some(({ snapshot }) => snapshot.meta.id === meta.id)) return undefined
     const part = this.part?.id === meta.id ? this.part : { id: meta.id, bytes: [] }

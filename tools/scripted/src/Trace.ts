@@ -1,6 +1,6 @@
 /**
- * The trace of a script, with one line for each important event, in the words of the paper. `3@2` is the entry at index
- * 3 of term 2.
+ * The trace of a script, with one line for each important event, in the words of the paper. `3@2` is the
+ * entry at index 3 of term 2.
  */
 import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
 import type * as NodeState from "@effect-raft/core/internal/raft/consensus/NodeState"

@@ -1,6 +1,6 @@
 /**
- * Runs each script in `scripts/` and compares its trace. `UPDATE=1` writes the new traces into the scripts instead;
- * read the difference before you commit it.
+ * Runs each script in `scripts/` and compares its trace. `UPDATE=1` writes the new traces into the scripts
+ * instead; read the difference before you commit it.
  */
 import { readFileSync, readdirSync, writeFileSync } from "node:fs"
 import { describe, expect, it } from "vitest"

@@ -1,9 +1,9 @@
 /**
  * Certificates for tests: an authority of one's own, and what it signs.
  *
- * Nothing of this is kept or committed, and no `openssl` has to be installed: Node can read certificates
- * but not make them, so `node-forge` does. All of them share one key of 2,048 bits, for making keys takes
- * most of the time; a test that is about a key that does not fit asks for another.
+ * Nothing of this is kept or committed, and no `openssl` has to be installed: Node can read certificates but
+ * not make them, so `node-forge` does. All of them share one key of 2,048 bits, for making keys takes most of
+ * the time; a test that is about a key that does not fit asks for another.
  */
 import forge from "node-forge"
 import * as NodeCrypto from "node:crypto"

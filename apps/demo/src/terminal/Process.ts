@@ -1,4 +1,6 @@
-/** Signals, pipes and exit codes. None of this is about Raft: it only makes the demo behave well in a shell. */
+/**
+ * Signals, pipes and exit codes. None of this is about Raft: it only makes the demo behave well in a shell.
+ */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { Console, Effect, Predicate, References } from "effect"
@@ -27,7 +29,10 @@ const reportError = Effect.fnUntraced(function* (error: Error) {
   process.exitCode = CliError.isCliError(error) || Predicate.isTagged(error, "InvalidInput") ? 2 : 1
 })
 
-/** A node's standard input and output are pipes to the demo. They close when the demo ends, even after `kill -9`. */
+/**
+ * A node's standard input and output are pipes to the demo. They close when the demo ends, even after `kill
+ * -9`.
+ */
 export const exitWithParent = () => {
   process.stdout.on("error", () => process.exit())
   process.stdin.on("close", () => process.exit()).resume()

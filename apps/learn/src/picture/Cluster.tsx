@@ -1,4 +1,7 @@
-/** The cluster at a moment of a run: the nodes on a ring, their election timeouts, and the messages between them. */
+/**
+ * The cluster at a moment of a run: the nodes on a ring, their election timeouts, and the messages between
+ * them.
+ */
 import type { Flight, Moment, Picture } from "../recording/Recording.ts"
 import { type Geometry, geometryOf, onTheWay, Ring } from "@effect-raft/dashboard/picture/Ring"
 import { colourOf, cross } from "@effect-raft/dashboard/picture/shapes"

@@ -1,6 +1,6 @@
 /**
- * The whole run: time goes to the right, each node has a lane, and a message is a line from lane to lane. A lane is thick
- * while its node leads.
+ * The whole run: time goes to the right, each node has a lane, and a message is a line from lane to lane. A
+ * lane is thick while its node leads.
  */
 import type { Flight, Moment, RecordedNode } from "../recording/Recording.ts"
 import { type Section, stepMillis } from "../recording/ScriptRecording.ts"
@@ -149,7 +149,9 @@ const Terms = (props: { readonly stretches: ReadonlyArray<Stretch>; readonly sca
   )
 }
 
-/** The messages of one kind are one path: with an element for each, a long run would take longer than a frame. */
+/**
+ * The messages of one kind are one path: with an element for each, a long run would take longer than a frame.
+ */
 const Trips = (props: {
   readonly flights: ReadonlyArray<Flight>
   readonly scale: Scale

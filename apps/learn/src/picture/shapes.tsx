@@ -2,7 +2,10 @@
 import type { Entry, Flight } from "../recording/Recording.ts"
 import { colourOf, cross, tick } from "@effect-raft/dashboard/picture/shapes"
 
-/** A command, or a dot for an entry that begins a term. An entry that was there before the story shows its term. */
+/**
+ * A command, or a dot for an entry that begins a term. An entry that was there before the story shows its
+ * term.
+ */
 const labelOf = ({ kind, term, text }: Entry): string => {
   if (kind === "Command") return text.includes("@") ? `${term}` : text.slice(0, 2)
   return kind === "Configuration" ? "M" : "·"

@@ -1,9 +1,10 @@
 /**
- * What happened in a run of a cluster, as immutable data: how each node looked from when to when, and when each message
- * was sent and arrived. A picture of any moment can be drawn from it, without running anything again.
+ * What happened in a run of a cluster, as immutable data: how each node looked from when to when, and when
+ * each message was sent and arrived. A picture of any moment can be drawn from it, without running anything
+ * again.
  *
- * `ScriptRecording` records a script, `SimulatedRun` a simulation. In the recording of a script each step takes
- * `stepMillis`.
+ * `ScriptRecording` records a script, `SimulatedRun` a simulation. In the recording of a script each step
+ * takes `stepMillis`.
  */
 import type { RoleState } from "@effect-raft/core/internal/raft/consensus/NodeState"
 import type { EntryKind } from "@effect-raft/core/internal/raft/model/LogEntry"
@@ -64,7 +65,10 @@ export interface Flight {
   /** The entries in the message. */
   readonly entries: ReadonlyArray<Entry>
   readonly sentMillis: number
-  /** When the message arrives unless something prevents it. `undefined` if it is lost at once, and in a script. */
+  /**
+   * When the message arrives unless something prevents it. `undefined` if it is lost at once, and in a
+   * script.
+   */
   readonly dueMillis: number | undefined
   /** `undefined` while the message is in transit. */
   readonly endMillis: number | undefined
@@ -77,7 +81,10 @@ export interface Partition {
   readonly apart: ReadonlyArray<NodeId>
 }
 
-/** Enough for every picture of a log. With all entries, the recording of a long run would grow with its square. */
+/**
+ * Enough for every picture of a log. With all entries, the recording of a long run would grow with its
+ * square.
+ */
 export const maxRecordedEntries = 50
 
 /** Everything that is visible at one time. */

@@ -24,7 +24,10 @@ export interface Section {
 /** A script has an order but no time. In its recording each step takes this long. */
 export const stepMillis = 100
 
-/** The moment that a section's text describes: its last event has happened, and the messages that it sent are in transit. */
+/**
+ * The moment that a section's text describes: its last event has happened, and the messages that it sent are
+ * in transit.
+ */
 export const restOf = ({ toMillis }: Section): number => toMillis - stepMillis / 2
 
 /** Plays a script to its end. */

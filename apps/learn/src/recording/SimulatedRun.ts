@@ -1,10 +1,12 @@
 /**
  * A simulated cluster that a person can act on while its time passes, and its recording.
  *
- * A {@link Run} is plain data: a seed, settings and what was done when. The same data gives the same run in Node and in
- * a browser, so a link can carry it. Acts that are new and acts that are repeated take the same way.
+ * A {@link Run} is plain data: a seed, settings and what was done when. The same data gives the same run in
+ * Node and in a browser, so a link can carry it. Acts that are new and acts that are repeated take the same
+ * way.
  *
- * To change a run from any moment, start it again, let it run until then, and act: this replaces the later acts.
+ * To change a run from any moment, start it again, let it run until then, and act: this replaces the later
+ * acts.
  */
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -84,7 +86,10 @@ export class SimulatedRun {
   private readonly acts: Array<Run["acts"][number]>
   /** The number of acts that have happened. */
   private done = 0
-  /** Set as soon as the program starts: a queue wakes its readers through the scheduler of the fiber that made it. */
+  /**
+   * Set as soon as the program starts: a queue wakes its readers through the scheduler of the fiber that made
+   * it.
+   */
   private queue!: Queue.Queue<Act>
   private readonly recorder: Recorder<string>
   private readonly execution: VirtualRuntime.Execution<never, unknown>

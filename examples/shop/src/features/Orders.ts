@@ -1,4 +1,7 @@
-/** A checkout starts the job `Pay`. That settles the order, or fails, which cancels the order and frees its seat. */
+/**
+ * A checkout starts the job `Pay`. That settles the order, or fails, which cancels the order and frees its
+ * seat.
+ */
 import * as Contract from "@effect-raft/core/Contract"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as Schema from "effect/Schema"

@@ -1,6 +1,6 @@
 /**
- * What a listing of an archive says: its histories, the ranges that can be restored, and the objects that a restore needs.
- * Timestamps never decrease along a log, so the order by index is also that by time.
+ * What a listing of an archive says: its histories, the ranges that can be restored, and the objects that a
+ * restore needs. Timestamps never decrease along a log, so the order by index is also that by time.
  */
 import * as Keys from "./Keys.ts"
 

@@ -1,9 +1,10 @@
 /**
  * Finds objects of one history that come from different logs.
  *
- * A cluster that starts on copied or rolled-back disks keeps its id, and so its history, but gives the same indexes to other
- * entries. Joining the two logs would produce a state that never existed. Overlapping segments alone are no fork: a change of
- * leader or a repeated upload leaves them too, with the same entries.
+ * A cluster that starts on copied or rolled-back disks keeps its id, and so its history, but gives the same
+ * indexes to other entries. Joining the two logs would produce a state that never existed. Overlapping
+ * segments alone are no fork: a change of leader or a repeated upload leaves them too, with the same
+ * entries.
  */
 import * as Effect from "effect/Effect"
 import type { BackupObject, History, SegmentObject } from "./Catalog.ts"
@@ -76,7 +77,10 @@ export const find = (
 const firstIndexOf = (object: ArchivedObject): number =>
   "firstIndex" in object ? object.firstIndex : object.lastIndex
 
-/** The history without `other`, the segments that are chained to it, and the later backups that no remaining segment confirms. */
+/**
+ * The history without `other`, the segments that are chained to it, and the later backups that no remaining
+ * segment confirms.
+ */
 const selectBranch = Effect.fnUntraced(function* (history: History, [own, other]: Fork, read: ReadSegment) {
   const otherHashes = new Set([other.lastHash])
   const segments: Array<SegmentObject> = []

@@ -1,13 +1,15 @@
 /**
- * The names of an archive's objects. They carry indexes and times, so that a listing alone tells what can be restored:
+ * The names of an archive's objects. They carry indexes and times, so that a listing alone tells what can be
+ * restored:
  *
- * * `HISTORY/backups/INDEX-TIME-HASH.backup`
- * * `HISTORY/segments/FIRST-LAST-FIRST_TIME-LAST_TIME-PREVIOUS_HASH-LAST_HASH_AHEAD.segment`
- * * `HISTORY/nodes/node-NODE.marker`
- * * `HISTORY/continued.marker`
+ * - `HISTORY/backups/INDEX-TIME-HASH.backup`
+ * - `HISTORY/segments/FIRST-LAST-FIRST_TIME-LAST_TIME-PREVIOUS_HASH-LAST_HASH_AHEAD.segment`
+ * - `HISTORY/nodes/node-NODE.marker`
+ * - `HISTORY/continued.marker`
  *
- * Times are the timestamps of those entries, in whole milliseconds since the epoch. Numbers are padded, so keys sort by index.
- * The hashes chain the objects: each has that of its last entry, and a segment also that of the entry before its first.
+ * Times are the timestamps of those entries, in whole milliseconds since the epoch. Numbers are padded, so
+ * keys sort by index. The hashes chain the objects: each has that of its last entry, and a segment also that
+ * of the entry before its first.
  */
 
 /** An ordinary backup of the state after the entry at `lastIndex`. */
@@ -24,7 +26,10 @@ export interface SegmentName extends BackupName {
   readonly firstIndex: number
   readonly firstMillis: number
   readonly previousHash: string
-  /** How far the log's time was ahead of the clock at the upload: negative if it was behind, and 0 if they were close. */
+  /**
+   * How far the log's time was ahead of the clock at the upload: negative if it was behind, and 0 if they
+   * were close.
+   */
   readonly aheadMillis: number
 }
 
@@ -36,7 +41,9 @@ export const toHistory = (cluster: {
 
 type Group = Omit<Parameters<typeof toHistory>[0], "clusterId">
 
-/** How the histories of all clusters with this name and group begin, and also those of the group `GROUP_x`. */
+/**
+ * How the histories of all clusters with this name and group begin, and also those of the group `GROUP_x`.
+ */
 export const toHistoryPrefix = (group: Group): string => toHistory({ ...group, clusterId: "" })
 
 /** Whether a key with that prefix is in a history of this very group. */
@@ -95,7 +102,7 @@ export const toMarkerKey = (history: string, nodeId: string): string =>
 export const withoutBranch = (history: string): string => history.replace(/~\d+$/, "")
 
 /**
- * Records that the setting `restore` has continued a history. It contains the index at which the history ended then, in decimal
- * digits. The retention never deletes it.
+ * Records that the setting `restore` has continued a history. It contains the index at which the history
+ * ended then, in decimal digits. The retention never deletes it.
  */
 export const toContinuedKey = (history: string): string => `${withoutBranch(history)}/continued.marker`

@@ -1,12 +1,12 @@
 /**
  * The format of a segment. Numbers are little-endian:
  *
- * | bytes | contents |
- * | --- | --- |
- * | 8 | "raft-seg" |
- * | 4 | format version |
- * | 32 | SHA-256 of the rest |
- * | … | deflated: the header's length (4), the header in JSON, and the entries as in the log |
+ * | bytes | contents                                                                             |
+ * | ----- | ------------------------------------------------------------------------------------ |
+ * | 8     | "raft-seg"                                                                           |
+ * | 4     | format version                                                                       |
+ * | 32    | SHA-256 of the rest                                                                  |
+ * | …     | deflated: the header's length (4), the header in JSON, and the entries as in the log |
  */
 import { decodeBlock, type EntryBlock, lastIndex, LogIndex, MalformedBlock } from "@effect-raft/core/LogEntry"
 import { LogEntry } from "@effect-raft/core/unstable"
@@ -22,9 +22,15 @@ const Header = Schema.Struct({
   /** These two are also in the name (see `Keys`). */
   previousHash: Schema.String,
   aheadMillis: Schema.Int,
-  /** The leader's state machines. An entry has only a hash of the name, and a backup lacks a machine that has had no entry. */
+  /**
+   * The leader's state machines. An entry has only a hash of the name, and a backup lacks a machine that has
+   * had no entry.
+   */
   machines: Schema.Array(Schema.Struct({ name: Schema.String, kind: Schema.Literals(["Memory", "Disk"]) })),
-  /** What a majority has confirmed since the previous segment. The entries of these digests may be in earlier segments. */
+  /**
+   * What a majority has confirmed since the previous segment. The entries of these digests may be in earlier
+   * segments.
+   */
   digests: Schema.Array(
     Schema.Struct({
       index: Schema.Natural,

@@ -1,4 +1,7 @@
-/** Two clusters with the same seed and clock have the same id and log, like a cluster and its clone, until their writes differ. */
+/**
+ * Two clusters with the same seed and clock have the same id and log, like a cluster and its clone, until
+ * their writes differ.
+ */
 import { Backup } from "@effect-raft/core"
 import { makeReplicas } from "@effect-raft/core/unstable"
 import { RaftTest } from "@effect-raft/testing"

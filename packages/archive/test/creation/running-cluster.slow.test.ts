@@ -1,4 +1,7 @@
-/** A drill with production's settings, while production still runs. On virtual time, so the restore only writes its marker. */
+/**
+ * A drill with production's settings, while production still runs. On virtual time, so the restore only
+ * writes its marker.
+ */
 import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import { RaftTest } from "@effect-raft/testing"
 import { expect, it } from "@effect/vitest"

@@ -1,4 +1,6 @@
-/** The running release can always export the latest state, because each change of the machines gets a backup. */
+/**
+ * The running release can always export the latest state, because each change of the machines gets a backup.
+ */
 import { StateMachine } from "@effect-raft/core"
 import { SqlMachine } from "@effect-raft/sqlite"
 import { RaftTest } from "@effect-raft/testing"

@@ -1,4 +1,7 @@
-/** Answers that have status 200, but are not a complete listing. tests/interop has the tests with a real server. */
+/**
+ * Answers that have status 200, but are not a complete listing. tests/interop has the tests with a real
+ * server.
+ */
 import { once } from "node:events"
 import { createServer } from "node:http"
 import type { AddressInfo } from "node:net"

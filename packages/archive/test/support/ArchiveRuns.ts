@@ -1,8 +1,9 @@
 /**
  * Simulated clusters whose archive fails, hangs, is slow and loses replies.
  *
- * After every single change of the store, so also in the middle of the retention, each range that `list` shows is exported at
- * its ends, at a random index and at a random time, and compared with the state that the cluster had.
+ * After every single change of the store, so also in the middle of the retention, each range that `list`
+ * shows is exported at its ends, at a random index and at a random time, and compared with the state that the
+ * cluster had.
  */
 import { Backup } from "@effect-raft/core"
 import { LogIndex, makeReplicas } from "@effect-raft/core/unstable"

@@ -24,7 +24,10 @@ export interface Api {
   ) => Effect.Effect<{ readonly swapped: boolean }, Failure>
 }
 
-/** How long a call may take. While a node is paused, its clients begin new calls, which it must not answer from its old state. */
+/**
+ * How long a call may take. While a node is paused, its clients begin new calls, which it must not answer
+ * from its old state.
+ */
 const timeoutMillis = 1_000
 
 /** Runs `f` with a new client of one node. */

@@ -1,5 +1,6 @@
 /**
- * The shortest proof that a history is not linearizable: a few of its operations that already have no valid order.
+ * The shortest proof that a history is not linearizable: a few of its operations that already have no valid
+ * order.
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 
@@ -10,8 +11,8 @@ const maxChecks = 1_000
 const maxSteps = 200_000
 
 /**
- * Removes operations while the rest still has no valid order. `operations` are those of one key, write each value once, and delete
- * nothing.
+ * Removes operations while the rest still has no valid order. `operations` are those of one key, write each
+ * value once, and delete nothing.
  */
 export const shortest = (operations: Operations): Operations => {
   const writers = new Map(
@@ -40,8 +41,8 @@ const hasNoOrder = (operations: Operations): boolean =>
   Linearizability.check(Linearizability.KvModel, operations, { maxSteps })._tag === "NotLinearizable"
 
 /**
- * Adds the writes whose values are read, so that what is left out can be left out of a valid order too. A comparison that failed may
- * depend on any write.
+ * Adds the writes whose values are read, so that what is left out can be left out of a valid order too. A
+ * comparison that failed may depend on any write.
  */
 const withWriters = (
   chosen: Operations,

@@ -1,5 +1,6 @@
 /**
- * The faults of `effect-raft chaos`. Each one hits at most a minority of the nodes, and ends before the next one begins.
+ * The faults of `effect-raft chaos`. Each one hits at most a minority of the nodes, and ends before the next
+ * one begins.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { MembershipChange } from "@effect-raft/core/Membership"
@@ -30,7 +31,10 @@ export interface Fault {
 const lasting = Effect.flatMap(Random.nextIntBetween(500, 3_000), Effect.sleep)
 const pause = Effect.flatMap(Random.nextIntBetween(300, 1_000), Effect.sleep)
 
-/** Causes these faults in random order, each as often as the others, until the time is over. There is at least one. */
+/**
+ * Causes these faults in random order, each as often as the others, until the time is over. There is at least
+ * one.
+ */
 export const cause = Effect.fnUntraced(function* (options: {
   readonly members: Members
   readonly log: Log

@@ -1,5 +1,6 @@
 /**
- * Writes and reads backup files. A backup is written to a `.part` file, checked and fsynced, and then renamed.
+ * Writes and reads backup files. A backup is written to a `.part` file, checked and fsynced, and then
+ * renamed.
  */
 import * as NodeCrypto from "node:crypto"
 import * as Backup from "@effect-raft/core/Backup"
@@ -65,8 +66,8 @@ export const refuseOverwriting = Effect.fnUntraced(
 )
 
 /**
- * Writes the bytes to the new file `file` if they are a complete backup. Otherwise no file is left. `totalBytes` is an estimate
- * for the progress, if the header has none.
+ * Writes the bytes to the new file `file` if they are a complete backup. Otherwise no file is left.
+ * `totalBytes` is an estimate for the progress, if the header has none.
  */
 export const write = <R>(
   file: string,

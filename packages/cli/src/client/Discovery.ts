@@ -1,6 +1,7 @@
 /**
- * Connects the native client to nodes that are given by their HTTP URLs. Before each connection it asks the node's `/status`
- * for the cluster's name and the address for clients, which can change when the node restarts.
+ * Connects the native client to nodes that are given by their HTTP URLs. Before each connection it asks the
+ * node's `/status` for the cluster's name and the address for clients, which can change when the node
+ * restarts.
  */
 import { ClusterId, ClusterName } from "@effect-raft/core/Identity"
 import { ConnectFailed, type RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
@@ -15,8 +16,8 @@ const hint =
   "or start the node with --clients and --clients-at"
 
 /**
- * A transport whose endpoints are the `url`s of these nodes. Other addresses come from redirects, and go to `tcp` directly.
- * The request for the status and the connection may take `timeoutMillis` each.
+ * A transport whose endpoints are the `url`s of these nodes. Other addresses come from redirects, and go to
+ * `tcp` directly. The request for the status and the connection may take `timeoutMillis` each.
  */
 export const makeTransport = (
   nodes: ReadonlyArray<Admin.Node>,

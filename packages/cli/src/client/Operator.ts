@@ -14,7 +14,9 @@ import * as Progress from "../output/Progress.ts"
 import type * as TlsFlags from "../flags/TlsFlags.ts"
 import * as UserFlag from "../flags/UserFlag.ts"
 
-/** The nodes to ask, and the time limit for all attempts. All nodes that answer must belong to one cluster. */
+/**
+ * The nodes to ask, and the time limit for all attempts. All nodes that answer must belong to one cluster.
+ */
 export interface Nodes {
   readonly endpoints: ReadonlyArray<string>
   /** The cluster that the nodes must belong to. */
@@ -28,7 +30,10 @@ export interface Nodes {
 /** The default timeout for a node's status. */
 export const statusMillis = 1_000
 
-/** Calls the admin API. `lookAt` is the command that shows whether a request with a lost answer has taken effect. */
+/**
+ * Calls the admin API. `lookAt` is the command that shows whether a request with a lost answer has taken
+ * effect.
+ */
 export const use = <A, R>(
   { clusterId, endpoints, timeoutMillis, tls, user }: Nodes,
   f: (admin: Admin.Admin) => Effect.Effect<A, Admin.AdminError | ExitCode.CommandFailed, R>,

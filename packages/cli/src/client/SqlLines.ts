@@ -2,7 +2,10 @@
 import * as Effect from "effect/Effect"
 import { CommandFailed, failed, outcomeUnknown, unavailable } from "../ExitCode.ts"
 
-/** A batch fits into a request of the admin API, and keeps the leader's event loop for some tens of milliseconds. */
+/**
+ * A batch fits into a request of the admin API, and keeps the leader's event loop for some tens of
+ * milliseconds.
+ */
 const [maxBatchLines, maxBatchBytes] = [250, 60 * 1024]
 
 interface Line {
@@ -47,7 +50,10 @@ export const write = Effect.fnUntraced(function* (
     })
   }
 
-  /** A refused batch is sent again in halves. That finds the line that fails, and helps a batch that exceeds a command's limits. */
+  /**
+   * A refused batch is sent again in halves. That finds the line that fails, and helps a batch that exceeds a
+   * command's limits.
+   */
   const writeBatch = (batch: ReadonlyArray<Line>): Effect.Effect<void, CommandFailed> =>
     Effect.matchEffect(send(batch.map(({ statement }) => statement)), {
       onSuccess: (rows) => Effect.sync(() => void (changedRows += rows)),

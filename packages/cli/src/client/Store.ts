@@ -26,8 +26,9 @@ export const use = <A>(
 ): Effect.Effect<A, ExitCode.CommandFailed> => run(nodes, Kv.use(f))
 
 /**
- * Runs an effect with the store at these nodes, unless they belong to several clusters. After the first node has named its
- * cluster, the others have `graceMillis` to do so. The default is short, so that a silent node does not slow every command.
+ * Runs an effect with the store at these nodes, unless they belong to several clusters. After the first node
+ * has named its cluster, the others have `graceMillis` to do so. The default is short, so that a silent node
+ * does not slow every command.
  */
 export const run = <A, R>(
   nodes: Nodes,
@@ -92,8 +93,9 @@ const layer = (nodes: ReadonlyArray<Admin.Node>, { clusterId, tls, user }: Nodes
   )
 
 /**
- * Asks all nodes at once for their cluster, unless one is configured: they must agree. Those that have answered come first in
- * `ordered`, so that a dead node does not delay the call. Why a node does not answer is left to that call.
+ * Asks all nodes at once for their cluster, unless one is configured: they must agree. Those that have
+ * answered come first in `ordered`, so that a dead node does not delay the call. Why a node does not answer
+ * is left to that call.
  */
 const survey = Effect.fnUntraced(function* (
   nodes: ReadonlyArray<Admin.Node>,
@@ -119,7 +121,10 @@ const survey = Effect.fnUntraced(function* (
   }
 })
 
-/** Without the flags for TLS, commands trust only public authorities, and have no certificate for the native protocol. */
+/**
+ * Without the flags for TLS, commands trust only public authorities, and have no certificate for the native
+ * protocol.
+ */
 const withTlsHint = (error: ExitCode.CommandFailed, { endpoints, tls }: Nodes): ExitCode.CommandFailed =>
   error.exitCode === ExitCode.unavailable &&
   endpoints.some((url) => url.startsWith("https:")) &&

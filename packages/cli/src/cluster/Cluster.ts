@@ -1,6 +1,6 @@
 /**
- * The nodes of a local cluster. Each can be started, killed, restarted and watched. Closing the Scope stops all of them at the
- * same time.
+ * The nodes of a local cluster. Each can be started, killed, restarted and watched. Closing the Scope stops
+ * all of them at the same time.
  */
 import * as Effect from "effect/Effect"
 import type * as FileSystem from "effect/FileSystem"
@@ -25,7 +25,10 @@ export interface Member {
   readonly life: SubscriptionRef.SubscriptionRef<Life>
   /** Starts the process, unless it is starting or running, and returns at once. */
   readonly start: Effect.Effect<void>
-  /** Ends when the node is ready; fails with the last line of its log if it ends before, and after three minutes. */
+  /**
+   * Ends when the node is ready; fails with the last line of its log if it ends before, and after three
+   * minutes.
+   */
   readonly ready: Effect.Effect<void, CommandFailed>
   /** Ends when the process has exited. */
   readonly ended: Effect.Effect<NodeProcess.Ending>
@@ -75,8 +78,8 @@ export const make = Effect.fnUntraced(function* (
 })
 
 /**
- * With `NODE_USE_ENV_PROXY`, `fetch` would send the requests for these nodes to a proxy, which cannot reach them. It prefers this
- * variable to `NO_PROXY`, and reads it again when it has changed.
+ * With `NODE_USE_ENV_PROXY`, `fetch` would send the requests for these nodes to a proxy, which cannot reach
+ * them. It prefers this variable to `NO_PROXY`, and reads it again when it has changed.
  */
 const avoidProxy = (): void => {
   const { no_proxy, NO_PROXY } = process.env

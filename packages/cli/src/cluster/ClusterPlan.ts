@@ -1,8 +1,8 @@
 /**
  * The nodes of a local cluster with their ports and directories.
  *
- * The plan is stored in the cluster's directory as `cluster.json`, so that a later start has the same nodes and ports. A flag
- * that contradicts it is an error.
+ * The plan is stored in the cluster's directory as `cluster.json`, so that a later start has the same nodes
+ * and ports. A flag that contradicts it is an error.
  */
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Cause from "effect/Cause"
@@ -39,7 +39,10 @@ export interface ClusterPlan {
   readonly nodes: ReadonlyArray<NodePlan>
 }
 
-/** HTTP ports start 100 above the ports for other nodes, those for native clients 200, and those of the etcd API 300. */
+/**
+ * HTTP ports start 100 above the ports for other nodes, those for native clients 200, and those of the etcd
+ * API 300.
+ */
 export const maxNodes = 9
 
 /** The highest base port that leaves room for all ports. */

@@ -1,10 +1,12 @@
 /**
  * The process of a node: `effect-raft serve`, or the program of `up --program`.
  *
- * Its standard input is a pipe from this process, and the node stops when the pipe is closed. So no node continues when this
- * process has exited, even after a SIGKILL. A paused node could not notice that, so a guard continues it then.
+ * Its standard input is a pipe from this process, and the node stops when the pipe is closed. So no node
+ * continues when this process has exited, even after a SIGKILL. A paused node could not notice that, so a
+ * guard continues it then.
  *
- * Windows has no signals, and can only terminate a process. There, closing the pipe takes the place of SIGTERM.
+ * Windows has no signals, and can only terminate a process. There, closing the pipe takes the place of
+ * SIGTERM.
  */
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import type * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -144,8 +146,8 @@ const startServe = Effect.fnUntraced(function* (
 })
 
 /**
- * A module that is loaded before a program, and makes the end of its standard input act as SIGTERM. It leaves alone the
- * threads and forks of the program, which inherit the flag that loads it.
+ * A module that is loaded before a program, and makes the end of its standard input act as SIGTERM. It leaves
+ * alone the threads and forks of the program, which inherit the flag that loads it.
  */
 const stopWithInput = `data:text/javascript,${encodeURIComponent(`
 import { isMainThread } from "node:worker_threads"
@@ -281,8 +283,9 @@ export const describe = ({ by, lastOutput }: Ending): string => {
 }
 
 /**
- * The variables that a node's process gets in addition to `given`. With one heap for all threads a node starts faster, and with a
- * smaller young generation a busy one takes less memory (docs/decisions/start-and-memory.md). Settings in `given` have priority.
+ * The variables that a node's process gets in addition to `given`. With one heap for all threads a node
+ * starts faster, and with a smaller young generation a busy one takes less memory
+ * (docs/decisions/start-and-memory.md). Settings in `given` have priority.
  */
 export const environmentWith = (given: Readonly<Record<string, string | undefined>>) => ({
   MALLOC_ARENA_MAX: given["MALLOC_ARENA_MAX"] ?? "1",

@@ -36,8 +36,9 @@ export const taken = (ports: ReadonlyArray<number>): Effect.Effect<ReadonlyArray
   Effect.filter(ports, (port) => Effect.map(isFree(port), (free) => !free), { concurrency: 8 })
 
 /**
- * An advisory lock on a TCP port, until the Scope closes; `false` if someone else holds it. The lock is the UDP port of the
- * same number: it does not keep a server from listening, and the system releases it when this process is killed.
+ * An advisory lock on a TCP port, until the Scope closes; `false` if someone else holds it. The lock is the
+ * UDP port of the same number: it does not keep a server from listening, and the system releases it when this
+ * process is killed.
  */
 const tryLock = Effect.fnUntraced(function* (port: number) {
   const socket = yield* Effect.acquireRelease(
@@ -54,11 +55,12 @@ const tryLock = Effect.fnUntraced(function* (port: number) {
 })
 
 /**
- * Returns a random base port for which all `portsOf(base)` are free. It is below the range of outgoing connections, so that
- * a restarted node finds its port free, and above the ports that browsers do not connect to.
+ * Returns a random base port for which all `portsOf(base)` are free. It is below the range of outgoing
+ * connections, so that a restarted node finds its port free, and above the ports that browsers do not connect
+ * to.
  *
- * Until the Scope closes, no other caller in any process gets one of these ports. Checking that they are free would not be
- * enough, because the port of a node is free while that node starts, and after it was killed.
+ * Until the Scope closes, no other caller in any process gets one of these ports. Checking that they are free
+ * would not be enough, because the port of a node is free while that node starts, and after it was killed.
  */
 export const reserve = Effect.fnUntraced(function* (portsOf: (base: number) => ReadonlyArray<number>) {
   for (let attempt = 0; attempt < 50; attempt++) {

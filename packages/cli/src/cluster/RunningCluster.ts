@@ -1,5 +1,6 @@
 /**
- * Runs a local cluster, shows the state of each node, and restarts nodes that have ended if `--restart` is given.
+ * Runs a local cluster, shows the state of each node, and restarts nodes that have ended if `--restart` is
+ * given.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Console from "effect/Console"

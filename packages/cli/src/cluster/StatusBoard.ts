@@ -1,5 +1,6 @@
 /**
- * The status of the nodes of `up`: as a board that changes in place on a terminal, and otherwise as a line for each change.
+ * The status of the nodes of `up`: as a board that changes in place on a terminal, and otherwise as a line
+ * for each change.
  */
 import type * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
@@ -26,7 +27,8 @@ export interface NodeView {
 export const refreshMillis = 250
 
 /**
- * Reads the status of each node again and again, until the Scope closes. A node that does not answer delays no other one. `members` may grow.
+ * Reads the status of each node again and again, until the Scope closes. A node that does not answer delays
+ * no other one. `members` may grow.
  */
 export const observe = Effect.fnUntraced(function* (members: ReadonlyArray<Member>) {
   const views = new Map<Member, NodeView>()
@@ -68,8 +70,8 @@ export const boardOf = (views: ReadonlyArray<NodeView>, colours: Colours.Colours
 ]
 
 /**
- * A voter that lacks more entries takes part in no majority before it has copied them. Nodes are not asked at the same moment, so under load each of them
- * seems to be a little behind.
+ * A voter that lacks more entries takes part in no majority before it has copied them. Nodes are not asked at
+ * the same moment, so under load each of them seems to be a little behind.
  */
 const toleratedEntries = 10_000
 
@@ -118,7 +120,9 @@ const rowOf = ({ life, plan, status }: NodeView, colours: Colours.Colours): Read
 
 // --- a line for each change ------------------------------------------------------------------------------
 
-/** The node's line. It has no numbers that change all the time, so it changes only if there is something new. */
+/**
+ * The node's line. It has no numbers that change all the time, so it changes only if there is something new.
+ */
 export const newsOf = ({ plan, life, status }: NodeView): string =>
   `${plan.id}  ${plan.url}  ${describe(life, status)}`
 

@@ -1,5 +1,6 @@
 /**
- * `effect-raft init`: writes a new application, a copy of `examples/shop` with the Helm chart of `deploy/kubernetes`.
+ * `effect-raft init`: writes a new application, a copy of `examples/shop` with the Helm chart of
+ * `deploy/kubernetes`.
  */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -46,8 +47,8 @@ const readManifest = (file: string) =>
 const toArchive = (name: string) => `${name.replace("@", "").replace("/", "-")}-${manifest.version}.tgz`
 
 /**
- * The repository's `packed`, or the directory of the archive from which npm or npx has installed this command.
- * `undefined` if the command comes from a registry.
+ * The repository's `packed`, or the directory of the archive from which npm or npx has installed this
+ * command. `undefined` if the command comes from a registry.
  */
 const findPackages = isBundle
   ? readManifest(beside("../../../package.json")).pipe(
@@ -60,7 +61,10 @@ const findPackages = isBundle
     )
   : Effect.succeed(beside("../../../../packed"))
 
-/** The version of the user's Node, if it has the SQLite that the template needs. pnpm and npx may run this command with another one. */
+/**
+ * The version of the user's Node, if it has the SQLite that the template needs. pnpm and npx may run this
+ * command with another one.
+ */
 const findSuitableNode = Effect.gen(function* () {
   const PATH = (process.env["PATH"] ?? "")
     .split(NodePath.delimiter)
@@ -75,7 +79,10 @@ const findSuitableNode = Effect.gen(function* () {
   return isSuitable ? version : undefined
 }).pipe(Effect.orElseSucceed(() => undefined))
 
-/** pnpm reads neither `allowScripts` nor, for the dependencies of a dependency, the archives that the project names. */
+/**
+ * pnpm reads neither `allowScripts` nor, for the dependencies of a dependency, the archives that the project
+ * names.
+ */
 const formatPnpmSettings = (vendored: ReadonlyArray<string>, needsNode: boolean) =>
   [
     "# Only pnpm reads this file.",
@@ -84,7 +91,10 @@ const formatPnpmSettings = (vendored: ReadonlyArray<string>, needsNode: boolean)
     ...vendored.map((name) => `  "${name}": file:vendor/${toArchive(name)}`)
   ].join("\n")
 
-/** The contents of the new project, by path. Without a directory of `packages`, it gets them from the registry. */
+/**
+ * The contents of the new project, by path. Without a directory of `packages`, it gets them from the
+ * registry.
+ */
 const readFiles = Effect.fnUntraced(function* (packages: string | undefined, userNode: string | undefined) {
   const needsNode = userNode === undefined
   const fs = yield* FileSystem.FileSystem

@@ -84,7 +84,10 @@ const ofDirectory = Effect.fnUntraced(function* (path: string, json: boolean) {
   }
 })
 
-/** The storage does not validate what state machines add to the metadata. If that is invalid, the node refuses to start. */
+/**
+ * The storage does not validate what state machines add to the metadata. If that is invalid, the node refuses
+ * to start.
+ */
 const machinesOf = (meta: unknown) => (Schema.is(BackupHeader.fields.snapshot)(meta) ? meta : {})
 
 /** The report as text. */

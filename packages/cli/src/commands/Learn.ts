@@ -21,7 +21,10 @@ import { fail, untilStopped } from "../ExitCode.ts"
 import * as Flags from "../flags/Flags.ts"
 import * as Ports from "../cluster/Ports.ts"
 
-/** The directory of the page. It is part of a bundle; from the sources it is built each time, which takes a second. */
+/**
+ * The directory of the page. It is part of a bundle; from the sources it is built each time, which takes a
+ * second.
+ */
 const site = Effect.gen(function* () {
   if (!import.meta.filename.endsWith(".ts")) return NodePath.join(import.meta.dirname, "site")
   const root = NodePath.resolve(import.meta.dirname, "../../../..")

@@ -1,4 +1,7 @@
-/** `effect-raft machine`: removes a state machine from a running cluster, or lets its failed migration run again. */
+/**
+ * `effect-raft machine`: removes a state machine from a running cluster, or lets its failed migration run
+ * again.
+ */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Argument from "effect/cli/Argument"

@@ -39,7 +39,9 @@ const lookAt = "effect-raft member list"
 const change = (nodes: Nodes, asked: MembershipChange, retryOn: ReadonlyArray<string> = []) =>
   Operator.use(nodes, (admin) => admin.changeMembership(asked, { retryOn }), lookAt)
 
-/** Adds the nodes as learners, and runs `next`. Once one is added, no exit code says that nothing has changed. */
+/**
+ * Adds the nodes as learners, and runs `next`. Once one is added, no exit code says that nothing has changed.
+ */
 const withLearners = <A>(
   nodes: Nodes,
   [place, ...others]: ReadonlyArray<Place>,
@@ -58,7 +60,10 @@ const withLearners = <A>(
   )
 }
 
-/** Adds a node as a learner, unless it is a member already, with the directory that it has now. Returns whether it did. */
+/**
+ * Adds a node as a learner, unless it is a member already, with the directory that it has now. Returns
+ * whether it did.
+ */
 const addLearner = Effect.fnUntraced(function* (nodes: Nodes, place: Place, autoPromote: boolean) {
   const { members } = yield* Operator.leaderStatus(nodes)
   const member = members.find(({ id }) => id === place.nodeId)
@@ -99,7 +104,10 @@ const print = (members: ReadonlyArray<Admin.Member>, leader: string | null) =>
     ])
   )
 
-/** Prints the members of the answer. The leader may have removed itself, and the given nodes may not know the next one. */
+/**
+ * Prints the members of the answer. The leader may have removed itself, and the given nodes may not know the
+ * next one.
+ */
 const changeAndPrint = (nodes: Nodes, asked: MembershipChange) =>
   Effect.flatMap(change(nodes, asked), (members) => print(members, null))
 
@@ -158,7 +166,10 @@ const add = Command.make(
   Command.withShortDescription("Add a node to the cluster")
 )
 
-/** Whether a voter still has its directory shows only when it has connected, and it may have been started a moment ago. */
+/**
+ * Whether a voter still has its directory shows only when it has connected, and it may have been started a
+ * moment ago.
+ */
 const awaitVoter = Effect.fnUntraced(function* (nodes: Nodes, { address, nodeId }: Place) {
   const isUnheard = ({ members, peers }: Admin.Status) =>
     members.some(
@@ -273,7 +284,8 @@ const replace = Command.make(
     const voters = places.map(({ nodeId }) => nodeId)
     const leaving = yield* findLeaving(nodes, voters, named)
     yield* RemoveFlag.confirm(leaving, named)
-    // The members may change before the leader gets the request. It then refuses to remove any that were not shown.
+    // The members may change before the leader gets the request. It then refuses to remove any that were not
+    // shown.
     const mayRemove = leaving.map(({ id }) => Flags.nodeName(id))
     const replaced = change(nodes, { _tag: "ReplaceVoters", voters, mayRemove }, [
       "LearnerLags",

@@ -1,4 +1,6 @@
-/** `effect-raft recover`: continues with one surviving node after a majority of the voters was lost for good. */
+/**
+ * `effect-raft recover`: continues with one surviving node after a majority of the voters was lost for good.
+ */
 import * as Membership from "@effect-raft/core/Membership"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Console from "effect/Console"

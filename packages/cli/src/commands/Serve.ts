@@ -238,7 +238,8 @@ const loadGate = ({ http, listen }: Node.NodeOptions) =>
 
 const stdinEnded = Stdio.Stdio.use(({ stdin }) => Effect.ignore(Stream.runDrain(stdin)))
 
-// An HTTP request is a single call, which its client does not repeat through this node's session. `http` makes its address required.
+// An HTTP request is a single call, which its client does not repeat through this node's session. `http`
+// makes its address required.
 const defaults = { config: { maxCommandBytes }, exactlyOnce: false, http: {} }
 
 const toOverrides = (input: Input): NodeRaft.PartialOptions => ({
@@ -267,7 +268,10 @@ const toOverrides = (input: Input): NodeRaft.PartialOptions => ({
   }
 })
 
-/** The node checks its options itself. The checks here are for the flags, so that a message names what the user has typed. */
+/**
+ * The node checks its options itself. The checks here are for the flags, so that a message names what the
+ * user has typed.
+ */
 const readOptions = Effect.fnUntraced(
   function* (input: Input) {
     const hasVariable = (yield* Config.withDefault(Config.String("RAFT_OPTIONS"), "")) !== ""

@@ -157,7 +157,10 @@ const settingsOf = (input: {
   state: input.state
 })
 
-/** Repeats the failed run in this thread, to find the shortest schedule that still fails and to write the trace. */
+/**
+ * Repeats the failed run in this thread, to find the shortest schedule that still fails and to write the
+ * trace.
+ */
 const explain = (
   seed: number,
   settings: SimSettings.SimSettings,

@@ -1,4 +1,7 @@
-/** `effect-raft sql`: runs an operator's statement on a SQL machine, by calling its built-in methods through the admin API. */
+/**
+ * `effect-raft sql`: runs an operator's statement on a SQL machine, by calling its built-in methods through
+ * the admin API.
+ */
 import type * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -40,7 +43,9 @@ const readStdin = Effect.fnUntraced(function* (maxBytes: number) {
   )
 })
 
-/** Rows come from an application's users, and must not forge lines or control the terminal. JSON stays valid. */
+/**
+ * Rows come from an application's users, and must not forge lines or control the terminal. JSON stays valid.
+ */
 const escape = (text: string): string =>
   text.replaceAll(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu, (found) =>
     found === "\n" ? "\\n" : `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`

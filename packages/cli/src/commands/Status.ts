@@ -154,7 +154,10 @@ const askMember = (timeoutMillis: number) => (member: Admin.Member) =>
         Effect.map((answer): Answer => ({ ...answer, member }))
       )
 
-/** A status has no keys and no errors of scheduled items, upgrades or migrations. The leader tells them to operators; others keep what they have. */
+/**
+ * A status has no keys and no errors of scheduled items, upgrades or migrations. The leader tells them to
+ * operators; others keep what they have.
+ */
 const addJobDetails = (timeoutMillis: number, user: UserFlag.Credentials | undefined) => (answer: Answer) => {
   const { endpoint, status } = answer
   const hasItem = status?.machines.some(

@@ -1,5 +1,6 @@
 /**
- * The dashboard of `effect-raft up` and `chaos`. It runs in the process that has started the nodes, so it can kill them.
+ * The dashboard of `effect-raft up` and `chaos`. It runs in the process that has started the nodes, so it can
+ * kill them.
  */
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
@@ -16,8 +17,8 @@ import * as LinkGate from "./LinkGate.ts"
 import * as SampleLoad from "./SampleLoad.ts"
 
 /**
- * Serves the dashboard of a cluster at the address in its plan, until the Scope closes. Without `faults`, it changes nothing: `chaos`
- * compares all results with the writes of its own clients.
+ * Serves the dashboard of a cluster at the address in its plan, until the Scope closes. Without `faults`, it
+ * changes nothing: `chaos` compares all results with the writes of its own clients.
  */
 export const start = Effect.fnUntraced(function* (cluster: Cluster, faults?: FaultActions.FaultActions) {
   const { dashboard: listen } = cluster.plan

@@ -1,7 +1,8 @@
 /**
  * Loses messages of a node on purpose, and counts those that pass.
  *
- * Only nodes that `effect-raft up` or `chaos` has started load this module. They read from standard input which messages to lose.
+ * Only nodes that `effect-raft up` or `chaos` has started load this module. They read from standard input
+ * which messages to lose.
  */
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"

@@ -1,5 +1,6 @@
 /**
- * The sample load of `effect-raft up`: a few clients that write counters, so that the dashboard has something to show.
+ * The sample load of `effect-raft up`: a few clients that write counters, so that the dashboard has something
+ * to show.
  */
 import { Kv } from "@effect-raft/kv/Kv"
 import * as Effect from "effect/Effect"
@@ -37,7 +38,8 @@ export const make = Effect.fnUntraced(function* (cluster: Cluster) {
       endpoints: cluster.members.map(({ plan }) => plan.url),
       user: authorization === undefined ? undefined : { authorization }
     }
-    // The page shows why the first write fails, for example for lack of a permission. It has the usual timeout, because it is not repeated.
+    // The page shows why the first write fails, for example for lack of a permission. It has the usual
+    // timeout, because it is not repeated.
     yield* Store.run(nodes, put(keys[0], 0))
     yield* Store.run(
       { ...nodes, timeoutMillis },

@@ -1,6 +1,6 @@
 /**
- * The flags of commands that ask a cluster: its endpoints, the time limit and the client's certificate. They are not in `Flags`, so that
- * the process of a node does not load the clients.
+ * The flags of commands that ask a cluster: its endpoints, the time limit and the client's certificate. They
+ * are not in `Flags`, so that the process of a node does not load the clients.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import { ClusterId } from "@effect-raft/core/Identity"
@@ -69,7 +69,10 @@ export const httpNodes = {
   user: UserFlag.flag
 }
 
-/** As {@link httpNodes}, for a state machine that has only the native protocol. `effect-raft up` runs none, so there is no default. */
+/**
+ * As {@link httpNodes}, for a state machine that has only the native protocol. `effect-raft up` runs none, so
+ * there is no default.
+ */
 export const nativeNodes = {
   ...Struct.omit(httpNodes, ["user"]),
   endpoints: givenEndpoints.pipe(

@@ -1,5 +1,6 @@
 /**
- * Flags that several commands use, with their parsing. Checks that need more than one flag are in the commands.
+ * Flags that several commands use, with their parsing. Checks that need more than one flag are in the
+ * commands.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"

@@ -1,4 +1,7 @@
-/** For commands that remove members as a side effect: the operator names those members, or confirms them at a terminal. */
+/**
+ * For commands that remove members as a side effect: the operator names those members, or confirms them at a
+ * terminal.
+ */
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"

@@ -1,6 +1,6 @@
 /**
- * `--tls-cert`, `--tls-key` and `--tls-ca`: the certificates of a node or of a client. Both ends of a connection show a
- * certificate, so each needs all three flags. Each flag falls back to a variable.
+ * `--tls-cert`, `--tls-key` and `--tls-ca`: the certificates of a node or of a client. Both ends of a
+ * connection show a certificate, so each needs all three flags. Each flag falls back to a variable.
  */
 import type { TlsFiles } from "@effect-raft/transport-tcp/Tls"
 import * as Config from "effect/Config"

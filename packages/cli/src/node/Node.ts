@@ -135,8 +135,8 @@ const loadArchive = ({ archive: url, archiveRetentionDays: days, restore }: Stor
 }
 
 /**
- * `serve --reset-root-password FILE`: sets the password as soon as the cluster has a leader. The node serves meanwhile,
- * because it may be needed for that. Whoever can start a node owns its data anyway.
+ * `serve --reset-root-password FILE`: sets the password as soon as the cluster has a leader. The node serves
+ * meanwhile, because it may be needed for that. Whoever can start a node owns its data anyway.
  */
 const resetRootPassword = (password: Redacted.Redacted) =>
   Auth.use(({ users }) => users.changePassword("root", password)).pipe(

@@ -1,8 +1,8 @@
 /**
  * Lets a node exit although its disk hangs.
  *
- * A file operation in the thread pool cannot be cancelled, and `process.exit` waits for the pool's threads. So only a signal can end
- * such a process. Nothing is lost: a write is acknowledged after its fsync.
+ * A file operation in the thread pool cannot be cancelled, and `process.exit` waits for the pool's threads.
+ * So only a signal can end such a process. Nothing is lost: a write is acknowledged after its fsync.
  */
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -31,7 +31,10 @@ const idleOrKill = Effect.interruptible(
   Effect.timeoutOrElse(untilFilesAreIdle, { duration: graceMillis, orElse: () => killProcess })
 )
 
-/** Runs a node, which calls `onStopping` before it closes its files. From then on, a hung file operation kills the process. */
+/**
+ * Runs a node, which calls `onStopping` before it closes its files. From then on, a hung file operation kills
+ * the process.
+ */
 export const guard = <A, E, R>(
   run: (onStopping: Effect.Effect<void>) => Effect.Effect<A, E, R>
 ): Effect.Effect<A, E, R> =>

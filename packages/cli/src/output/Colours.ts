@@ -1,6 +1,7 @@
 /**
- * The colours of text on a terminal. They have the meaning that they have on the pages: a colour is a term, and red is only for what
- * is down or lost. Where the output is no terminal, or NO_COLOR is set, there are none.
+ * The colours of text on a terminal. They have the meaning that they have on the pages: a colour is a term,
+ * and red is only for what is down or lost. Where the output is no terminal, or NO_COLOR is set, there are
+ * none.
  */
 import * as Effect from "effect/Effect"
 import { TerminalCapabilities } from "effect/cli/TerminalCapabilities"

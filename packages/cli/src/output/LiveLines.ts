@@ -12,7 +12,9 @@ export interface LiveLines {
   readonly show: (lines: ReadonlyArray<string>) => Effect.Effect<void>
   /** Leaves the lines as they are, and shows the cursor below them. */
   readonly leave: Effect.Effect<void>
-  /** Prints above the lines. What is printed in another way while there are lines would be mixed with them. */
+  /**
+   * Prints above the lines. What is printed in another way while there are lines would be mixed with them.
+   */
   readonly console: Console.Console
 }
 
@@ -34,8 +36,8 @@ export const make = (screen: Screen): Effect.Effect<LiveLines> =>
     let drawn: ReadonlyArray<string> = []
     let drawnColumns = 0
 
-    // One write, which erases nothing that it does not replace: nothing flickers. The same lines are not written again, because that would
-    // end a selection with the mouse.
+    // One write, which erases nothing that it does not replace: nothing flickers. The same lines are not
+    // written again, because that would end a selection with the mouse.
     const draw = (lines: ReadonlyArray<string>) => {
       const fitting = fit(lines, screen)
       if (screen.columns === drawnColumns && Equal.equals(fitting, drawn)) return
@@ -70,8 +72,8 @@ export const make = (screen: Screen): Effect.Effect<LiveLines> =>
   })
 
 /**
- * Runs an effect that can show lines on standard output, and prints above them; `undefined` if lines cannot be replaced there, because it is
- * no terminal.
+ * Runs an effect that can show lines on standard output, and prints above them; `undefined` if lines cannot
+ * be replaced there, because it is no terminal.
  */
 export const use = <A, E, R>(
   f: (lines: LiveLines | undefined) => Effect.Effect<A, E, R>

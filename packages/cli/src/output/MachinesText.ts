@@ -9,7 +9,10 @@ interface Node {
   readonly machines: ReadonlyArray<MachineStatus>
 }
 
-/** During a rollout the lists of the nodes differ. Each machine is shown as the first node that has it knows it. */
+/**
+ * During a rollout the lists of the nodes differ. Each machine is shown as the first node that has it knows
+ * it.
+ */
 export const formatRunning = (nodes: ReadonlyArray<Node>): string => {
   const all = nodes.flatMap(({ machines }) => machines)
   const machines = all.filter((machine) => all.find(({ name }) => name === machine.name) === machine)

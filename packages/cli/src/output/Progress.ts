@@ -1,4 +1,7 @@
-/** A line with the bytes, the rate and the time left of long work. It appears only on a terminal, and is erased at the end. */
+/**
+ * A line with the bytes, the rate and the time left of long work. It appears only on a terminal, and is
+ * erased at the end.
+ */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
@@ -23,7 +26,9 @@ const Report = Context.Reference<(step: Step) => Effect.Effect<void>>("effect-ra
 /** Sets what is shown. Outside {@link show} it does nothing. */
 export const report = (step: Step): Effect.Effect<void> => Report.use((set) => set(step))
 
-/** Reports the bytes that pass. `totalBytes` is asked each time, because it may be known only after the first. */
+/**
+ * Reports the bytes that pass. `totalBytes` is asked each time, because it may be known only after the first.
+ */
 export const count = <E, R>(
   bytes: Stream.Stream<Uint8Array, E, R>,
   label: string,

@@ -1,9 +1,9 @@
 /**
- * The simulator's workload for the key-value store, with a check that the results for each key, and for two keys that transactions write
- * together, are linearizable.
+ * The simulator's workload for the key-value store, with a check that the results for each key, and for two
+ * keys that transactions write together, are linearizable.
  *
- * Every value is written only once. So a revision identifies a value, and compare-and-set on a revision can be checked as
- * compare-and-set on the value.
+ * Every value is written only once. So a revision identifies a value, and compare-and-set on a revision can
+ * be checked as compare-and-set on the value.
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import type { Rng } from "@effect-raft/testing/Faults"
@@ -98,8 +98,9 @@ const outputOf = (request: Request, { isError, value }: RaftTest.Answer): Linear
 }
 
 /**
- * The likely order in which the operations took effect, which makes the check faster. A command is at its index. A read is
- * after the write that it saw, or where the key did not exist, and after all operations that returned before it began.
+ * The likely order in which the operations took effect, which makes the check faster. A command is at its
+ * index. A read is after the write that it saw, or where the key did not exist, and after all operations that
+ * returned before it began.
  */
 const orderOf = (
   history: ReadonlyArray<Call>,

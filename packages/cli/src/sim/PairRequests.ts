@@ -1,8 +1,8 @@
 /**
  * Requests for two keys at once: transactions, and reads of a range.
  *
- * Each write puts the same value to both keys, so they are one object for the checker. A request that sees only one of two writes returns a text
- * that no client wrote.
+ * Each write puts the same value to both keys, so they are one object for the checker. A request that sees
+ * only one of two writes returns a text that no client wrote.
  */
 import * as Txn from "@effect-raft/kv/Txn"
 import * as Text from "./Text.ts"
@@ -49,7 +49,10 @@ export const remove: Txn.NestedTxn = Txn.txn({ then: [Txn.delete(range)] })
 /** Reads both keys with an entry of the log. */
 export const read: Txn.NestedTxn = Txn.txn({ then: [Txn.range(range)] })
 
-/** What a transaction of this module does, for the checker. `texts` has the values of revisions that were read. */
+/**
+ * What a transaction of this module does, for the checker. `texts` has the values of revisions that were
+ * read.
+ */
 export const inputOf = (
   { if: [comparison], then: [operation] }: Txn.NestedTxn,
   texts: ReadonlyMap<number, string>

@@ -1,6 +1,6 @@
 /**
- * Runs simulations on several threads. Results are handled in the order of their seeds, so they do not depend on the number of
- * threads.
+ * Runs simulations on several threads. Results are handled in the order of their seeds, so they do not depend
+ * on the number of threads.
  */
 import * as NodePath from "node:path"
 import { Worker } from "node:worker_threads"

@@ -21,7 +21,9 @@ export const stateKinds = ["memory", "disk", "mixed"] as const
 
 export const faultKinds = ["swarm", "overload", "none"] as const
 
-/** The settings as plain data, to be sent to another thread. If one is `undefined`, it depends on the seed. */
+/**
+ * The settings as plain data, to be sent to another thread. If one is `undefined`, it depends on the seed.
+ */
 export const SimSettings = Schema.Struct({
   nodes: Schema.UndefinedOr(Schema.Int),
   durationMillis: Schema.UndefinedOr(Schema.Number),

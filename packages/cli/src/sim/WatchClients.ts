@@ -1,6 +1,6 @@
 /**
- * Watchers in the simulator that watch ranges. They move from node to node, and every node has a short history. Each must receive every
- * change once and in order, or learn that some are missing.
+ * Watchers in the simulator that watch ranges. They move from node to node, and every node has a short
+ * history. Each must receive every change once and in order, or learn that some are missing.
  */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"

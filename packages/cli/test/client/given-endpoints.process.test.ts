@@ -1,4 +1,7 @@
-/** The commands reach the nodes by the endpoints that they are given, also where the nodes' own URLs are of no use. */
+/**
+ * The commands reach the nodes by the endpoints that they are given, also where the nodes' own URLs are of no
+ * use.
+ */
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"

@@ -33,7 +33,10 @@ const plan: ClusterPlan = {
   ]
 }
 
-/** Processes that are ready at once, and end when the test says so. Signals reach none, because there is no such id. */
+/**
+ * Processes that are ready at once, and end when the test says so. Signals reach none, because there is no
+ * such id.
+ */
 const makeProcesses = () => {
   const processes: Array<Deferred.Deferred<void>> = []
   const spawner = ChildProcessSpawner.make(() =>

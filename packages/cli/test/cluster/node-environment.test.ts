@@ -4,8 +4,8 @@ import { expect, it } from "@effect/vitest"
 import * as NodeProcess from "../../src/cluster/NodeProcess.ts"
 
 /**
- * The limit of the young generation in MiB, in a process of Node with these variables. V8 counts three semi-spaces for it: the two halves, and
- * one for large objects.
+ * The limit of the young generation in MiB, in a process of Node with these variables. V8 counts three
+ * semi-spaces for it: the two halves, and one for large objects.
  */
 const youngLimitWith = (given: Record<string, string>): number => {
   const oldLimit = 100

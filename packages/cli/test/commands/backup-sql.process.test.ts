@@ -1,4 +1,7 @@
-/** A state in SQLite with real files: backup, restore, a plain SQLite file, a failed migration, and a full disk. */
+/**
+ * A state in SQLite with real files: backup, restore, a plain SQLite file, a failed migration, and a full
+ * disk.
+ */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Database } from "@effect-raft/sqlite/internal/sql/Database"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"

@@ -1,4 +1,6 @@
-/** The version of Node and the chart in a new project. `packed.e2e.test.ts` installs and runs such projects. */
+/**
+ * The version of Node and the chart in a new project. `packed.e2e.test.ts` installs and runs such projects.
+ */
 import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"

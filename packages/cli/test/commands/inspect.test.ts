@@ -1,4 +1,7 @@
-/** `effect-raft inspect DIR`: its output and exit code for an intact, a torn, a damaged and a foreign directory. */
+/**
+ * `effect-raft inspect DIR`: its output and exit code for an intact, a torn, a damaged and a foreign
+ * directory.
+ */
 import { StoreId } from "@effect-raft/core/Identity"
 import * as NodeFs from "node:fs"
 import * as NodeOs from "node:os"

@@ -16,7 +16,8 @@ const start = Effect.gen(function* () {
 })
 
 /**
- * Returns 9 when it gets SIGTERM, and does not stop what it has started. `Running.ended` waits for that too, because it has the same standard output.
+ * Returns 9 when it gets SIGTERM, and does not stop what it has started. `Running.ended` waits for that too,
+ * because it has the same standard output.
  */
 const untilStopped = "trap 'exit 9' TERM; echo running; sleep 1000 & wait"
 
@@ -86,7 +87,8 @@ describe("a command with a lock", () => {
   scenario("gets Ctrl-C only from the terminal, although standard input is a pipe", () =>
     Effect.gen(function* () {
       const { lock } = yield* start
-      // Nothing in the background: a shell that has just forked can miss a signal, and would keep the output open.
+      // Nothing in the background: a shell that has just forked can miss a signal, and would keep the output
+      // open.
       const script = "trap 'exit 8' INT; trap 'exit 9' TERM; echo running; while :; do sleep 0.1; done"
       const running = yield* lock(script, { preload: terminal })
       yield* running.waitForOutput(/running/)

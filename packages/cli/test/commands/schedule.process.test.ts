@@ -1,4 +1,6 @@
-/** The schedule as operators and readers see it: `effect-raft schedule`, `status`, and the routes behind them. */
+/**
+ * The schedule as operators and readers see it: `effect-raft schedule`, `status`, and the routes behind them.
+ */
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import * as Remote from "@effect-raft/dashboard/internal/Remote"
 import { RaftNode, type ScheduledItem } from "@effect-raft/core/RaftNode"

@@ -1,4 +1,7 @@
-/** The dashboard of nodes that were started with `serve`: what each tells about the others, and what it refuses. */
+/**
+ * The dashboard of nodes that were started with `serve`: what each tells about the others, and what it
+ * refuses.
+ */
 import Dns from "node:dns"
 import * as http from "node:http"
 import { json as toJson } from "node:stream/consumers"

@@ -1,4 +1,6 @@
-/** `effect-raft up`: it shows which node dies and how, restarts it if asked to, and leaves no process behind. */
+/**
+ * `effect-raft up`: it shows which node dies and how, restarts it if asked to, and leaves no process behind.
+ */
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Patient from "../../../../tools/vitest/Patient.ts"

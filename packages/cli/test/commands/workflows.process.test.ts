@@ -1,4 +1,6 @@
-/** `effect-raft workflows` with a node that has no runner: what the actions do is tested in packages/cluster. */
+/**
+ * `effect-raft workflows` with a node that has no runner: what the actions do is tested in packages/cluster.
+ */
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { describe, expect } from "@effect/vitest"

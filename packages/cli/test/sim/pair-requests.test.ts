@@ -1,4 +1,7 @@
-/** The simulator's check of transactions and ranges finds a store that applies only a part of some transactions. */
+/**
+ * The simulator's check of transactions and ranges finds a store that applies only a part of some
+ * transactions.
+ */
 import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import { assert, it } from "@effect/vitest"
 import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"

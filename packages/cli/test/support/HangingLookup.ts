@@ -1,6 +1,6 @@
 /**
- * Loaded into a command before its own modules (`node --import`): a lookup of `dead.test` blocks a thread of the pool for
- * ever, as getaddrinfo does without a name server, and is counted on standard error.
+ * Loaded into a command before its own modules (`node --import`): a lookup of `dead.test` blocks a thread of
+ * the pool for ever, as getaddrinfo does without a name server, and is counted on standard error.
  */
 import Dns from "node:dns"
 import * as Fs from "node:fs"

@@ -1,4 +1,6 @@
-/** Effect's persisted queues in processes that run a node, and in others that are clients, in virtual time. */
+/**
+ * Effect's persisted queues in processes that run a node, and in others that are clients, in virtual time.
+ */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"

@@ -34,7 +34,8 @@ const setUp = Effect.gen(function* () {
     ClusterMachine,
     VirtualRunner.silentWhile(service, () => quorum.isLost || quorum.callsLeft-- <= 0)
   )
-  // A timer of a real clock is a little late. Otherwise Effect would pause after each probe of its locks that times out.
+  // A timer of a real clock is a little late. Otherwise Effect would pause after each probe of its locks that
+  // times out.
   const clock = yield* Clock.Clock
   const late = Object.assign({}, clock, {
     sleep: (duration: Duration.Duration) => clock.sleep(Duration.sum(duration, Duration.millis(1)))

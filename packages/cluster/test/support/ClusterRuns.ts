@@ -1,14 +1,17 @@
 /**
- * Simulates runners of Effect's cluster at the nodes of a Raft cluster, under faults of the nodes and the network.
+ * Simulates runners of Effect's cluster at the nodes of a Raft cluster, under faults of the nodes and the
+ * network.
  *
- * The clocks of the runners run up to 1 % fast or slow. Runners leave, crash and come back. Some are suspended: their timers
- * stop, and continue later, although other runners have taken over by then. In every second run the store is full after a few
- * messages.
+ * The clocks of the runners run up to 1 % fast or slow. Runners leave, crash and come back. Some are
+ * suspended: their timers stop, and continue later, although other runners have taken over by then. In every
+ * second run the store is full after a few messages.
  *
  * These properties are checked:
  *
- * - A singleton runs on one runner at a time. Runners that were suspended do not count until their singletons have ended.
- * - The same question to an entity has one answer, also if several runners have worked on it. No request has two final replies.
+ * - A singleton runs on one runner at a time. Runners that were suspended do not count until their singletons
+ *   have ended.
+ * - The same question to an entity has one answer, also if several runners have worked on it. No request has
+ *   two final replies.
  * - Every workflow that was accepted ends, when there are no more faults.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
@@ -133,7 +136,8 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
         ClusterMachine,
         Effect.map(cluster.connect(node), (methods) => VirtualRunner.silentWhile(methods, () => isCrashed))
       )
-      // After a crash, the next process of a node continues at once. That of a client waits until its locks end.
+      // After a crash, the next process of a node continues at once. That of a client waits until its locks
+      // end.
       const machineLayer =
         at % 2 === 0
           ? Layer.mergeAll(
@@ -228,7 +232,8 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
         life.counts = false
       }
       const end = Scope.close(processScope, Exit.void)
-      // What is left of a crashed process ends beside its next life. Otherwise two processes would have one address.
+      // What is left of a crashed process ends beside its next life. Otherwise two processes would have one
+      // address.
       yield* isCrashed ? Effect.forkIn(end, scope) : end
     })
 

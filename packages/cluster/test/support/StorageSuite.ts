@@ -1,6 +1,6 @@
 /**
- * What Effect's cluster expects of its storage. The suite also runs against Effect's own SQL storage, so that it is known to be
- * fair.
+ * What Effect's cluster expects of its storage. The suite also runs against Effect's own SQL storage, so that
+ * it is known to be fair.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as EntityAddress from "effect/cluster/EntityAddress"

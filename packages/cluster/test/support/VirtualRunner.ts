@@ -1,4 +1,7 @@
-/** Runners of Effect's cluster in a test: all in one process, with a replicated state machine as their only connection. */
+/**
+ * Runners of Effect's cluster in a test: all in one process, with a replicated state machine as their only
+ * connection.
+ */
 import * as RunnerAddress from "effect/cluster/RunnerAddress"
 import * as RunnerHealth from "effect/cluster/RunnerHealth"
 import * as Runners from "effect/cluster/Runners"
@@ -13,7 +16,10 @@ import type { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftClusterStorage from "../../src/RaftClusterStorage.ts"
 import type * as RaftMessageStorage from "../../src/internal/storage/RaftMessageStorage.ts"
 
-/** Workflows hash their keys with WebCrypto, whose threads answer in real time. On a busy machine, virtual minutes would pass. */
+/**
+ * Workflows hash their keys with WebCrypto, whose threads answer in real time. On a busy machine, virtual
+ * minutes would pass.
+ */
 const hashingInPlace = Layer.succeed(WebCrypto, {
   getRandomValues: crypto.getRandomValues.bind(crypto),
   randomUUID: crypto.randomUUID.bind(crypto),

@@ -1,4 +1,7 @@
-/** The compiler checks these: `pnpm check` fails if an application can reach further into Raft, or `apply` loses its type. */
+/**
+ * The compiler checks these: `pnpm check` fails if an application can reach further into Raft, or `apply`
+ * loses its type.
+ */
 import type * as Effect from "effect/Effect"
 import { expectTypeOf, it } from "vitest"
 import type { Host } from "../../src/internal/machines/host/Host.ts"

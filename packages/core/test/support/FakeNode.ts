@@ -1,6 +1,6 @@
 /**
- * Sends messages in the name of a stopped node, so that a test can send what a real node sends only in rare cases, or
- * never.
+ * Sends messages in the name of a stopped node, so that a test can send what a real node sends only in rare
+ * cases, or never.
  */
 import type * as Effect from "effect/Effect"
 import * as EffectModule from "effect/Effect"

@@ -1,13 +1,14 @@
 /**
  * The vocabulary of the 6.5840 labs on whole clusters under `TestClock`.
  *
- * Readers of the labs will recognize `checkOneLeader`, `start`, `nCommitted`, `one`, `disconnect`, `crash`. Each server runs the
- * public `Raft` service, and `LabService` reads its `applyCh`. A test is written as it is there, with sleeps, on virtual time, and
- * may take two minutes of it. Three things are different:
+ * Readers of the labs will recognize `checkOneLeader`, `start`, `nCommitted`, `one`, `disconnect`, `crash`.
+ * Each server runs the public `Raft` service, and `LabService` reads its `applyCh`. A test is written as it
+ * is there, with sleeps, on virtual time, and may take two minutes of it. Three things are different:
  *
  * - a leader's first entry is a no-op, so the first command is not at index 1: `placeOf` counts commands;
  * - the labs count RPCs. Here a request and its reply are two messages, and `rpcs` counts the requests;
- * - no server is notified of one that crashes or is cut off (`notifyLost: false`), because the labs' network does not.
+ * - no server is notified of one that crashes or is cut off (`notifyLost: false`), because the labs' network
+ *   does not.
  *
  * Every step of every server is also checked against the properties of the paper's figure 3.
  */
@@ -44,7 +45,9 @@ export interface Lab {
 
   /** How many servers have applied a command at `index`. */
   readonly nCommitted: (index: LogIndex) => Committed
-  /** The commands that a server has applied, in order, including those that it has restored from a snapshot. */
+  /**
+   * The commands that a server has applied, in order, including those that it has restored from a snapshot.
+   */
   readonly commands: (server: NodeId) => ReadonlyArray<string>
   /** How often a leader's snapshot has replaced the state of a server. */
   readonly installs: () => number
@@ -57,8 +60,8 @@ export interface Lab {
   /** As `start`, at a server that must be the leader. */
   readonly startAtLeader: (server: NodeId, command: string) => Effect.Effect<EntryId>
   /**
-   * Gets one command committed by at least `expectedServers` and gives its index. With `retry` it is proposed again if
-   * it was lost; without `retry` that fails the test. Fails after 10 seconds.
+   * Gets one command committed by at least `expectedServers` and gives its index. With `retry` it is proposed
+   * again if it was lost; without `retry` that fails the test. Fails after 10 seconds.
    */
   readonly one: (
     command: string,

@@ -1,6 +1,7 @@
 /**
- * The service that the labs' tester runs on each server: it reads `applyCh`, keeps the commands, and takes snapshots of them. It
- * checks that the indexes arrive in order, and that all servers get the same entry at an index.
+ * The service that the labs' tester runs on each server: it reads `applyCh`, keeps the commands, and takes
+ * snapshots of them. It checks that the indexes arrive in order, and that all servers get the same entry at
+ * an index.
  */
 import { assert } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
@@ -11,7 +12,10 @@ import { type ApplyMsg, Raft } from "../../src/Raft.ts"
 import { specificOf } from "../../src/RaftError.ts"
 
 export interface Options {
-  /** How much a server applies between two of its snapshots: messages, or bytes of commands. Default: it takes none. */
+  /**
+   * How much a server applies between two of its snapshots: messages, or bytes of commands. Default: it takes
+   * none.
+   */
   readonly snapshotEvery?: { readonly entries: number } | { readonly bytes: number } | undefined
 }
 

@@ -1,6 +1,6 @@
 /**
- * Sessions without a cluster: one state machine with its session table in memory. The test sets the log's clock and may make
- * calls fail.
+ * Sessions without a cluster: one state machine with its session table in memory. The test sets the log's
+ * clock and may make calls fail.
  */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -78,7 +78,9 @@ export const openSession = (...args: Parameters<typeof Session.open>) =>
     append: (text: string) => Effect.map(session.propose(encodeText(text)), ({ reply }) => decodeCount(reply))
   }))
 
-/** Wraps the channel in a session, and returns the function that sends the command of a `Journal` through it. */
+/**
+ * Wraps the channel in a session, and returns the function that sends the command of a `Journal` through it.
+ */
 export const makeProposer = (...args: Parameters<typeof Session.make>) =>
   Effect.map(
     Session.make(...args),

@@ -1,6 +1,6 @@
 /**
- * Simulated runs in which every node restarts with a new version, among the usual faults. The simulator fails a run in which a
- * node stops with `HistoryChanged` or `StateDiverged`, or is not checked in the end.
+ * Simulated runs in which every node restarts with a new version, among the usual faults. The simulator fails
+ * a run in which a node stops with `HistoryChanged` or `StateDiverged`, or is not checked in the end.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -1,4 +1,7 @@
-/** A cluster on virtual time whose handlers take time, and callers that arrive at a fixed rate or wait for their turn. */
+/**
+ * A cluster on virtual time whose handlers take time, and callers that arrive at a fixed rate or wait for
+ * their turn.
+ */
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import * as VirtualRuntime from "@effect-raft/testing/internal/time/VirtualRuntime"
@@ -20,7 +23,10 @@ import { addressOf, type RemoteAccess, remoteAccessTo } from "./ClientTest.ts"
 /** The run in progress. A handler moves its clock. */
 let current: { clock: { nowMillis: number } | undefined; readonly applied: Set<number> }
 
-/** All nodes share one clock, so only the first one to apply a command spends the time, as if they worked in parallel. */
+/**
+ * All nodes share one clock, so only the first one to apply a command spends the time, as if they worked in
+ * parallel.
+ */
 const work = (id: number, millis: number): void => {
   if (!current.applied.has(id) && current.clock !== undefined) current.clock.nowMillis += millis
   current.applied.add(id)
@@ -128,7 +134,10 @@ export const timed = Effect.fnUntraced(function* (
   return { id, tookMillis: (yield* Clock.currentTimeMillis) - beganMillis, ...ended } satisfies Result
 })
 
-/** Starts calls at a fixed rate, whatever becomes of them. Ends after the last start, with an effect that waits for their results. */
+/**
+ * Starts calls at a fixed rate, whatever becomes of them. Ends after the last start, with an effect that
+ * waits for their results.
+ */
 export const arrive = Effect.fnUntraced(function* (
   call: Call,
   { timeoutMillis, perSecond, seconds }: { perSecond: number; seconds: number; timeoutMillis?: number }

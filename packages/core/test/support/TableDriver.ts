@@ -1,4 +1,6 @@
-/** A table of sessions with a machine that only counts, driven entry by entry: `at` is the time in the log. */
+/**
+ * A table of sessions with a machine that only counts, driven entry by entry: `at` is the time in the log.
+ */
 import type { ApplyMeta } from "../../src/internal/machines/model/ApplyMeta.ts"
 import type { LogEntry } from "../../src/internal/raft/model/LogEntry.ts"
 import * as LogIndex from "../../src/internal/raft/model/LogIndex.ts"

@@ -1,8 +1,8 @@
 /**
  * Simulates clusters in which the leader runs a task, and every node has a subscriber to a live query.
  *
- * The task counts turns with a fencing token. A turn must be applied in the term of its token, and the answers of one
- * subscription must only move forward.
+ * The task counts turns with a fencing token. A turn must be applied in the term of its token, and the
+ * answers of one subscription must only move forward.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -65,7 +65,8 @@ const alongside =
       for (const nodeId of cluster.nodeIds) {
         const turns = yield* cluster.connect(nodeId)
 
-        // A turn continues after the task was interrupted, as a request to another system would. So it may come too late.
+        // A turn continues after the task was interrupted, as a request to another system would. So it may
+        // come too late.
         const take = (turn: number, token: number) =>
           turns.Take({ turn, token }, { token }).pipe(
             Effect.catch(({ reason }) =>

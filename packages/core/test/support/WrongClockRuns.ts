@@ -1,4 +1,7 @@
-/** Simulates clusters with timers whose wall clocks are wrong by up to a year, besides the other faults of each seed. */
+/**
+ * Simulates clusters with timers whose wall clocks are wrong by up to a year, besides the other faults of
+ * each seed.
+ */
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as Alarms from "../../../../tests/support/fixtures/Alarms.ts"

@@ -1,4 +1,7 @@
-/** Slow commands, queries and streams are handled in time slices, so that they do not block the event loop together. */
+/**
+ * Slow commands, queries and streams are handled in time slices, so that they do not block the event loop
+ * together.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

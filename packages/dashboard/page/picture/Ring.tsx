@@ -81,7 +81,10 @@ const roleOf = ({ absence = "down", isUp, role }: NodeLook): string | undefined 
   return { Leader: "leads", Candidate: "asks", PreCandidate: "asks", Follower: undefined }[role]
 }
 
-/** A restored cluster has terms of ten digits. A circle has room for the last ones, which are those that change. */
+/**
+ * A restored cluster has terms of ten digits. A circle has room for the last ones, which are those that
+ * change.
+ */
 const shortenTerm = (term: number): string => (term < 10_000 ? `${term}` : `…${`${term}`.slice(-2)}`)
 
 const Node = ({ geometry, node }: { readonly node: NodeLook; readonly geometry: Geometry }) => {
@@ -121,8 +124,8 @@ const Node = ({ geometry, node }: { readonly node: NodeLook; readonly geometry: 
 }
 
 /**
- * Where a message of this size is on its way. It goes from edge to edge, a little aside of the line, so that a question and its
- * answer pass each other.
+ * Where a message of this size is on its way. It goes from edge to edge, a little aside of the line, so that
+ * a question and its answer pass each other.
  */
 export const onTheWay = (
   { nodeRadius, placeOf }: Geometry,

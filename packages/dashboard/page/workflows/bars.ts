@@ -9,7 +9,10 @@ export interface Bar {
   readonly toMillis: number
 }
 
-/** A deferred and a job are stored only with their result. The workflow has waited for it since the previous step ended. */
+/**
+ * A deferred and a job are stored only with their result. The workflow has waited for it since the previous
+ * step ended.
+ */
 const hasNoStart = ({ kind }: Step): boolean => kind === "deferred" || kind === "job"
 
 type Run = Pick<Details, "endedMillis" | "startedMillis" | "state" | "steps">

@@ -1,4 +1,7 @@
-/** Which view is shown. It is in the fragment of the URL, so that it can be bookmarked and the back button works. */
+/**
+ * Which view is shown. It is in the fragment of the URL, so that it can be bookmarked and the back button
+ * works.
+ */
 
 /** Texts, as in the URL; empty for any. */
 export interface Filter {

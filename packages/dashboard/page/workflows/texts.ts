@@ -22,7 +22,10 @@ const isShallow = (json: string): boolean => {
   return Array.from(brackets).every((bracket) => (depth += "[{".includes(bracket) ? 1 : -1) <= 16)
 }
 
-/** Indents JSON, unless the server has cut it, or it is nested so deeply that the spaces would fill the memory. */
+/**
+ * Indents JSON, unless the server has cut it, or it is nested so deeply that the spaces would fill the
+ * memory.
+ */
 export const indented = (json: string): string =>
   json.endsWith("…") || !isShallow(json) ? json : JSON.stringify(JSON.parse(json), undefined, 2)
 

@@ -56,7 +56,10 @@ const measure = Effect.fnUntraced(function* ({ machine, node, replica }: Machine
 
 const unmeasured: Measured = { size: null, tables: [], scheduled: [] }
 
-/** A measurement is followed by a pause that is this much longer, so that an open page takes a small share of the node's time. */
+/**
+ * A measurement is followed by a pause that is this much longer, so that an open page takes a small share of
+ * the node's time.
+ */
 const pauseFactor = 30
 
 /** Measures again and again until the Scope closes. */
@@ -122,7 +125,10 @@ const listStatements = ({ machine, replica }: MachineService): MachineActivity["
     ? []
     : (machine.onDisk?.statements?.list(replica.view().state, shownStatements) ?? [])
 
-/** `isRedacted` leaves out the application's data: payloads, statements, the keys of scheduled items, and error messages. */
+/**
+ * `isRedacted` leaves out the application's data: payloads, statements, the keys of scheduled items, and
+ * error messages.
+ */
 export const make = Effect.fnUntraced(function* (nodeId: string, sources: ReadonlyArray<Source>) {
   const measuring = yield* RcRef.make({ acquire: keepMeasuring(sources), idleTimeToLive: "1 minute" })
   return Effect.fnUntraced(function* (isRedacted: boolean) {

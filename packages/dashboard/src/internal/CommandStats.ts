@@ -1,4 +1,7 @@
-/** Counts the commands that one state machine applies. It runs from the start, so it does little: no payload is kept. */
+/**
+ * Counts the commands that one state machine applies. It runs from the start, so it does little: no payload
+ * is kept.
+ */
 import type { MachineService } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"

@@ -1,9 +1,10 @@
 /**
  * What a node and the page that it serves tell each other.
  *
- * `GET /events` is a stream of server-sent events: first `hello`, then notes of the past, then `frame` and `note` as things happen. The names
- * of the events are those of {@link Event}, and their data is JSON. The page needs only the types of this file: import them with `import type`,
- * because the schemas are larger than the page.
+ * `GET /events` is a stream of server-sent events: first `hello`, then notes of the past, then `frame` and
+ * `note` as things happen. The names of the events are those of {@link Event}, and their data is JSON. The
+ * page needs only the types of this file: import them with `import type`, because the schemas are larger than
+ * the page.
  *
  * Keys and workflows are read and changed with their own routes, as in `/docs`.
  */
@@ -19,8 +20,8 @@ export const Link = Schema.Tuple([Id, Id])
 /**
  * A connection from one node to another.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Link = typeof Link.Type
 
@@ -51,9 +52,15 @@ export const Hello = Schema.Struct({
   hasWorkflows: Schema.Boolean,
   /** The id of the node's group; `null` for the default one. */
   group: Schema.NullOr(Schema.String),
-  /** Whether this server refuses all changes of keys, members and the leader, as that of `effect-raft chaos` does. */
+  /**
+   * Whether this server refuses all changes of keys, members and the leader, as that of `effect-raft chaos`
+   * does.
+   */
   isReadOnly: Schema.Boolean,
-  /** The role of the certificate with which the page was opened; `null` without certificates, when every client may do everything. */
+  /**
+   * The role of the certificate with which the page was opened; `null` without certificates, when every
+   * client may do everything.
+   */
   role: Schema.NullOr(CertificateRole),
   /** Sorted by id. */
   members: Schema.Array(Member),
@@ -62,13 +69,17 @@ export const Hello = Schema.Struct({
 })
 export type Hello = typeof Hello.Type
 
-/** A node at one moment. While it does not answer, everything but `state` is as it was last seen; `term` is 0 if it was never seen. */
+/**
+ * A node at one moment. While it does not answer, everything but `state` is as it was last seen; `term` is 0
+ * if it was never seen.
+ */
 export const NodeFrame = Schema.Struct({
   id: Id,
   /**
-   * `down`: it has ended, or does not answer any more. `starting`: its process runs, but does not answer yet. `paused`: its process is
-   * stopped by a fault. Only `effect-raft up` can tell these two from `down`. `unknown`: this server gets no report of it. The node may
-   * run, and the log of a server that is a node has the reason. In `effect-raft up`, its process does run.
+   * `down`: it has ended, or does not answer any more. `starting`: its process runs, but does not answer yet.
+   * `paused`: its process is stopped by a fault. Only `effect-raft up` can tell these two from `down`.
+   * `unknown`: this server gets no report of it. The node may run, and the log of a server that is a node has
+   * the reason. In `effect-raft up`, its process does run.
    */
   state: Schema.Literals(["up", "starting", "paused", "down", "unknown"]),
   role: Role,
@@ -78,11 +89,17 @@ export const NodeFrame = Schema.Struct({
   health: Schema.optionalKey(Health),
   /** Absent without an archive. */
   archive: Schema.optionalKey(ArchiveStatus),
-  /** The node's option `release`, and the hash of its SQL machine's methods and jobs. Absent if it has neither. */
+  /**
+   * The node's option `release`, and the hash of its SQL machine's methods and jobs. Absent if it has
+   * neither.
+   */
   release: Schema.optionalKey(
     Schema.Struct({ label: Schema.NullOr(Schema.String), apiHash: Schema.NullOr(Schema.String) })
   ),
-  /** Indexes in its log: of the last entry that is known to be committed, is applied, is on disk, is in the log. */
+  /**
+   * Indexes in its log: of the last entry that is known to be committed, is applied, is on disk, is in the
+   * log.
+   */
   commit: Schema.Natural,
   applied: Schema.Natural,
   durable: Schema.Natural,
@@ -95,25 +112,33 @@ export const NodeFrame = Schema.Struct({
 export type NodeFrame = typeof NodeFrame.Type
 
 /**
- * The cluster at one moment: at most 5 in a second, one if nothing changes. A page that reads slowly misses some of them. So numbers of
- * events are counted since the server started to watch, and a page takes the difference between two frames.
+ * The cluster at one moment: at most 5 in a second, one if nothing changes. A page that reads slowly misses
+ * some of them. So numbers of events are counted since the server started to watch, and a page takes the
+ * difference between two frames.
  */
 export const Frame = Schema.Struct({
   /** The server's clock, in milliseconds since the epoch. It is never set back. */
   atMillis: Schema.Natural,
-  /** Sorted by id, as in `Hello`. A leader's `commit` and `last` include what later reports of its followers prove. */
+  /**
+   * Sorted by id, as in `Hello`. A leader's `commit` and `last` include what later reports of its followers
+   * prove.
+   */
   nodes: Schema.Array(NodeFrame),
-  /** The state machines as in `/status` of the leader, or without one, of the node that is furthest. Absent before the first report. */
+  /**
+   * The state machines as in `/status` of the leader, or without one, of the node that is furthest. Absent
+   * before the first report.
+   */
   machines: Schema.optionalKey(Schema.Array(MachineStatus)),
   /** The number of keys in the store; `null` if the nodes do not serve it. */
   keys: Schema.NullOr(Schema.Natural),
   /**
-   * The writes that leaders have applied, by commit latency: first those up to the first of `writeBoundsMillis`, last those above all bounds.
+   * The writes that leaders have applied, by commit latency: first those up to the first of
+   * `writeBoundsMillis`, last those above all bounds.
    */
   writes: Schema.Array(Schema.Natural),
   /**
-   * How many messages have passed on each link, by tag: `AppendEntries`, `AppendEntriesAccepted`, `PreVote` and `RequestVote`. Empty if the
-   * server cannot know.
+   * How many messages have passed on each link, by tag: `AppendEntries`, `AppendEntriesAccepted`, `PreVote`
+   * and `RequestVote`. Empty if the server cannot know.
    */
   links: Schema.Array(Schema.Struct({ link: Link, passed: Schema.Record(Schema.String, Schema.Natural) })),
   /** The links on which all messages are lost, because of a fault. */
@@ -143,21 +168,28 @@ export const Fault = Schema.TaggedUnion({
   SampleLoad: { isOn: Schema.Boolean }
 })
 /**
- * The action that a dashboard button requests: `Kill`, `Start`, `Pause`, `Continue`, `Cut`, `Heal`, `Add` or `SampleLoad`.
+ * The action that a dashboard button requests: `Kill`, `Start`, `Pause`, `Continue`, `Cut`, `Heal`, `Add` or
+ * `SampleLoad`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Fault = typeof Fault.Type
 
 const noted = {
-  /** When it happened, by the server's clock in milliseconds since the epoch. No two notes have the same time: it is also the event's id. */
+  /**
+   * When it happened, by the server's clock in milliseconds since the epoch. No two notes have the same time:
+   * it is also the event's id.
+   */
   atMillis: Schema.Natural
 }
 
 /** Something worth telling. A page that connects gets the last 200, or those after its `Last-Event-ID`. */
 export const Note = Schema.TaggedUnion({
-  /** A node leads a new term. `withoutLeaderMillis`: how long the server knew no leader before; 0 if the leadership was handed over. */
+  /**
+   * A node leads a new term. `withoutLeaderMillis`: how long the server knew no leader before; 0 if the
+   * leadership was handed over.
+   */
   Elected: { ...noted, node: Id, term: Schema.Natural, withoutLeaderMillis: Schema.Natural },
   /** A node does not answer any more. */
   Down: { ...noted, node: Id },
@@ -179,33 +211,41 @@ export const Event = { hello: Hello, frame: Frame, note: Note } as const
 export const eventsPath = "/events"
 
 /**
- * `POST /faults` with a {@link Fault} and `Content-Type: application/json`. The answer is 204 when it has taken effect, and otherwise JSON
- * with a sentence in `message`. Nodes that were started with `effect-raft serve` answer 404.
+ * `POST /faults` with a {@link Fault} and `Content-Type: application/json`. The answer is 204 when it has
+ * taken effect, and otherwise JSON with a sentence in `message`. Nodes that were started with `effect-raft
+ * serve` answer 404.
  */
 export const faultsPath = "/faults"
 
 /**
- * `POST /leader/membership` and `POST /leader/leadership` take and answer the same as `/membership` and `/leadership` in `/docs`, but on
- * every node: it passes the request on to the leader. `Content-Type: application/json`.
+ * `POST /leader/membership` and `POST /leader/leadership` take and answer the same as `/membership` and
+ * `/leadership` in `/docs`, but on every node: it passes the request on to the leader. `Content-Type:
+ * application/json`.
  */
 export const leaderPath = "/leader"
 
 /**
- * `GET /activity`: the state machines on this node. `GET /leader/activity` has those of the leader, which alone knows
- * latencies and failing jobs, or those of this node if the leader does not answer.
+ * `GET /activity`: the state machines on this node. `GET /leader/activity` has those of the leader, which
+ * alone knows latencies and failing jobs, or those of this node if the leader does not answer.
  */
 export interface Activity {
   readonly nodeId: string
   /** That node's clock, in milliseconds since the epoch. */
   readonly atMillis: number
-  /** Whether payloads, keys and error messages are `null`: for a client that is no operator, and with `?redacted`. */
+  /**
+   * Whether payloads, keys and error messages are `null`: for a client that is no operator, and with
+   * `?redacted`.
+   */
   readonly isRedacted: boolean
   readonly machines: ReadonlyArray<MachineActivity>
 }
 
 export interface MachineActivity {
   readonly status: MachineStatus
-  /** Of the files, or of the encoded state in memory; `null` if unknown. With `isPartial`, it is at least that large. */
+  /**
+   * Of the files, or of the encoded state in memory; `null` if unknown. With `isPartial`, it is at least that
+   * large.
+   */
   readonly size: {
     readonly bytes: number
     readonly isPartial: boolean
@@ -225,11 +265,16 @@ export interface MachineActivity {
     /** How often it has returned an error that it declares, and how often it has thrown. */
     readonly errors: number
     readonly defects: number
-    /** From the leader's append to the result, of the last 200 calls; `null` if this node has led during none. */
+    /**
+     * From the leader's append to the result, of the last 200 calls; `null` if this node has led during none.
+     */
     readonly p50Millis: number | null
     readonly p99Millis: number | null
   }>
-  /** The queries that this node has run. `errors` were denied, and `defects` have failed. The time is that of running them. */
+  /**
+   * The queries that this node has run. `errors` were denied, and `defects` have failed. The time is that of
+   * running them.
+   */
   readonly queries: MachineActivity["commands"]
   /** The SQL statements with the most total time on this node; empty if the answer is redacted. */
   readonly statements: ReadonlyArray<StatementSummary>

@@ -1,7 +1,8 @@
 /**
  * `GET /events`: what a page shows, as server-sent events.
  *
- * A page that reads slowly gets the newest picture when it reads again, so it costs no memory. Each page has its own view of what it was sent.
+ * A page that reads slowly gets the newest picture when it reads again, so it costs no memory. Each page has
+ * its own view of what it was sent.
  */
 import type * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
@@ -19,12 +20,14 @@ const frameMillis = 200
 /** If nothing changes, every fifth frame is sent. */
 const framesAtRest = 5
 
-/** A hundred pages cost a few percent of a core. More are refused, and so are more nodes that read reports. */
+/**
+ * A hundred pages cost a few percent of a core. More are refused, and so are more nodes that read reports.
+ */
 export const maxPages = 100
 
 /**
- * What `read` returns, at most five times in a second: when `essence` of it has changed, and every second. Heartbeats are not essential, or a cluster
- * would never be at rest.
+ * What `read` returns, at most five times in a second: when `essence` of it has changed, and every second.
+ * Heartbeats are not essential, or a cluster would never be at rest.
  */
 export const observe = <A, E, R>(
   read: Effect.Effect<A, E, R>,

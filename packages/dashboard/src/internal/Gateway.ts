@@ -1,6 +1,6 @@
 /**
- * The page in a process that has started the nodes. All that the page asks of a node goes through this server, because a
- * page may only ask the server from which it came.
+ * The page in a process that has started the nodes. All that the page asks of a node goes through this
+ * server, because a page may only ask the server from which it came.
  */
 import { OptionSchema } from "@effect-raft/core/unstable"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
@@ -30,8 +30,8 @@ import * as Site from "./Site.ts"
 /**
  * Information that is known only to the process that started the nodes.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface GatewayOptions {
   /** Returns the nodes and the URLs of their HTTP APIs, without TLS. It is called every second. */
@@ -43,7 +43,8 @@ export interface GatewayOptions {
   /** Whether the sample load is on. Without this function, the page has no switch for it. */
   readonly isSampleLoadOn?: (() => boolean) | undefined
   /**
-   * Performs the action that a button requests. `authorization` is the header from the page's request, to be forwarded to the nodes. Without this function, the page has no such buttons and is read-only.
+   * Performs the action that a button requests. `authorization` is the header from the page's request, to be
+   * forwarded to the nodes. Without this function, the page has no such buttons and is read-only.
    */
   readonly cause?:
     | ((
@@ -114,7 +115,8 @@ const onFault = (cause: NonNullable<GatewayOptions["cause"]>, notes: Notes.Notes
         return Effect.succeed(refuse(400, { error: "BadRequest", message, outcome: "none" }))
       },
       onSuccess: (fault) => {
-        // A node that is added takes seconds to join, and what happens meanwhile is a consequence of the fault.
+        // A node that is added takes seconds to join, and what happens meanwhile is a consequence of the
+        // fault.
         const atMillis = notes.nowMillis()
         return HttpServerRequest.HttpServerRequest.pipe(
           Effect.flatMap(({ headers }) => cause(fault, headers["authorization"])),
@@ -158,8 +160,9 @@ const isBodyTooLarge = (error: unknown): boolean =>
   error.reason.reason === "BodyTooLarge"
 
 /**
- * Everything else is for the nodes. The leader answers, because a node that is cut off could not. It can have ended a moment ago, so a
- * request that changes nothing is then sent to the others. A paused node does not answer either, but keeps its connections.
+ * Everything else is for the nodes. The leader answers, because a node that is cut off could not. It can have
+ * ended a moment ago, so a request that changes nothing is then sent to the others. A paused node does not
+ * answer either, but keeps its connections.
  */
 const passOn = (options: {
   readonly nodes: GatewayOptions["nodes"]

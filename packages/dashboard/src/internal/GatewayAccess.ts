@@ -1,9 +1,10 @@
 /**
- * The gateway has no state machine that could say who may use its page. So it asks a node whether the same credentials
- * may see that node's dashboard.
+ * The gateway has no state machine that could say who may use its page. So it asks a node whether the same
+ * credentials may see that node's dashboard.
  *
- * While no node answers, everybody is rejected, except two kinds of clients who must be able to start one again: those
- * with an open page, which is checked every second, and the one whose request has stopped the last node.
+ * While no node answers, everybody is rejected, except two kinds of clients who must be able to start one
+ * again: those with an open page, which is checked every second, and the one whose request has stopped the
+ * last node.
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -27,7 +28,10 @@ export const make = (running: () => ReadonlyArray<{ readonly url: string }>, isS
     Array.from(streams).some((stream) => stream.authorization === authorization) ||
     (stoppedBy !== undefined && stoppedBy.authorization === authorization && running().length === 0)
 
-  /** The status of the first node that decides. With any other, such as 431 for a long header, it has checked no user. */
+  /**
+   * The status of the first node that decides. With any other, such as 431 for a long header, it has checked
+   * no user.
+   */
   const ask = (authorization: string | undefined) => {
     const headers = authorization === undefined ? {} : { authorization }
     // A frozen node delays the answer only a little, and usually one node alone checks the password.

@@ -192,8 +192,8 @@ const byProgress = (one: Seen, other: Seen): number =>
   (one.report?.node.commit ?? -1) - (other.report?.node.commit ?? -1)
 
 /**
- * Nodes report at different moments, so a follower can seem ahead of its leader. But it has the entries of the leader's
- * term, and their commit, only from that leader, which is therefore at least as far.
+ * Nodes report at different moments, so a follower can seem ahead of its leader. But it has the entries of
+ * the leader's term, and their commit, only from that leader, which is therefore at least as far.
  */
 const withEvidenceOf = (leader: NodeFrame, follower: NodeFrame): NodeFrame => {
   const [term, first] = follower.terms.at(-1) ?? [0, 0]
@@ -220,8 +220,8 @@ const unseen = (id: string): NodeFrame => ({
 })
 
 /**
- * Adds up what the nodes count. A node counts from its start, and the hub from the first report of each node. So its numbers never
- * decrease, also when a node starts again.
+ * Adds up what the nodes count. A node counts from its start, and the hub from the first report of each node.
+ * So its numbers never decrease, also when a node starts again.
  */
 const makeCounts = () => {
   const writes: Array<number> = [...writeBoundsSeconds, Infinity].map(() => 0)

@@ -20,8 +20,8 @@ export interface Notes {
   /** Adds a note; by default of what happens now. */
   readonly add: (event: Event, atMillis?: number) => void
   /**
-   * Adds notes of the leader, unless they are known. Its note of an election replaces that of a node that was cut off, which does not know how long the
-   * others had no leader.
+   * Adds notes of the leader, unless they are known. Its note of an election replaces that of a node that was
+   * cut off, which does not know how long the others had no leader.
    */
   readonly merge: (notes: ReadonlyArray<Note>) => void
   /** The notes after this time, in order. */

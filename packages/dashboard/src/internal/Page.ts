@@ -1,7 +1,7 @@
 /**
- * The files of the page, in base64 by their names. In a checkout they are built at the first request, in a process of its own.
- * The published package has a module with their contents in place of this one (see tools/build/site.ts), so that an
- * application's bundler includes them.
+ * The files of the page, in base64 by their names. In a checkout they are built at the first request, in a
+ * process of its own. The published package has a module with their contents in place of this one (see
+ * tools/build/site.ts), so that an application's bundler includes them.
  */
 import * as NodePath from "node:path"
 import * as Effect from "effect/Effect"

@@ -17,7 +17,9 @@ import { Report, reportsPath } from "./Report.ts"
 
 const decodeReport = Schema.decodeEffect(Schema.fromJsonString(Report))
 
-/** The URL of a path at a node. That of the node is as its operator has written it, and may end with a slash. */
+/**
+ * The URL of a path at a node. That of the node is as its operator has written it, and may end with a slash.
+ */
 const urlAt = (node: string, path: string): string => node.replace(/\/+$/, "") + path
 
 /** The reports of the node whose HTTP API has this URL, as long as it answers. */
@@ -31,7 +33,10 @@ export const reports = (url: string) =>
     Stream.mapEffect((line) => decodeReport(line))
   )
 
-/** The headers of the admin API and the store's routes. All others belong to one connection, or to the server's own name. */
+/**
+ * The headers of the admin API and the store's routes. All others belong to one connection, or to the
+ * server's own name.
+ */
 const requestHeaders = ["accept", "authorization", "content-type", "if-match", "if-none-match", clusterHeader]
 const responseHeaders = [
   "content-type",
@@ -96,7 +101,10 @@ export const passOn = (
 /** Whether a request changes nothing. */
 export const isRead = (method: string): boolean => method === "GET" || method === "HEAD"
 
-/** An answer such as 204 has no body, which is not an error here. Other answers must not look complete if they are not. */
+/**
+ * An answer such as 204 has no body, which is not an error here. Other answers must not look complete if they
+ * are not.
+ */
 const bodyOf = ({ stream }: HttpClientResponse.HttpClientResponse, ended: Effect.Effect<void>) =>
   stream.pipe(
     Stream.interruptWhen(Effect.andThen(ended, Effect.fail({ reason: { _tag: "Incomplete" } } as const))),

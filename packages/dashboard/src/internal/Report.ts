@@ -1,5 +1,6 @@
 /**
- * What a node tells about itself, to its own page and to the nodes whose pages show it too: `GET /reports`, one JSON text in each line.
+ * What a node tells about itself, to its own page and to the nodes whose pages show it too: `GET /reports`,
+ * one JSON text in each line.
  */
 import { RaftMetrics } from "@effect-raft/core/unstable"
 import * as RaftNode from "@effect-raft/core/RaftNode"

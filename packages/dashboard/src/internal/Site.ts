@@ -11,7 +11,10 @@ import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Mime from "effect/http/Mime"
 import * as Page from "./Page.ts"
 
-/** The page loads nothing from elsewhere, and is shown in no frame. A value of a key can never become a script. */
+/**
+ * The page loads nothing from elsewhere, and is shown in no frame. A value of a key can never become a
+ * script.
+ */
 const policy = [
   ...[
     "default-src 'none'",
@@ -57,7 +60,8 @@ export const make = Effect.fnUntraced(function* (contents: typeof Page.files = P
   const responses = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
   const file = Effect.gen(function* () {
     const request = yield* HttpServerRequest.HttpServerRequest
-    // Not in the request's fiber: after each timeout of a client, the next request would start one more build.
+    // Not in the request's fiber: after each timeout of a client, the next request would start one more
+    // build.
     const all = yield* Fiber.join(yield* Effect.forkIn(responses, scope))
     const found = all.get(request.url.replace(/^\/|\?.*/g, "") || "index.html")
     if (found === undefined) return HttpServerResponse.empty({ status: 404, headers })

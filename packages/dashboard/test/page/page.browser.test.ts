@@ -27,7 +27,8 @@ const writes = [
 
 const story: FakeServer.Story = {
   ...moments,
-  // The page draws each frame, so all of them would keep it busy and moving for seconds. Only the pictures need them.
+  // The page draws each frame, so all of them would keep it busy and moving for seconds. Only the pictures
+  // need them.
   frames: moments.frames.slice(-1),
   writes: writes.map(([key, value, revision]) => ({ key, value, revision }))
 }

@@ -1,6 +1,6 @@
 /**
- * A server for the page that tells what a test wants, and records what the page asks for. Its store has some keys with a history, and takes every
- * write.
+ * A server for the page that tells what a test wants, and records what the page asks for. Its store has some
+ * keys with a history, and takes every write.
  */
 import { isUtf8 } from "node:buffer"
 import * as fs from "node:fs"

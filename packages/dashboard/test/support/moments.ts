@@ -1,4 +1,7 @@
-/** What a server would tell about a cluster of five under load, two minutes long: two elections, of which the last one was after a crash. */
+/**
+ * What a server would tell about a cluster of five under load, two minutes long: two elections, of which the
+ * last one was after a crash.
+ */
 import type { Frame, Hello, Note } from "../../src/internal/Contract.ts"
 
 export const startMillis = 1_700_000_000_000

@@ -167,7 +167,8 @@ it.live(
       yield* untilKeys(2)
 
       yield* kv.put("a", new Uint8Array(1_000_000))
-      // More than the buffers of the connection take. They are full by the time that another client has read as much.
+      // More than the buffers of the connection take. They are full by the time that another client has read
+      // as much.
       stalled.write(rawPost("kv/range", '{"key":"YQ=="}').repeat(12))
       yield* Effect.replicateEffect(etcd.call("Range", { key }), 12)
       yield* stop

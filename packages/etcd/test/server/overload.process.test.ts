@@ -1,4 +1,7 @@
-/** gRPC and the gateway in a saturated process. The tests move the clock of its queue, and hold back its turns. */
+/**
+ * gRPC and the gateway in a saturated process. The tests move the clock of its queue, and hold back its
+ * turns.
+ */
 import { RequestQueue } from "@effect-raft/transport-tcp/internal/requests/RequestQueue"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

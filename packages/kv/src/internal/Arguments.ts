@@ -1,4 +1,7 @@
-/** The Schemas of the options and ranges that the store's methods take. `get` leaves its options to the state machine's query. */
+/**
+ * The Schemas of the options and ranges that the store's methods take. `get` leaves its options to the state
+ * machine's query.
+ */
 import { InvalidArgument } from "@effect-raft/core/RaftError"
 import type { Consistency } from "@effect-raft/core/StateMachine"
 import { OptionSchema } from "@effect-raft/core/unstable"
@@ -49,7 +52,10 @@ const keyOrBounds = Schema.Union([
   )
 ])
 
-/** With a misspelled name or an `undefined` prefix, a range would cover all keys. So would a RegExp or a Promise, which has no fields. */
+/**
+ * With a misspelled name or an `undefined` prefix, a range would cover all keys. So would a RegExp or a
+ * Promise, which has no fields.
+ */
 export const keyRange = OptionSchema.opaque(
   "a key, { prefix } or { from, to }",
   (range) => typeof range === "string" || Object.prototype.toString.call(range) === "[object Object]"
@@ -82,7 +88,8 @@ export const grant = Schema.Struct({ id: lease })
 export const follow = OptionSchema.struct<WatchOptions>()({ previous: flag, progress: flag })
 export const watch = Schema.Struct({ ...follow.fields, after: stateRevision })
 
-// Operations are plain data, so `TxnCommand.validate` checks their numbers and leases when the transaction is sent.
+// Operations are plain data, so `TxnCommand.validate` checks their numbers and leases when the transaction is
+// sent.
 const number = Schema.optional(Schema.Number)
 const list = Schema.optional(OptionSchema.opaque("an array", Array.isArray))
 export const txnParts = Schema.Struct({

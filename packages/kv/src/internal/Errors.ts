@@ -33,7 +33,8 @@ export const refuse = (cause: KvError.InvalidInput["cause"]) => Effect.fail(inva
 /** The error of a failed read. */
 export const ofRead = ({ message: detail, reason }: RaftError): KvError.KvError<KvError.ReadReason> => {
   switch (reason._tag) {
-    // These are the reasons of commands and of SQL. No node gives them for a read of the store, but the protocol allows it.
+    // These are the reasons of commands and of SQL. No node gives them for a read of the store, but the
+    // protocol allows it.
     case "OutcomeUnknown":
     case "SessionExpired":
       return because(new Unreachable({ waitedMillis: 1, detail }))
@@ -85,7 +86,10 @@ export const write = <A, R extends Reason = never>(
 type Without<R, Tag> =
   Exclude<R, { readonly _tag: Tag }> extends infer Rest extends Reason ? KvError.KvError<Rest> : never
 
-/** Removes reasons from the type of a call that has handled them, or whose arguments rule them out. They become defects. */
+/**
+ * Removes reasons from the type of a call that has handled them, or whose arguments rule them out. They
+ * become defects.
+ */
 export const ruleOut =
   <Tag extends Reason["_tag"]>(...tags: ReadonlyArray<Tag>) =>
   <A, E extends KvError.KvError, R>(call: Effect.Effect<A, E, R>) => {

@@ -1,6 +1,6 @@
 /**
- * Makes a backup of the store from the data of another system, with the revisions that the keys have there. A cluster that
- * is restored from it continues above them. The data is held in memory, as on a node.
+ * Makes a backup of the store from the data of another system, with the revisions that the keys have there. A
+ * cluster that is restored from it continues above them. The data is held in memory, as on a node.
  */
 import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import * as Backup from "@effect-raft/core/Backup"
@@ -27,9 +27,14 @@ import { maxLeases, maxTtlMillis, minTtlMillis } from "./store/Leases.ts"
 
 /** The data so far. */
 export interface KvImport {
-  /** The lease's time begins when the restored cluster starts, and is clamped to a second up to 285 years. Fails with `TooManyLeases`. */
+  /**
+   * The lease's time begins when the restored cluster starts, and is clamped to a second up to 285 years.
+   * Fails with `TooManyLeases`.
+   */
   readonly addLease: (id: Lease.Id, ttlMillis: number) => Effect.Effect<void, KvError.KvError>
-  /** Its lease must be there. Fails as a put does, and with `InvalidRevision` above the revision of the state. */
+  /**
+   * Its lease must be there. Fails as a put does, and with `InvalidRevision` above the revision of the state.
+   */
   readonly add: (entry: Entry) => Effect.Effect<void, KvError.KvError>
   /** The bytes of the backup. Add nothing once it runs. */
   readonly backup: Stream.Stream<Uint8Array>

@@ -1,4 +1,7 @@
-/** The service `Kv`, made of the methods of its state machine. It checks all arguments, so that errors say which is invalid. */
+/**
+ * The service `Kv`, made of the methods of its state machine. It checks all arguments, so that errors say
+ * which is invalid.
+ */
 import { OutcomeUnknown } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -151,7 +154,10 @@ const checkTxn = (parts: unknown, options: unknown) =>
     Arguments.decode("txn", Arguments.txn, options)
   )
 
-/** The most keys that a step of `deleteAll` removes, if no others are created meanwhile. Few, because a step delays other commands. */
+/**
+ * The most keys that a step of `deleteAll` removes, if no others are created meanwhile. Few, because a step
+ * delays other commands.
+ */
 const keysOfStep = 2048
 
 /** Once a step of `deleteAll` has removed keys, no later failure may say that the call had no effect. */

@@ -18,8 +18,9 @@ import * as LeaseId from "./store/LeaseId.ts"
 import { maxTtlMillis, minTtlMillis } from "./store/Leases.ts"
 
 /**
- * The part of its duration for which a process relies on its lease, from when it sent the last confirmed renewal. The store keeps the lease for
- * at least 9/10 (`hasLeaseEnded`). The rest is for the end of what depended on it.
+ * The part of its duration for which a process relies on its lease, from when it sent the last confirmed
+ * renewal. The store keeps the lease for at least 9/10 (`hasLeaseEnded`). The rest is for the end of what
+ * depended on it.
  */
 const reliedPart = 0.8
 
@@ -27,8 +28,9 @@ const reliedPart = 0.8
 const renewalPart = 0.25
 
 /**
- * How long the end of the Scope waits for the lease to be revoked: long enough for the election of a new leader, or a second if the lease is lost.
- * Without an answer, or if the cluster is gone, the lease expires by itself.
+ * How long the end of the Scope waits for the lease to be revoked: long enough for the election of a new
+ * leader, or a second if the lease is lost. Without an answer, or if the cluster is gone, the lease expires
+ * by itself.
  */
 const revokeTimeoutMillis = 5000
 
@@ -43,7 +45,9 @@ const isWorthAnotherRevoke = (error: KvError.KvError | Cause.TimeoutError): bool
   error.reason._tag === "OutcomeUnknown" ||
   error.reason._tag === "Overloaded"
 
-/** `NaN` if it is not a duration. The type allows texts that `Duration` refuses, and `Duration` takes `NaN` as 0. */
+/**
+ * `NaN` if it is not a duration. The type allows texts that `Duration` refuses, and `Duration` takes `NaN` as 0.
+ */
 const millisOf = (ttl: Duration.Input): number =>
   typeof ttl === "number"
     ? ttl

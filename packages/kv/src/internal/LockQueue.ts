@@ -6,22 +6,27 @@ import * as Txn from "../Txn.ts"
 /**
  * A lock that this process holds.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Held {
   /** The key of this holder. */
   readonly key: string
   /**
-   * The key's revision, which is higher than any previous holder's token. To check it in a transaction, use `condition`.
+   * The key's revision, which is higher than any previous holder's token. To check it in a transaction, use
+   * `condition`.
    */
   readonly fencingToken: Revision
-  /** Holds as long as this process has the lock. A transaction guarded by it changes nothing once another process may have acquired the lock. */
+  /**
+   * Holds as long as this process has the lock. A transaction guarded by it changes nothing once another
+   * process may have acquired the lock.
+   */
   readonly condition: Txn.Comparison
 }
 
 /**
- * The key that represents a lease in a lock's queue: `NAME/ID`, with the id in hexadecimal, as etcd's clients write it.
+ * The key that represents a lease in a lock's queue: `NAME/ID`, with the id in hexadecimal, as etcd's clients
+ * write it.
  */
 export const keyOf = (name: string, lease: Lease.Id): string => `${name}/${Lease.formatId(lease)}`
 
@@ -36,8 +41,8 @@ export const heldBy = ({ createRevision, key, revision }: Entry): Held => ({
 })
 
 /**
- * The holder of a lock and the processes that wait for it, in order. Other keys with the same prefix, such as those of
- * the lock `NAME/OTHER`, do not count.
+ * The holder of a lock and the processes that wait for it, in order. Other keys with the same prefix, such as
+ * those of the lock `NAME/OTHER`, do not count.
  */
 export const queueOf = (name: string, entries: ReadonlyArray<Entry>): ReadonlyArray<Entry> =>
   entries

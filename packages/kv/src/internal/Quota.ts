@@ -1,8 +1,8 @@
 /**
  * Sets the quota of the store, and warns before it is reached.
  *
- * All nodes must refuse the same writes, so the quota is part of the replicated state. The setting of a node only says what that node
- * proposes while it is the leader.
+ * All nodes must refuse the same writes, so the quota is part of the replicated state. The setting of a node
+ * only says what that node proposes while it is the leader.
  */
 import type { MachineNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
@@ -20,8 +20,8 @@ const everySecond = Schedule.spaced("1 second")
 const usageOf = (node: Node) => node.read((state) => state.usage(), { consistency: "stale" })
 
 /**
- * Keeps the quota of the cluster at `bytes`. Run it on the leader. It uses the node, because the `KvMachine` of the context
- * may be a client of another cluster.
+ * Keeps the quota of the cluster at `bytes`. Run it on the leader. It uses the node, because the `KvMachine`
+ * of the context may be a client of another cluster.
  */
 export const enforce = (node: (typeof KvMachine.Node)["Service"], bytes: number): Effect.Effect<unknown> =>
   Effect.gen(function* () {
@@ -46,8 +46,8 @@ const hysteresis = 5
 const warningLock = Function.memoize((_: Node) => Semaphore.makeUnsafe(1))
 
 /**
- * Logs a warning when the store passes a threshold. Ends with the node. A process may build `Kv.layer` several times on a node;
- * one of them warns, and the next takes over when that one is released.
+ * Logs a warning when the store passes a threshold. Ends with the node. A process may build `Kv.layer`
+ * several times on a node; one of them warns, and the next takes over when that one is released.
  */
 export const warn = (node: Node): Effect.Effect<void> => warningLock(node).withPermit(watchUsage(node))
 

@@ -15,8 +15,8 @@ import type * as KeyRange from "./store/KeyRange.ts"
 /**
  * The options of a put, with at most one condition.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export type PutOptions = {
   /** The lease to attach the key to; see `lease`. If omitted, the key is detached from any lease. */
@@ -29,8 +29,8 @@ export type PutOptions = {
 /**
  * The result of a compare-and-set. If it did not write, `revision` is the key's current revision, or `null`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type CompareAndSetResult =
   | { readonly swapped: true; readonly revision: Revision }
@@ -42,7 +42,9 @@ export interface Store {
   readonly maxValueBytes: number
 
   /**
-   * Reads a key, linearizable by default. For a remote client, "lease" means "linearizable". You may modify the returned value. Small values from a remote store share a buffer of a few kilobytes, so copy them if you keep only a few of many for a long time.
+   * Reads a key, linearizable by default. For a remote client, "lease" means "linearizable". You may modify
+   * the returned value. Small values from a remote store share a buffer of a few kilobytes, so copy them if
+   * you keep only a few of many for a long time.
    */
   readonly get: (
     key: string,
@@ -63,13 +65,17 @@ export interface Store {
   ) => Effect.Effect<boolean, KvError.KvError<KvError.WriteReason | KvError.ConditionFailed>>
 
   /**
-   * Reads the keys of a range in order, at most 10,000 entries and 4 MiB. The rest is in `next`: read it in the same way, or use `entries` to read everything at one revision.
+   * Reads the keys of a range in order, at most 10,000 entries and 4 MiB. The rest is in `next`: read it in
+   * the same way, or use `entries` to read everything at one revision.
    */
   readonly range: (
     range: KeyRange.KeyRange,
     options?: Txn.RangeOptions & {
       readonly consistency?: Consistency
-      /** Reads an older state. Fails with `Compacted` if it is not in the history, and with `FutureRevision` if the store has not reached it. */
+      /**
+       * Reads an older state. Fails with `Compacted` if it is not in the history, and with `FutureRevision`
+       * if the store has not reached it.
+       */
       readonly revision?: number
     }
   ) => Effect.Effect<
@@ -84,7 +90,8 @@ export interface Store {
   >
 
   /**
-   * Removes all keys in a range, and returns how many there were. Up to a few thousand keys are removed atomically. Larger ranges take several steps, and other clients can see the intermediate states.
+   * Removes all keys in a range, and returns how many there were. Up to a few thousand keys are removed
+   * atomically. Larger ranges take several steps, and other clients can see the intermediate states.
    */
   readonly deleteAll: (
     range: KeyRange.KeyRange
@@ -94,7 +101,9 @@ export interface Store {
   >
 
   /**
-   * Applies operations atomically, depending on comparisons: see the module `Txn`. `revision` is the store's revision afterwards, which all of the transaction's writes share. If neither branch has a write, it is a read with this `consistency`, and adds no log entry.
+   * Applies operations atomically, depending on comparisons: see the module `Txn`. `revision` is the store's
+   * revision afterwards, which all of the transaction's writes share. If neither branch has a write, it is a
+   * read with this `consistency`, and adds no log entry.
    */
   readonly txn: <
     const Then extends ReadonlyArray<Txn.Operation> = readonly [],
@@ -108,9 +117,9 @@ export interface Store {
   >
 
   /**
-   * From now on, reads at an older revision fail with `Compacted` on all nodes, and so do watches that begin with the changes of an older one,
-   * as in etcd. The store never needs it: its history is bounded. Fails with `Compacted` at or below the last such revision, and with
-   * `FutureRevision` above the current one.
+   * From now on, reads at an older revision fail with `Compacted` on all nodes, and so do watches that begin
+   * with the changes of an older one, as in etcd. The store never needs it: its history is bounded. Fails
+   * with `Compacted` at or below the last such revision, and with `FutureRevision` above the current one.
    */
   readonly compact: (
     revision: number
@@ -123,13 +132,14 @@ export interface Store {
   ) => Effect.Effect<CompareAndSetResult, KvError.KvError<KvError.WriteReason>>
 
   /**
-   * Streams the changes to a range in order, grouped by revision, with no duplicates and no gaps. They begin after the revision `after`, by
-   * default after the state when the stream is started. Remember the last revision that you have processed, and resume from it after an error or a
-   * restart.
+   * Streams the changes to a range in order, grouped by revision, with no duplicates and no gaps. They begin
+   * after the revision `after`, by default after the state when the stream is started. Remember the last
+   * revision that you have processed, and resume from it after an error or a restart.
    *
-   * A remote client fails over to another node when its node stops. Fails with `Compacted` if the node does not have all changes after
-   * that revision; `follow` continues in that case. Fails with `FutureRevision` if the cluster has not reached it, and with `NoLeader` or `Unreachable` when
-   * there is no leader for several seconds.
+   * A remote client fails over to another node when its node stops. Fails with `Compacted` if the node does
+   * not have all changes after that revision; `follow` continues in that case. Fails with `FutureRevision` if
+   * the cluster has not reached it, and with `NoLeader` or `Unreachable` when there is no leader for several
+   * seconds.
    */
   readonly watch: (
     range: KeyRange.KeyRange,
@@ -140,8 +150,8 @@ export interface Store {
   >
 
   /**
-   * All entries of a range, and then its changes; see `watch`. If changes are missing from the history, all entries follow again, as another
-   * `Reset`.
+   * All entries of a range, and then its changes; see `watch`. If changes are missing from the history, all
+   * entries follow again, as another `Reset`.
    */
   readonly follow: (
     range: KeyRange.KeyRange,
@@ -149,17 +159,19 @@ export interface Store {
   ) => Stream.Stream<Reset | Changes, KvError.KvError<KvError.ReadReason>>
 
   /**
-   * All entries of a range at one revision, in key order, however many there are. Fails with `Compacted` if the node is lost and
-   * no other node has the rest of them in its history, or if you read slowly under a heavy write load.
-   * Values share buffers of 64 kilobytes, so copy them if you keep only a few for a long time.
+   * All entries of a range at one revision, in key order, however many there are. Fails with `Compacted` if
+   * the node is lost and no other node has the rest of them in its history, or if you read slowly under a
+   * heavy write load. Values share buffers of 64 kilobytes, so copy them if you keep only a few for a long
+   * time.
    */
   readonly entries: (
     range: KeyRange.KeyRange
   ) => Stream.Stream<Entry, KvError.KvError<KvError.ReadReason | KvError.Compacted>>
 
   /**
-   * Requests a lease, renews it in the background, and revokes it when the Scope closes. Keys that are put with `lease.id` are deleted when the
-   * lease ends: when it is revoked, or after its TTL if the process has crashed or cannot reach the store. The TTL can be from 1 second to 285 years.
+   * Requests a lease, renews it in the background, and revokes it when the Scope closes. Keys that are put
+   * with `lease.id` are deleted when the lease ends: when it is revoked, or after its TTL if the process has
+   * crashed or cannot reach the store. The TTL can be from 1 second to 285 years.
    */
   readonly lease: (
     ttl: Duration.Input

@@ -1,4 +1,6 @@
-/** Converts between what callers of `Kv` pass and receive, and the payloads and replies of the state machine. */
+/**
+ * Converts between what callers of `Kv` pass and receive, and the payloads and replies of the state machine.
+ */
 import type * as Arguments from "./Arguments.ts"
 import type { Operation, RangeResult, TxnResult } from "./TxnTypes.ts"
 import * as RangeRequest from "./machine/RangeRequest.ts"

@@ -1,7 +1,8 @@
 /**
  * Watches as streams, for every layer of the service.
  *
- * A stream remembers the last revision that its consumer has received. When the connection is lost, it continues after this revision at another node.
+ * A stream remembers the last revision that its consumer has received. When the connection is lost, it
+ * continues after this revision at another node.
  */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -105,7 +106,8 @@ export const entries = (
         previous: false
       }),
       (item) => {
-        // Another revision means that the node has started over, because it does not have the records of the first one any more.
+        // Another revision means that the node has started over, because it does not have the records of the
+        // first one any more.
         if (item._tag !== "Entries" || item.revision !== (begun ?? item.revision)) return compacted(item)
         begun = item.revision
         const last = item.entries.at(-1)

@@ -1,6 +1,6 @@
 /**
- * The HTTP API over a real loopback socket, except keys and values: answers when the node fails, metrics,
- * the documentation, and invalid requests.
+ * The HTTP API over a real loopback socket, except keys and values: answers when the node fails, metrics, the
+ * documentation, and invalid requests.
  */
 import { fromReason, NoLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"

@@ -1,6 +1,6 @@
 /**
- * Keys and values over a real loopback socket: unchanged bytes, unusual keys, conditions, and the status of each
- * answer.
+ * Keys and values over a real loopback socket: unchanged bytes, unusual keys, conditions, and the status of
+ * each answer.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"

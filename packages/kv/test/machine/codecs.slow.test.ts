@@ -78,8 +78,8 @@ describe("the codecs", () => {
 })
 
 /**
- * Texts of about the maximum length of a key, with different characters near the end, in both string representations of
- * V8.
+ * Texts of about the maximum length of a key, with different characters near the end, in both string
+ * representations of V8.
  */
 const longTexts = function* () {
   const characters = ["a", "é", "ж", "漢", "\u{1F511}"]

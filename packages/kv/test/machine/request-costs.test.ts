@@ -1,4 +1,7 @@
-/** Limits that keep a single request cheap are checked by the node, whichever API the request has come through. */
+/**
+ * Limits that keep a single request cheap are checked by the node, whichever API the request has come
+ * through.
+ */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"

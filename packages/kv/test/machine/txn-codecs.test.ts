@@ -1,4 +1,7 @@
-/** The codecs of transactions, for bytes that no encoder wrote. `store-model.slow.test.ts` sends random transactions through them. */
+/**
+ * The codecs of transactions, for bytes that no encoder wrote. `store-model.slow.test.ts` sends random
+ * transactions through them.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import * as Txn from "../../src/Txn.ts"

@@ -1,6 +1,6 @@
 /**
- * Records in pages: a value that was returned never changes, and live records never keep much more memory than it has
- * bytes.
+ * Records in pages: a value that was returned never changes, and live records never keep much more memory
+ * than it has bytes.
  */
 import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"

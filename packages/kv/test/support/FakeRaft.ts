@@ -1,6 +1,6 @@
 /**
- * A node without a cluster: one copy of the machine in memory behind a `RaftNode` and its channel. The test selects its errors.
- * It goes through the machine's codecs, as a log would.
+ * A node without a cluster: one copy of the machine in memory behind a `RaftNode` and its channel. The test
+ * selects its errors. It goes through the machine's codecs, as a log would.
  */
 import * as Backup from "@effect-raft/core/Backup"
 import * as Sender from "@effect-raft/core/internal/machines/model/Sender"

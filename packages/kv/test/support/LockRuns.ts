@@ -1,8 +1,9 @@
 /**
  * Simulates clusters with processes that want the same lock, under all faults.
  *
- * Their clocks run up to 1 % fast or slow. Some processes crash while they hold the lock, and some are suspended: their timers stop, and their
- * task continues where it was when they are resumed, although another process may hold the lock by then.
+ * Their clocks run up to 1 % fast or slow. Some processes crash while they hold the lock, and some are
+ * suspended: their timers stop, and their task continues where it was when they are resumed, although another
+ * process may hold the lock by then.
  *
  * These properties are checked with the true time:
  *

@@ -1,5 +1,6 @@
 /**
- * The store as a list of entries, written as simply as possible: what each command must answer, and what a range has at each revision.
+ * The store as a list of entries, written as simply as possible: what each command must answer, and what a
+ * range has at each revision.
  */
 import * as Key from "../../src/Key.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"

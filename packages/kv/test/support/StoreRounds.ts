@@ -10,7 +10,8 @@ import type { Bounds } from "../../src/internal/store/KeyRange.ts"
 import { readable, StoreModel } from "./StoreModel.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 
-// In the order of UTF-16 code units, the last four have another order. Two of them are bytes that are not UTF-8.
+// In the order of UTF-16 code units, the last four have another order. Two of them are bytes that are not
+// UTF-8.
 const letters = ["a", "b", "\udcef", "\uffff", "\u{1f511}", "\udcff"]
 
 const { machine } = Fixture

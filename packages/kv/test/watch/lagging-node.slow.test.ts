@@ -1,4 +1,7 @@
-/** Watches and locks at a follower that hears the leader, but no longer applies entries because its disk hangs. */
+/**
+ * Watches and locks at a follower that hears the leader, but no longer applies entries because its disk
+ * hangs.
+ */
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"

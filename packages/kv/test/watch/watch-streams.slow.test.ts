@@ -1,6 +1,6 @@
 /**
- * Watches as streams, of remote clients and on a node: every change arrives once and in order, whatever happens to the nodes. The log of the
- * cluster says what should arrive.
+ * Watches as streams, of remote clients and on a node: every change arrives once and in order, whatever
+ * happens to the nodes. The log of the cluster says what should arrive.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

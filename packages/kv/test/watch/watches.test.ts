@@ -1,6 +1,6 @@
 /**
- * Watches of several nodes that apply the same writes at different times and restore snapshots, compared with a naive model. Clients read slowly,
- * stop reading, and continue at other nodes.
+ * Watches of several nodes that apply the same writes at different times and restore snapshots, compared with
+ * a naive model. Clients read slowly, stop reading, and continue at other nodes.
  */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"

@@ -1,6 +1,7 @@
 /**
- * The admin API and `NodeRaft.launch` work on `RaftNode.Administration`, which all kinds of nodes have: a node with state
- * machines (`RaftNode`), and one under a service (`Raft`) or a storage engine (`OnDiskRaft`) of the user's own. These functions cover their differences.
+ * The admin API and `NodeRaft.launch` work on `RaftNode.Administration`, which all kinds of nodes have: a
+ * node with state machines (`RaftNode`), and one under a service (`Raft`) or a storage engine (`OnDiskRaft`)
+ * of the user's own. These functions cover their differences.
  */
 import type { OnDiskRaft } from "@effect-raft/core/OnDiskRaft"
 import type * as Raft from "@effect-raft/core/Raft"
@@ -17,8 +18,8 @@ export type AnyStatus = Effect.Success<Administration["status"]>
 export const hasMachines = (node: Administration): node is RaftNode["Service"] => "~machines" in node
 
 /**
- * Whether the node has applied all that was committed before the call. A node that is being removed does not count as caught up,
- * because it must get no requests.
+ * Whether the node has applied all that was committed before the call. A node that is being removed does not
+ * count as caught up, because it must get no requests.
  */
 export const isCaughtUp = (node: AnyNode): Effect.Effect<boolean> =>
   hasMachines(node)
@@ -29,7 +30,10 @@ export const isCaughtUp = (node: AnyNode): Effect.Effect<boolean> =>
         Effect.isSuccess
       )
 
-/** For a service, an entry is applied when the service has taken it from `applyCh`. Nothing announces that, so the status is polled. */
+/**
+ * For a service, an entry is applied when the service has taken it from `applyCh`. Nothing announces that, so
+ * the status is polled.
+ */
 const awaitApplied = (
   node: Raft.Raft["Service"] | OnDiskRaft["Service"]
 ): Effect.Effect<unknown, AnyRaftError> =>

@@ -1,5 +1,6 @@
 /**
- * Gives a node its archive. This package does not depend on `@effect-raft/archive`, so it knows only the shape of one.
+ * Gives a node its archive. This package does not depend on `@effect-raft/archive`, so it knows only the
+ * shape of one.
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
@@ -25,7 +26,10 @@ export interface Archive {
 /** Wraps the core's layer, below the admin API. */
 export type Wrap = <E, R>(core: Layer.Layer<RaftNode, E, R>) => Layer.Layer<RaftNode, E, R>
 
-/** An archive builds the node again after a restore, and keeps it from being ready until the other members are voters. */
+/**
+ * An archive builds the node again after a restore, and keeps it from being ready until the other members are
+ * voters.
+ */
 export const layer = <E>(
   machines: StateMachine.Machines,
   { archive, directory, members, nodeId }: Place & { readonly archive?: Archive | undefined },

@@ -55,7 +55,10 @@ export const forEngine = (options: ServiceOptions, machine: OnDiskRaft.OnDiskSta
     options
   )
 
-/** What all kinds of nodes have in common. `layerCore` gets the options that are not used here, and provides `running`. */
+/**
+ * What all kinds of nodes have in common. `layerCore` gets the options that are not used here, and provides
+ * `running`.
+ */
 const assemble = <Id, E>(
   running: Effect.Effect<AnyNode, never, Id>,
   layerCore: (options: Raft.Options) => Layer.Layer<Id, E, RaftStorage | RaftTransport>,
@@ -75,7 +78,8 @@ const assemble = <Id, E>(
           : options.config
       const settings =
         http === undefined ? undefined : yield* HttpSettings.resolve({ ...withListen(http), insecure, tls })
-      // The server starts when the node has read its log, so a port that the system picks is not known in time.
+      // The server starts when the node has read its log, so a port that the system picks is not known in
+      // time.
       const attributes =
         settings === undefined || settings.listen.port === 0
           ? options.attributes

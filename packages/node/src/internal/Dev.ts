@@ -1,8 +1,9 @@
 /**
- * Starts the node of `NodeRaft.layerDev`, and starts it again without its data if the code no longer fits that.
+ * Starts the node of `NodeRaft.layerDev`, and starts it again without its data if the code no longer fits
+ * that.
  *
- * The store is in a subdirectory, beside its old copies. So the directory of a real node is never mistaken for this one,
- * whatever its ids are, and a real node refuses this one because of the subdirectory.
+ * The store is in a subdirectory, beside its old copies. So the directory of a real node is never mistaken
+ * for this one, whatever its ids are, and a real node refuses this one because of the subdirectory.
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as RaftNode from "@effect-raft/core/RaftNode"
@@ -86,7 +87,10 @@ const build = Effect.fnUntraced(function* (layer: Layer.Layer<RaftNode.RaftNode,
   )
 })
 
-/** A node meets some edits only when it replays its log or migrates. `RaftNode.failure` reports all other failures, as in production. */
+/**
+ * A node meets some edits only when it replays its log or migrates. `RaftNode.failure` reports all other
+ * failures, as in production.
+ */
 const awaitReplay = (node: RaftNode.RaftNode["Service"]) =>
   node.catchUp.pipe(
     Effect.andThen(node.status),
@@ -111,7 +115,10 @@ const isInUse = (error: RaftNode.StartError): boolean =>
     error.reason._tag === "ListenFailed" &&
     error.reason.code === "EADDRINUSE")
 
-/** The edit because of which the node refuses its data; `undefined` for errors that an empty directory does not cure. */
+/**
+ * The edit because of which the node refuses its data; `undefined` for errors that an empty directory does
+ * not cure.
+ */
 const describeEdit = (error: RaftNode.StartError): string | undefined => {
   switch (error._tag) {
     case "IncompatibleSchema":

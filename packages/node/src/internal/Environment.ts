@@ -13,8 +13,8 @@ import { node, type Options } from "./Options.ts"
 /**
  * Some of a node's options. Within `http`, `clients` and `tls`, any field may be left out too.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export type PartialOptions = {
   readonly [Key in keyof Options]?:
@@ -24,7 +24,10 @@ export type PartialOptions = {
 
 type Loose<A> = { readonly [Key in keyof A]?: A[Key] | undefined }
 
-/** JSON cannot hold a layer, so it has the options of `Autopilot.layerKubernetes` in place of a source of members. */
+/**
+ * JSON cannot hold a layer, so it has the options of `Autopilot.layerKubernetes` in place of a source of
+ * members.
+ */
 interface JsonAutopilot extends Autopilot.Options {
   readonly kubernetes?: Autopilot.KubernetesOptions | undefined
 }
@@ -84,7 +87,10 @@ const parse = (text: string) =>
 
 const leadingTokens = /^(?:"(?:[^"\\]|\\.)*"|true|false|null|-?\d[\d.eE+-]*|[\s{}[\]]|[:,](?!\s*[:,\]}]))*/
 
-/** V8's message has either a position, or a quote that may contain a secret. In that case, the mistake is where the tokens end. */
+/**
+ * V8's message has either a position, or a quote that may contain a secret. In that case, the mistake is
+ * where the tokens end.
+ */
 const locate = (text: string, error: unknown): string => {
   const position = /at position (\d+)[^"]*$/.exec(String(error))?.[1] ?? leadingTokens.exec(text)![0].length
   const lines = text.slice(0, Number(position)).split("\n")
@@ -100,7 +106,10 @@ const isUnset = (value: unknown): boolean => {
 const withoutUndefined = (given: Given): Given =>
   Object.fromEntries(Object.entries(given).filter(([, value]) => !isUnset(value)))
 
-/** Other objects are single values: a duration, an archive, and `members`, where a mix of two lists would be a different cluster. */
+/**
+ * Other objects are single values: a duration, an archive, and `members`, where a mix of two lists would be a
+ * different cluster.
+ */
 const groups = new Set(["attributes", "autopilot", "clients", "config", "http", "tls"])
 
 /** Writes the short forms as objects, so that they can be merged with objects. */

@@ -1,8 +1,9 @@
 /**
- * The exit codes by which a supervisor knows that it should not start a node again. Every other failure exits with 1.
+ * The exit codes by which a supervisor knows that it should not start a node again. Every other failure exits
+ * with 1.
  *
- * When in doubt, a failure gets 1: a needless retry costs a line in the log, and a missing one leaves the node down. A port, a disk,
- * a certificate's file or an archive may be there at the next attempt.
+ * When in doubt, a failure gets 1: a needless retry costs a line in the log, and a missing one leaves the
+ * node down. A port, a disk, a certificate's file or an archive may be there at the next attempt.
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { HistoryChanged, RaftError, specificOf, StateDiverged } from "@effect-raft/core/RaftError"

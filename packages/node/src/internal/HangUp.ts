@@ -1,5 +1,6 @@
 /**
- * What SIGHUP does to a process of `NodeRaft.launch`. By Node's default it would end the process without a handover.
+ * What SIGHUP does to a process of `NodeRaft.launch`. By Node's default it would end the process without a
+ * handover.
  */
 import { ReloadRequested } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
@@ -8,7 +9,10 @@ import * as Latch from "effect/Latch"
 import * as Scope from "effect/Scope"
 import { isatty } from "node:tty"
 
-/** While `program` runs, SIGHUP runs `onReload`, and makes all its listeners and clients read their certificates again. */
+/**
+ * While `program` runs, SIGHUP runs `onReload`, and makes all its listeners and clients read their
+ * certificates again.
+ */
 export const reloadCertificates =
   (onReload: Effect.Effect<void>) =>
   <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
@@ -18,7 +22,8 @@ export const reloadCertificates =
         const run = yield* Scope.provide(FiberSet.makeRuntime<never, unknown, never>(), scope)
         const hadTerminal = isatty(2)
         const listener = () => {
-          // A terminal that closes sends SIGHUP too. Its node must not stay behind, holding the directory and the ports.
+          // A terminal that closes sends SIGHUP too. Its node must not stay behind, holding the directory and
+          // the ports.
           if (hadTerminal && !isatty(2)) process.emit("SIGTERM", "SIGTERM")
           else run(Effect.andThen(onReload, hangUp.release))
         }

@@ -66,7 +66,8 @@ export const run = <A, E, R>(
     return Effect.all([Effect.serviceOption(RaftNode), Effect.serviceOption(OnDiskRaft)]).pipe(
       Effect.map(([machines, engine]) => Option.orElse(machines, () => engine)),
       Effect.flatMap(Option.match({ onSome: Effect.succeed<AnyNode>, onNone: () => Raft })),
-      // `Layer.provide` hides a Logger from all but the layers that it was given to, so it is taken from the node.
+      // `Layer.provide` hides a Logger from all but the layers that it was given to, so it is taken from the
+      // node.
       Effect.flatMap((node) => Effect.provideContext(supervise(node), node["~logging"])),
       Effect.provide(app),
       HangUp.reloadCertificates(logReload),
@@ -82,7 +83,10 @@ export const run = <A, E, R>(
 const logAs = (node: AnyNode | undefined, message: string): Effect.Effect<void> =>
   Effect.provideContext(Effect.logInfo(message), node?.["~logging"] ?? Context.empty())
 
-/** A second signal ends the wait, but not the drain. `runMain` ignores it, because its fiber is being interrupted already. */
+/**
+ * A second signal ends the wait, but not the drain. `runMain` ignores it, because its fiber is being
+ * interrupted already.
+ */
 const drainAndWait = Effect.fnUntraced(function* (
   autopilot: Autopilot["Service"],
   drain: Effect.Effect<void>
@@ -122,15 +126,19 @@ export const logLeadership = <E>(changes: Stream.Stream<AnyStatus, E>): Effect.E
   )
 
 /**
- * Transfers leadership while clients are still connected, so that they continue with the next leader. A follower fails at
- * once. If the whole cluster is stopped there is no successor, so the wait is limited to an election timeout.
+ * Transfers leadership while clients are still connected, so that they continue with the next leader. A
+ * follower fails at once. If the whole cluster is stopped there is no successor, so the wait is limited to an
+ * election timeout.
  */
 export const handOver = <A, E>(
   transfer: Effect.Effect<A, E>,
   electionTimeout: Duration.Input
 ): Effect.Effect<void> => Effect.ignore(Effect.timeoutOption(transfer, electionTimeout))
 
-/** `runMain` prints an error with its stack. For a wrong option, binary, directory or port, that would only show the library's checks. */
+/**
+ * `runMain` prints an error with its stack. For a wrong option, binary, directory or port, that would only
+ * show the library's checks.
+ */
 export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
   Effect.sync(() => {
     if (error instanceof Config.ConfigError) ErrorText.withoutStack(error.cause)
@@ -150,8 +158,8 @@ export const dropStackOfMistake = (error: unknown): Effect.Effect<void> =>
 /**
  * Runs after an interruption, when the layers are released. Fails if the node has failed meanwhile.
  *
- * `runMain` answers a signal by interrupting the main fiber, and then exits with 130, which a supervisor takes for a
- * crash. The interrupted effect cannot change that code; only a listener of the process can.
+ * `runMain` answers a signal by interrupting the main fiber, and then exits with 130, which a supervisor
+ * takes for a crash. The interrupted effect cannot change that code; only a listener of the process can.
  */
 const afterStop = Effect.fnUntraced(function* (node: AnyNode | undefined): Effect.fn.Return<void, RaftError> {
   const failure = yield* Effect.forkChild(node?.failure ?? Effect.never, { startImmediately: true })

@@ -1,6 +1,6 @@
 /**
- * The log on standard error. A node must not wait for a slow reader, and Node would keep all unread lines in memory, so above a
- * limit lines are dropped and counted.
+ * The log on standard error. A node must not wait for a slow reader, and Node would keep all unread lines in
+ * memory, so above a limit lines are dropped and counted.
  */
 import * as Logger from "effect/Logger"
 import type * as LogLevel from "effect/LogLevel"
@@ -35,7 +35,10 @@ export const withPriority = (level: LogLevel.LogLevel, text: string): string => 
   return prefix + text.replaceAll("\n", `\n${prefix}`)
 }
 
-/** A process inherits the variable also if its standard error goes elsewhere. So the variable names the stream, see systemd.exec(5). */
+/**
+ * A process inherits the variable also if its standard error goes elsewhere. So the variable names the
+ * stream, see systemd.exec(5).
+ */
 const isJournal = (): boolean => {
   const stream = process.env["JOURNAL_STREAM"]
   if (stream === undefined) return false

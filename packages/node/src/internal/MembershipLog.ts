@@ -1,6 +1,7 @@
 /**
- * Tells the operator what to do with a node that is not a member: one that waits to be added, or one that was removed. No peer
- * contacts such a node, so without these lines its log would be empty while it is not ready.
+ * Tells the operator what to do with a node that is not a member: one that waits to be added, or one that was
+ * removed. No peer contacts such a node, so without these lines its log would be empty while it is not
+ * ready.
  */
 import * as Membership from "@effect-raft/core/Membership"
 import * as Effect from "effect/Effect"
@@ -15,7 +16,10 @@ const maxReminderMillis = 3_600_000
 
 type Standing = "Waiting" | "Removed" | "Member"
 
-/** A new member replays configurations from before it was added, so a node counts as removed only if no leader contacts it. */
+/**
+ * A new member replays configurations from before it was added, so a node counts as removed only if no leader
+ * contacts it.
+ */
 const standingOf = ({ health, membership, nodeId, term }: AnyStatus): Standing => {
   if (membership.voters.length === 0) return term === 0 ? "Waiting" : "Member"
   const isListed = Membership.allMembers(membership).some(({ id }) => id === nodeId)
@@ -69,7 +73,10 @@ const remind = (
   return Effect.logWarning(`${describeWaiting(status, declared)}. ${cure}`)
 }
 
-/** Logs when the node begins or ends to be outside a cluster, and reminds of it meanwhile. Runs until `status` fails. */
+/**
+ * Logs when the node begins or ends to be outside a cluster, and reminds of it meanwhile. Runs until `status`
+ * fails.
+ */
 export const run = Effect.fnUntraced(
   function* <E>(
     status: Effect.Effect<AnyStatus, E>,

@@ -1,6 +1,6 @@
 /**
- * The options of `NodeRaft`. Their Schemas are made of those of the core, the transport and the HTTP server, so a mistake is found
- * before any of these starts, and is reported with its whole path.
+ * The options of `NodeRaft`. Their Schemas are made of those of the core, the transport and the HTTP server,
+ * so a mistake is found before any of these starts, and is reported with its whole path.
  */
 import type * as Raft from "@effect-raft/core/Raft"
 import type { ClientOptions as MachineClientOptions } from "@effect-raft/core/RaftConfig"
@@ -30,35 +30,39 @@ import * as HttpSettings from "./http/Settings.ts"
 /**
  * A node: its place in the cluster, its files and its ports.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
   extends RaftNode.Options, NodeHttp.Security {
   /** The directory of the node's log and snapshots. Created if it does not exist. */
   readonly directory: string
-  /** The address on which the node listens for its peers. Default: the address of this node in `members`, or `address`. */
+  /**
+   * The address on which the node listens for its peers. Default: the address of this node in `members`, or
+   * `address`.
+   */
   readonly listen?: string | undefined
   /**
-   * The address on which the node listens for remote clients, or an object with that address, the advertised one, and limits.
-   * Default: none.
+   * The address on which the node listens for remote clients, or an object with that address, the advertised
+   * one, and limits. Default: none.
    */
   readonly clients?: string | Omit<TcpClientServer.Options, keyof NodeHttp.Security> | undefined
   /** Wraps the transport between the nodes, for example to count or to drop messages. */
   readonly mapTransport?: ((transport: RaftTransport["Service"]) => RaftTransport["Service"]) | undefined
   /**
-   * The address at which the node serves the admin API (`Admin.api`: status, probes, metrics, membership, leadership
-   * transfer, backup), or an object with more options. With `tls` it uses HTTPS. Default: none.
+   * The address at which the node serves the admin API (`Admin.api`: status, probes, metrics, membership,
+   * leadership transfer, backup), or an object with more options. With `tls` it uses HTTPS. Default: none.
    */
   readonly http?: Http | undefined
   /**
-   * Lets the cluster manage its own membership (see `Autopilot`): `true`, or an object with a source of members and a shutdown delay.
-   * With a source, `members` lists only the bootstrap members, and any other node joins. Default: false.
+   * Lets the cluster manage its own membership (see `Autopilot`): `true`, or an object with a source of
+   * members and a shutdown delay. With a source, `members` lists only the bootstrap members, and any other
+   * node joins. Default: false.
    */
   readonly autopilot?: boolean | AutopilotOptions | undefined
   /**
-   * `Archive.make({ url })` of `@effect-raft/archive`. It archives every write, keeps nodes that have lost their data from creating
-   * an empty cluster, and can restore that data. Default: none.
+   * `Archive.make({ url })` of `@effect-raft/archive`. It archives every write, keeps nodes that have lost
+   * their data from creating an empty cluster, and can restore that data. Default: none.
    */
   readonly archive?: Archive | undefined
 }
@@ -66,8 +70,8 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
 /**
  * The options of `NodeRaft.layerService`: those of `Raft.layer`, and the files and ports of {@link Options}.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface ServiceOptions<Http extends string | NodeHttp.Options = string | NodeHttp.Options>
   extends
@@ -106,11 +110,11 @@ export const node = OptionSchema.struct<Options>()({
 })
 
 /**
- * The options of `NodeRaft.layerDev`. `directory` is ".effect-raft-dev" by default, and `http` is "127.0.0.1:7101", where the
- * `effect-raft` command looks for a node. Addresses must be on loopback.
+ * The options of `NodeRaft.layerDev`. `directory` is ".effect-raft-dev" by default, and `http` is
+ * "127.0.0.1:7101", where the `effect-raft` command looks for a node. Addresses must be on loopback.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface DevOptions extends Partial<Pick<Options, "directory" | "http" | "clients" | "config">> {}
 
@@ -122,11 +126,14 @@ export const dev = OptionSchema.struct<DevOptions>()({
 /**
  * The nodes that a client uses, and how it connects to them.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface ClientOptions extends MachineClientOptions, NodeHttp.Security {
-  /** The user to log in as, for a store with authentication. Without `tls`, the password is sent in plain text. */
+  /**
+   * The user to log in as, for a store with authentication. Without `tls`, the password is sent in plain
+   * text.
+   */
   readonly user?: { readonly name: string; readonly password: string | Redacted.Redacted } | undefined
 }
 

@@ -1,7 +1,8 @@
 /**
- * A node whose `members` name only itself creates a cluster without asking anybody. That is right on the first day. If the cluster
- * has grown since, and the node loses its directory, it would create a second one. An archive knows better; without one, all that
- * the node can do is to wait for its peers, and to warn while that is the only protection (docs/decisions/irreversible-steps.md).
+ * A node whose `members` name only itself creates a cluster without asking anybody. That is right on the
+ * first day. If the cluster has grown since, and the node loses its directory, it would create a second one.
+ * An archive knows better; without one, all that the node can do is to wait for its peers, and to warn while
+ * that is the only protection (docs/decisions/irreversible-steps.md).
  */
 import * as Membership from "@effect-raft/core/Membership"
 import type { Administration } from "@effect-raft/core/RaftNode"
@@ -15,7 +16,10 @@ import type { AnyStatus } from "./AnyNode.ts"
 /** A peer gives up a dial that hangs after 5 seconds, and dials again about a second later. */
 const redialMillis = 10_000
 
-/** How long peers may still resolve a name to the machine that the node has left. It is the default of Kubernetes. */
+/**
+ * How long peers may still resolve a name to the machine that the node has left. It is the default of
+ * Kubernetes.
+ */
 const dnsCacheMillis = 30_000
 
 const reminderMillis = 3_600_000
@@ -47,8 +51,8 @@ const awaitStatus = (node: Administration, holds: (status: AnyStatus) => boolean
   )
 
 /**
- * Builds `layer` with the guard, and waits while that listens. Otherwise an application that sends a command when it starts would
- * fail, and start again before the cluster is ever created.
+ * Builds `layer` with the guard, and waits while that listens. Otherwise an application that sends a command
+ * when it starts would fail, and start again before the cluster is ever created.
  */
 export const listenFirst = <Id, E>(
   layer: Layer.Layer<Id, E>,

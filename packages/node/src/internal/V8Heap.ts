@@ -1,6 +1,7 @@
 /**
- * Measures V8's heap after each major collection. At other times most of it may be garbage. V8 collects at the latest
- * halfway between the last size and its limit, so a growing state is seen before the process aborts.
+ * Measures V8's heap after each major collection. At other times most of it may be garbage. V8 collects at
+ * the latest halfway between the last size and its limit, so a growing state is seen before the process
+ * aborts.
  */
 import { Heap } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
@@ -10,7 +11,10 @@ import * as Layer from "effect/Layer"
 import { getHeapStatistics } from "node:v8"
 import { measureMemory } from "node:vm"
 
-/** `heap_size_limit` includes the young generation, which cannot hold a state, and which the flag does not shrink. */
+/**
+ * `heap_size_limit` includes the young generation, which cannot hold a state, and which the flag does not
+ * shrink.
+ */
 const readLimitBytes = (): number => {
   const flags = [process.env.NODE_OPTIONS, ...process.execArgv].join(" ")
   const mebibytes = Array.from(flags.matchAll(/--max[-_]old[-_]space[-_]size=([1-9]\d*)/g)).at(-1)?.[1]
@@ -18,8 +22,9 @@ const readLimitBytes = (): number => {
 }
 
 /**
- * The contents of a `Uint8Array` lie outside the heap, and a state of them would grow until the kernel ends the process.
- * So they count, except for this much, which the node's own buffers may take: no command could free those.
+ * The contents of a `Uint8Array` lie outside the heap, and a state of them would grow until the kernel ends
+ * the process. So they count, except for this much, which the node's own buffers may take: no command could
+ * free those.
  */
 const ownBufferBytes = 256 * 1024 * 1024
 
@@ -28,7 +33,9 @@ const measureUsedBytes = (): number => {
   return statistics.used_heap_size + Math.max(0, statistics.external_memory - ownBufferBytes)
 }
 
-/** Node warns during the first call that the function is experimental, which an operator can do nothing about. */
+/**
+ * Node warns during the first call that the function is experimental, which an operator can do nothing about.
+ */
 const measureMemoryQuietly = (): Promise<unknown> => {
   const original = Object.getOwnPropertyDescriptor(process, "emitWarning")!
   process.emitWarning = constVoid
@@ -41,7 +48,8 @@ const measureMemoryQuietly = (): Promise<unknown> => {
 
 const make = Effect.gen(function* () {
   let usedBytes = 0
-  // Only a major collection finalizes objects. A `PerformanceObserver` would also be called for every minor one.
+  // Only a major collection finalizes objects. A `PerformanceObserver` would also be called for every minor
+  // one.
   const collections = new FinalizationRegistry<void>(() => {
     usedBytes = measureUsedBytes()
     watchNextCollection()
@@ -51,8 +59,8 @@ const make = Effect.gen(function* () {
     Effect.sync(() => collections.unregister(collections))
   )
 
-  // `measureMemory` starts an incremental collection within 20 seconds. `gc()` would block a large heap for seconds, and cause
-  // an election.
+  // `measureMemory` starts an incremental collection within 20 seconds. `gc()` would block a large heap for
+  // seconds, and cause an election.
   const requested = yield* Latch.make()
   yield* requested.await.pipe(
     Effect.andThen(Effect.promise(measureMemoryQuietly)),

@@ -1,4 +1,6 @@
-/** The admin API over a real loopback socket: the state of the node, the documentation, and invalid requests. */
+/**
+ * The admin API over a real loopback socket: the state of the node, the documentation, and invalid requests.
+ */
 import { NodeId } from "@effect-raft/core/Identity"
 import { fromReason, NoLeader, StorageFailure } from "@effect-raft/core/RaftError"
 import { assert, describe, it } from "@effect/vitest"

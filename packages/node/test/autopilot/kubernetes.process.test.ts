@@ -1,4 +1,7 @@
-/** The source that reads a StatefulSet's scale, against a server that answers as the API server of Kubernetes does. */
+/**
+ * The source that reads a StatefulSet's scale, against a server that answers as the API server of Kubernetes
+ * does.
+ */
 import * as NodeFs from "node:fs"
 import * as NodeHttps from "node:https"
 import type { AddressInfo } from "node:net"

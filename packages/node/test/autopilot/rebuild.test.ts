@@ -1,4 +1,6 @@
-/** A node that is rebuilt is a copy of the leader. Until it is a voter again it is no witness, and not ready. */
+/**
+ * A node that is rebuilt is a copy of the leader. Until it is a voter again it is no witness, and not ready.
+ */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { assert, describe } from "@effect/vitest"

@@ -179,7 +179,8 @@ describe("nodes that are asked to stop together", () => {
     Effect.gen(function* () {
       const { cluster, gone, terminate } = yield* make()
       yield* cluster.setLinks({ requestDelay: [10, 10] })
-      // At 10 ms n2 answers n3, which will count on it. Its own question reaches n3 before that answer has been judged.
+      // At 10 ms n2 answers n3, which will count on it. Its own question reaches n3 before that answer has
+      // been judged.
       yield* cluster.setLinks({ requestDelay: [100, 100] }, { from: "n1", to: "n3" })
       yield* Effect.andThen(terminate("n3", 500), cluster.advance(11))
       yield* Effect.andThen(terminate("n2", 500), cluster.advance("5 seconds"))

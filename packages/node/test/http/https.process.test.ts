@@ -1,6 +1,6 @@
 /**
- * HTTPS for clients with a certificate: which clients are served, and the errors that refused clients get and the log
- * has.
+ * HTTPS for clients with a certificate: which clients are served, and the errors that refused clients get and
+ * the log has.
  */
 import * as NodeFs from "node:fs"
 import * as Http from "node:http"

@@ -1,4 +1,6 @@
-/** Routes that an application adds to the server of its node, and the rules that their annotations give them. */
+/**
+ * Routes that an application adds to the server of its node, and the rules that their annotations give them.
+ */
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { Authority } from "@effect-raft/test-certificates/Authority"

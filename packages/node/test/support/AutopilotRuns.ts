@@ -1,11 +1,13 @@
 /**
- * Simulated runs of a cluster with the autopilot, and without an operator. Beside the simulator's faults, disks are replaced and come
- * back, the declared count moves or cannot be read, the source leaves out members for a moment, and nodes are stopped as Kubernetes does it. The simulator checks that nothing
- * acknowledged is lost, and that there is no second cluster. This module checks that the members end up as declared, and
+ * Simulated runs of a cluster with the autopilot, and without an operator. Beside the simulator's faults,
+ * disks are replaced and come back, the declared count moves or cannot be read, the source leaves out members
+ * for a moment, and nodes are stopped as Kubernetes does it. The simulator checks that nothing acknowledged
+ * is lost, and that there is no second cluster. This module checks that the members end up as declared, and
  * that no member is removed that was always declared and never asked to stop.
  *
- * A quarter of the runs are calm: they have only stops and changes of the count, which must never cost the majority. In another
- * quarter the nodes have an archive, and lose all their disks at once. They must then create no cluster.
+ * A quarter of the runs are calm: they have only stops and changes of the count, which must never cost the
+ * majority. In another quarter the nodes have an archive, and lose all their disks at once. They must then
+ * create no cluster.
  */
 import { hash } from "node:crypto"
 import * as ObjectStore from "@effect-raft/archive/ObjectStore"
@@ -180,8 +182,9 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
       return Effect.map(Effect.sleep(rng.within([100, 3_000])), () => void (isReadable = true))
     })
     /**
-     * Like a partial listing of instances, for less than ten election timeouts. It always names n1: if n1 were removed while it stops, a
-     * later count of 1 would name no voter, and would rightly not be followed.
+     * Like a partial listing of instances, for less than ten election timeouts. It always names n1: if n1
+     * were removed while it stops, a later count of 1 would name no voter, and would rightly not be
+     * followed.
      */
     const shortenAnswer = Effect.suspend(() => {
       omitted = nodeIds.slice(1).filter(() => rng.happens(0.8))
@@ -223,7 +226,8 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
       if (rng.happens(0.5)) yield* Effect.andThen(Effect.sleep(2_000), mountAll(disks))
     })
     if (hasDisaster(seed)) events.push(Effect.delay(disaster, rng.within([2_000, durationMillis - 4_000])))
-    // A stopping member that is left out is removed at once, which may cost the majority that a calm run must keep.
+    // A stopping member that is left out is removed at once, which may cost the majority that a calm run must
+    // keep.
     if (!isCalm(seed)) events.push(Effect.delay(shortenAnswer, rng.within([500, durationMillis - 4_000])))
     // In the end all nodes run, so that each configuration that may be in effect has its stores.
     const kubernetes = yield* Effect.all(events, { concurrency: "unbounded" }).pipe(

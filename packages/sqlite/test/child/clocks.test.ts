@@ -63,7 +63,10 @@ const start = Effect.gen(function* () {
   const prepared = database.statements.get("SELECT max(v) FROM t", handler)
   let queries = 0
   const refusals: Array<string> = []
-  /** Each query has different values. By default it finds that it cannot use the child, and runs on the event loop after all. */
+  /**
+   * Each query has different values. By default it finds that it cannot use the child, and runs on the event
+   * loop after all.
+   */
   const ask = (
     trialMillis: number,
     overrides: Partial<QueryHost<string>> = {},

@@ -125,7 +125,10 @@ it.live("a command of another machine holds only that machine's reads, and the f
   })
 )
 
-/** Proposes migrations, a session and a command at once. `countReadable` counts the entries after the first that hold no read. */
+/**
+ * Proposes migrations, a session and a command at once. `countReadable` counts the entries after the first
+ * that hold no read.
+ */
 const makeLog = Effect.fnUntraced(function* (...scripts: ReadonlyArray<string>) {
   const { add, machine, node, proposeAll } = yield* Notes.start()
   const first = LogIndex.plus(node.state().log.lastIndex, 1)

@@ -1,4 +1,7 @@
-/** A node that restarts while a migration runs cannot pass its start check, whose `Check` entry comes after the migration. */
+/**
+ * A node that restarts while a migration runs cannot pass its start check, whose `Check` entry comes after
+ * the migration.
+ */
 import { RaftNode, StateMachine } from "@effect-raft/core"
 import { NodeId } from "@effect-raft/core/Identity"
 import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"

@@ -1,4 +1,7 @@
-/** At `queryTimeout`, the CPU time of the child decides whether the query is to blame. Virtual time sets that deadline. */
+/**
+ * At `queryTimeout`, the CPU time of the child decides whether the query is to blame. Virtual time sets that
+ * deadline.
+ */
 import { QueryTooExpensive } from "@effect-raft/core/RaftError"
 import { SlowQuery } from "@effect-raft/core/unstable"
 import { assert, expect, it, onTestFinished, vi } from "@effect/vitest"

@@ -1,4 +1,7 @@
-/** Threads and child processes start late and share their process with others. Neither may change what they answer. */
+/**
+ * Threads and child processes start late and share their process with others. Neither may change what they
+ * answer.
+ */
 import { expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { execFile } from "node:child_process"

@@ -1,4 +1,6 @@
-/** The queue of slow queries on virtual time. A sleep stands for the child, which an interruption would kill. */
+/**
+ * The queue of slow queries on virtual time. A sleep stands for the child, which an interruption would kill.
+ */
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

@@ -1,4 +1,6 @@
-/** An index whose entries a different version of SQLite has computed is rebuilt before the database is used. */
+/**
+ * An index whose entries a different version of SQLite has computed is rebuilt before the database is used.
+ */
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as References from "effect/References"

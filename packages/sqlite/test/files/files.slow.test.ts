@@ -39,7 +39,10 @@ const snapshotOf = (rows: number) => {
   return Bytes.concat(CopyFormat.wrap(db.serialize()))
 }
 
-/** The files as a crash of the process would leave them. Another process copies them, so that ours keeps its locks. */
+/**
+ * The files as a crash of the process would leave them. Another process copies them, so that ours keeps its
+ * locks.
+ */
 const afterCrash = Effect.fnUntraced(function* (directory: string) {
   const copy = yield* temporaryDirectory
   // Windows refuses to read the locked bytes of the WAL's index, which SQLite rebuilds after a crash anyway.
@@ -275,7 +278,8 @@ describe("the live file and its copies", () => {
     Effect.gen(function* () {
       const { directory, files } = yield* withRows(1)
       yield* Effect.all([files.flush, Effect.scoped(files.export(Effect.void))])
-      // It needs the exclusive lock of the file, which a process that closes the last connection also takes to remove the WAL.
+      // It needs the exclusive lock of the file, which a process that closes the last connection also takes
+      // to remove the WAL.
       const script = `new (require("node:sqlite").DatabaseSync)(process.argv[1]).exec("PRAGMA journal_mode = DELETE")`
       const { stderr } = NodeChildProcess.spawnSync(process.execPath, [
         "-e",

@@ -1,4 +1,7 @@
-/** A SQL machine keeps serving under overload. Its commands wait for the evaluator, and not for room in the log. */
+/**
+ * A SQL machine keeps serving under overload. Its commands wait for the evaluator, and not for room in the
+ * log.
+ */
 import * as DrawOverload from "@effect-raft/testing/internal/simulation/DrawOverload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"

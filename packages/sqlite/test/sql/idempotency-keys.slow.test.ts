@@ -19,7 +19,10 @@ class TooLow extends Schema.TaggedError<TooLow>()("TooLow", {}) {}
 let defaults = 0
 let evaluations = 0
 
-/** Replies with the new total, padded to `width`. Web users are denied at a total of 100, and the handler throws at 13. */
+/**
+ * Replies with the new total, padded to `width`. Web users are denied at a total of 100, and the handler
+ * throws at 13.
+ */
 const schemas = {
   payload: {
     by: Schema.Int,

@@ -1,4 +1,7 @@
-/** Subscribers of `changes` miss nothing, although a query runs again only after something that it has read was written. */
+/**
+ * Subscribers of `changes` miss nothing, although a query runs again only after something that it has read
+ * was written.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"

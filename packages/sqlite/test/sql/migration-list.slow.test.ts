@@ -218,7 +218,9 @@ it.each<readonly [string, unknown]>([
 )
 
 describe("the entry of a migration", () => {
-  /** Applies an entry for the last script of each list. Returns the history, and the scripts that have run. */
+  /**
+   * Applies an entry for the last script of each list. Returns the history, and the scripts that have run.
+   */
   const applyLast = (lists: ReadonlyArray<ReadonlyArray<string>>, history = MigrationHistory.empty) => {
     const run: Array<string> = []
     for (const list of lists) {

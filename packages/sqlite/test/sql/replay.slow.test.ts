@@ -1,4 +1,7 @@
-/** Random handlers that catch every error: what the leader has evaluated replays identically, on any connection. */
+/**
+ * Random handlers that catch every error: what the leader has evaluated replays identically, on any
+ * connection.
+ */
 import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import { CommandDefect } from "@effect-raft/core/StateMachine"
 import { expect, it } from "@effect/vitest"

@@ -1,4 +1,7 @@
-/** What operators and callers are told while a migration runs. The files are simulated, and the test decides when it ends. */
+/**
+ * What operators and callers are told while a migration runs. The files are simulated, and the test decides
+ * when it ends.
+ */
 import { RaftClientTransport, RaftError } from "@effect-raft/core"
 import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"
 import * as Session from "@effect-raft/core/internal/machines/sessions/Session"

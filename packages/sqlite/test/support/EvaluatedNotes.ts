@@ -10,7 +10,10 @@ import * as SqlMachine from "../../src/SqlMachine.ts"
 
 type Meta = EvaluationMeta<{ readonly _tag: "Add"; readonly text: string }>
 
-/** `Add` inserts its text, and calls the extra with that name, which may return the reply. By default that is the number of rows. */
+/**
+ * `Add` inserts its text, and calls the extra with that name, which may return the reply. By default that is
+ * the number of rows.
+ */
 export const start = Effect.fnUntraced(function* (
   extras: Readonly<Record<string, (sql: SqlMachine.Sql, meta: Meta) => unknown>> = {},
   options: Partial<TestCluster.Options> = {}

@@ -10,7 +10,10 @@ import { defaultMaxRows } from "../../src/internal/sql/RowBudget.ts"
 import { ConstraintViolated } from "../../src/SqlMachine.ts"
 import { evaluate, replay, watch } from "./Commands.ts"
 
-/** A run uses small integers and one of these families, whose members are equal under some affinity or collation. */
+/**
+ * A run uses small integers and one of these families, whose members are equal under some affinity or
+ * collation.
+ */
 const families: ReadonlyArray<ReadonlyArray<unknown>> = [
   ["a", "A", "a ", "b", null],
   ["1", "1.0", " 2", "02", "3e0", null],
@@ -197,7 +200,10 @@ const evaluateWrite = (leader: Database, index: number, { text, values }: Statem
 
 const [queryCount, writeCount] = [30, 60]
 
-/** Counts the answers that have `changed`, and the runs that were `spared` although a write has changed the query's table. */
+/**
+ * Counts the answers that have `changed`, and the runs that were `spared` although a write has changed the
+ * query's table.
+ */
 export const runSeeds = (count: number) => {
   const totals = { changed: 0, spared: 0 }
   for (let seed = 0; seed < count; seed++) {
@@ -214,7 +220,8 @@ export const runSeeds = (count: number) => {
       const writes = evaluateWrite(leader, index, write)
       if (writes !== undefined) for (const node of nodes) replay(node, writes)
       const hasWrittenP = !isDeepStrictEqual(before, readTable("p"))
-      // With mixed affinities, SQLite can accept a row that its own check of foreign keys, and so a migration, refuses.
+      // With mixed affinities, SQLite can accept a row that its own check of foreign keys, and so a
+      // migration, refuses.
       if (index === writeCount / 2 && leader.db.prepare("PRAGMA foreign_key_check").get() === undefined) {
         const script = expand("<migration>")
         for (const node of nodes) node.migrate([script])

@@ -1,4 +1,6 @@
-/** Releases of a machine that differ in their migrations. A unique index fails as soon as it has two notes. */
+/**
+ * Releases of a machine that differ in their migrations. A unique index fails as soon as it has two notes.
+ */
 import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 

@@ -1,4 +1,6 @@
-/** An application for tests: seats in SQLite, two machines in memory, and timers and jobs that connect them. */
+/**
+ * An application for tests: seats in SQLite, two machines in memory, and timers and jobs that connect them.
+ */
 import { StateMachine } from "@effect-raft/core"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

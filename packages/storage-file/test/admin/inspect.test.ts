@@ -1,4 +1,6 @@
-/** An inspection reports the contents of a directory and what a node would do with it, and changes nothing. */
+/**
+ * An inspection reports the contents of a directory and what a node would do with it, and changes nothing.
+ */
 import { readdirSync, readFileSync } from "node:fs"
 import { join } from "node:path"
 import type { LogStore } from "@effect-raft/core/RaftStorage"

@@ -1,5 +1,6 @@
 /**
- * The recovery of a surviving node as a cluster of one: what it writes, when it is refused, and what a dry run does.
+ * The recovery of a surviving node as a cluster of one: what it writes, when it is refused, and what a dry
+ * run does.
  */
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
 import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"

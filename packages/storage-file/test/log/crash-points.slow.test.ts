@@ -1,7 +1,8 @@
 /**
- * The power fails at every single operation of a run, and the bytes and names that were not synced are lost, kept or torn
- * in many ways; then it fails again while the node recovers. Whatever happens: every acknowledged batch and snapshot is
- * there, the log never begins after what the newest snapshot covers, and nothing comes back that was removed.
+ * The power fails at every single operation of a run, and the bytes and names that were not synced are lost,
+ * kept or torn in many ways; then it fails again while the node recovers. Whatever happens: every
+ * acknowledged batch and snapshot is there, the log never begins after what the newest snapshot covers, and
+ * nothing comes back that was removed.
  *
  * Many failures leave the same state of the disk. Each state is tried once.
  */
@@ -200,7 +201,8 @@ describe.each(scripts)("a power failure at any operation of a run $name", (scrip
           const left = cut.copy()
           left.restart(fate)
           if (!(yield* isNew(left, progress, name))) continue
-          // Recoveries are similar, so the power fails only in every fifth one, at each of its first operations.
+          // Recoveries are similar, so the power fails only in every fifth one, at each of its first
+          // operations.
           for (let again = 0; at % 5 === 3 && again < 8; again++) {
             const twice = left.copy()
             const recovered = { ...progress }

@@ -1,4 +1,6 @@
-/** A real process that writes to real files is killed: what it acknowledged is there, and the lock is free. */
+/**
+ * A real process that writes to real files is killed: what it acknowledged is there, and the lock is free.
+ */
 import { join } from "node:path"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"

@@ -1,6 +1,6 @@
 /**
- * The change from one segment to the next. The next segment is created before it is needed and begun with one write and
- * one fsync, and then the full one is sealed. A crash at any point in between loses nothing.
+ * The change from one segment to the next. The next segment is created before it is needed and begun with one
+ * write and one fsync, and then the full one is sealed. A crash at any point in between loses nothing.
  */
 import { join } from "node:path"
 import type { LogStore, StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"

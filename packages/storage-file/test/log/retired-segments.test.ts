@@ -1,4 +1,6 @@
-/** Segments that are no longer needed after a snapshot: some of their files are reused, also after a restart. */
+/**
+ * Segments that are no longer needed after a snapshot: some of their files are reused, also after a restart.
+ */
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
 import { sumOf, writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"

@@ -1,6 +1,6 @@
 /**
- * The layout of records in sectors. It does not depend on the portions in which it is written, and a large batch needs
- * no more memory than a small one.
+ * The layout of records in sectors. It does not depend on the portions in which it is written, and a large
+ * batch needs no more memory than a small one.
  */
 import * as SectorFormat from "../../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"

@@ -13,9 +13,9 @@ import { segmentKinds, openOn, without, withZeros, type WrittenLog } from "../su
 const wordBytes = 4
 
 /**
- * Whether this byte may remain after the removal of a write that was torn at `cut`. It may in the stamp of the sector
- * in which the previous record ends, and in a partially written sector. No real disk leaves such a sector, and it counts
- * as not written.
+ * Whether this byte may remain after the removal of a write that was torn at `cut`. It may in the stamp of
+ * the sector in which the previous record ends, and in a partially written sector. No real disk leaves such a
+ * sector, and it counts as not written.
  */
 const mayRemain = ({ boundaries }: WrittenLog, at: number, cut: number): boolean => {
   const sector = Math.floor(at / sectorBytes)

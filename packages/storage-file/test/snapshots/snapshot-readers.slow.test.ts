@@ -1,6 +1,6 @@
 /**
- * Readers that open a snapshot on real files while another one is committed, which creates, renames and removes files.
- * Each reader gets the complete old or new snapshot.
+ * Readers that open a snapshot on real files while another one is committed, which creates, renames and
+ * removes files. Each reader gets the complete old or new snapshot.
  */
 import type { LogStore } from "@effect-raft/core/RaftStorage"
 import {

@@ -1,6 +1,6 @@
 /**
- * A log that begins after its snapshot. If the snapshot is missing or replaced, the error says what is wrong. Also the
- * number of reads that a snapshot needs.
+ * A log that begins after its snapshot. If the snapshot is missing or replaced, the error says what is wrong.
+ * Also the number of reads that a snapshot needs.
  */
 import { join } from "node:path"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"

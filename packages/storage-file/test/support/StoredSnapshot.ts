@@ -43,7 +43,10 @@ export const withSnapshot = Effect.gen(function* () {
   return files
 })
 
-/** Writes a snapshot up to `until`, and commits it if that is its end. Returns the offset at which the write began. */
+/**
+ * Writes a snapshot up to `until`, and commits it if that is its end. Returns the offset at which the write
+ * began.
+ */
 export const writePart = (store: LogStore, { bytes, meta }: Snapshot, until: number) =>
   Effect.scoped(
     Effect.gen(function* () {

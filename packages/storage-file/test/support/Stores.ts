@@ -85,8 +85,8 @@ export const prefixOf = (batches: ReadonlyArray<WriteBatch>, store: LogStore): n
 }
 
 /**
- * The bytes from `from` to `to`, every `step`, that are worth a test each: all at the edges of records and sectors, and
- * every 13th of the others. Within a payload one byte is like the next.
+ * The bytes from `from` to `to`, every `step`, that are worth a test each: all at the edges of records and
+ * sectors, and every 13th of the others. Within a payload one byte is like the next.
  */
 export const bytesToTry = ({
   edges,

@@ -5,8 +5,8 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 
 /**
- * Records creations, renames, writes and fsyncs in order. Names are `.wal`, `.wal.new`, `.wal.old`, without their
- * numbers.
+ * Records creations, renames, writes and fsyncs in order. Names are `.wal`, `.wal.new`, `.wal.old`, without
+ * their numbers.
  */
 export const watched = (files: MemoryLogFileSystem, operations: Array<string>) => {
   const ending = (name: string) => name.slice(name.indexOf("."))

@@ -7,8 +7,9 @@ import { segmentBytes } from "./Stores.ts"
 const program = fileURLToPath(new URL("./writer-child.ts", import.meta.url))
 
 /**
- * Starts a process that writes entry after entry, and waits until it has acknowledged `atLeast`. With `userId` the
- * process becomes that user before it opens the store. `kill` returns the last index that it has acknowledged.
+ * Starts a process that writes entry after entry, and waits until it has acknowledged `atLeast`. With
+ * `userId` the process becomes that user before it opens the store. `kill` returns the last index that it has
+ * acknowledged.
  */
 export const startWriter = Effect.fnUntraced(function* (directory: string, atLeast: number, userId?: number) {
   const args = [directory, segmentBytes, ...(userId === undefined ? [] : [userId])].map(String)

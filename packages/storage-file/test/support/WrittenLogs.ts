@@ -1,6 +1,6 @@
 /**
- * Small logs whose last segment the tests tear and damage, and the result of opening a store with them. The last
- * segment is in a new file or in a reused one.
+ * Small logs whose last segment the tests tear and damage, and the result of opening a store with them. The
+ * last segment is in a new file or in a reused one.
  */
 import type { StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"

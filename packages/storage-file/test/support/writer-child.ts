@@ -1,4 +1,7 @@
-/** The process that `WriterProcess.ts` starts: appends one entry after the other and prints each that is durable. */
+/**
+ * The process that `WriterProcess.ts` starts: appends one entry after the other and prints each that is
+ * durable.
+ */
 import { writeSync } from "node:fs"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
 import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"

@@ -58,7 +58,10 @@ it.effect("a scan returns its range in order, and that of a snapshot ignores lat
   })
 )
 
-/** The engine on storage with promises and a lock, like a real database. `turns` is how long each of its waits takes. */
+/**
+ * The engine on storage with promises and a lock, like a real database. `turns` is how long each of its waits
+ * takes.
+ */
 const realEngine = (turns: () => number) => {
   const volumes = new Map<string, Volume>()
   const locks = new Set<string>()

@@ -1,4 +1,7 @@
-/** What a service on `Raft` gets from the kit: calls over the simulated network, one trace, and a comparison of its snapshots. */
+/**
+ * What a service on `Raft` gets from the kit: calls over the simulated network, one trace, and a comparison
+ * of its snapshots.
+ */
 import type { RaftError } from "@effect-raft/core/RaftError"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"

@@ -1,5 +1,6 @@
 /**
- * The storage witness accepts a correct store, and rejects one that loses data, adds data or continues after a failure.
+ * The storage witness accepts a correct store, and rejects one that loses data, adds data or continues after
+ * a failure.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"

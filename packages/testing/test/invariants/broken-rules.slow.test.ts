@@ -1,4 +1,7 @@
-/** Clusters with broken rules: the checks of the testing kit detect each of them, and accept the correct rules. */
+/**
+ * Clusters with broken rules: the checks of the testing kit detect each of them, and accept the correct
+ * rules.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

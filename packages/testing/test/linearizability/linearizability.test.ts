@@ -1,6 +1,6 @@
 /**
- * Compares the checker with the definition: all orders of small histories are tried, and the verdicts must agree. Then
- * the known anomalies, and long histories.
+ * Compares the checker with the definition: all orders of small histories are tried, and the verdicts must
+ * agree. Then the known anomalies, and long histories.
  */
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import type { Operation } from "../../src/internal/linearizability/History.ts"

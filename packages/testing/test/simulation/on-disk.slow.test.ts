@@ -1,4 +1,6 @@
-/** `simulateOnDisk` on a correct engine, and on engines with the mistakes that only a crash or a copy shows. */
+/**
+ * `simulateOnDisk` on a correct engine, and on engines with the mistakes that only a crash or a copy shows.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

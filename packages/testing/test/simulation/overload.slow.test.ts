@@ -1,4 +1,7 @@
-/** A cluster keeps serving under each kind of overload, recovers from it, and stays correct when other faults come on top. */
+/**
+ * A cluster keeps serving under each kind of overload, recovers from it, and stays correct when other faults
+ * come on top.
+ */
 import * as DrawOverload from "@effect-raft/testing/internal/simulation/DrawOverload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Counters } from "@effect-raft/testing/internal/simulation/Coverage"

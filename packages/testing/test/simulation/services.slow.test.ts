@@ -1,4 +1,7 @@
-/** `simulateService` on a register whose clerks may send a request again, and which has mistakes that a test can switch on. */
+/**
+ * `simulateService` on a register whose clerks may send a request again, and which has mistakes that a test
+ * can switch on.
+ */
 import { Raft } from "@effect-raft/core/Raft"
 import { assert, it } from "@effect/vitest"
 import * as Context from "effect/Context"

@@ -1,6 +1,6 @@
 /**
- * `RaftTest.simulate` accepts a deterministic machine and detects one that is not, with a message that names the
- * difference and its index. The same plan gives the same run.
+ * `RaftTest.simulate` accepts a deterministic machine and detects one that is not, with a message that names
+ * the difference and its index. The same plan gives the same run.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"

@@ -1,6 +1,6 @@
 /**
- * Histories derived from a seed: small ones that may be linearizable or not, and long ones that are, because a
- * sequential store answered them.
+ * Histories derived from a seed: small ones that may be linearizable or not, and long ones that are, because
+ * a sequential store answered them.
  */
 import { makeRng, type Rng } from "../../src/Faults.ts"
 import type { Outcome } from "../../src/internal/linearizability/History.ts"
@@ -139,8 +139,8 @@ export const shortHistory = (seed: number, mix: Mix): Array<KvOperation> => {
 }
 
 /**
- * The same history, but one late read returns the result of an earlier read, although a third read in between returned
- * another value. Values are written once, so the history is not linearizable.
+ * The same history, but one late read returns the result of an earlier read, although a third read in between
+ * returned another value. Values are written once, so the history is not linearizable.
  */
 export const withStaleRead = (operations: ReadonlyArray<KvOperation>): Array<KvOperation> => {
   const reads = operations.filter(

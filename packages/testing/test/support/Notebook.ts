@@ -1,4 +1,7 @@
-/** A small service on `Raft` for the tests of the kit: a list of texts, with mistakes that a test can switch on. */
+/**
+ * A small service on `Raft` for the tests of the kit: a list of texts, with mistakes that a test can switch
+ * on.
+ */
 import { Raft } from "@effect-raft/core/Raft"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import * as Cause from "effect/Cause"

@@ -1,6 +1,6 @@
 /**
- * The model of a single register for the tests of the linearizability checker, with read,
- * write and compare-and-set.
+ * The model of a single register for the tests of the linearizability checker, with read, write and
+ * compare-and-set.
  */
 import { type Model, Unknown } from "../../src/internal/linearizability/Model.ts"
 

@@ -1,4 +1,7 @@
-/** A storage engine on `RaftTest.Disk` that appends to texts, a service on top of it, and mistakes that a test can switch on. */
+/**
+ * A storage engine on `RaftTest.Disk` that appends to texts, a service on top of it, and mistakes that a test
+ * can switch on.
+ */
 import { OnDiskRaft, OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"

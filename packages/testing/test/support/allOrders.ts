@@ -1,6 +1,6 @@
 /**
- * Linearizability by its definition, without optimizations: is there any order of any set of the operations that
- * contains every answered one, respects real time, and that one object could have had?
+ * Linearizability by its definition, without optimizations: is there any order of any set of the operations
+ * that contains every answered one, respects real time, and that one object could have had?
  */
 import type { Operation } from "../../src/internal/linearizability/History.ts"
 import { type Model, Unknown } from "../../src/internal/linearizability/Linearizability.ts"

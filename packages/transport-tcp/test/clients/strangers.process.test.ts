@@ -1,6 +1,6 @@
 /**
- * Processes at a node's port for clients that are not clients, processes that answer a client but are not nodes, and the
- * resources that remain afterwards. Where the other end must misbehave, it is a raw socket.
+ * Processes at a node's port for clients that are not clients, processes that answer a client but are not
+ * nodes, and the resources that remain afterwards. Where the other end must misbehave, it is a raw socket.
  */
 import * as Net from "node:net"
 import { ClusterName, defaultGroup } from "@effect-raft/core/internal/raft/model/NodeId"

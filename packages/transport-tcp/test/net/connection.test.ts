@@ -1,4 +1,6 @@
-/** Keep-alive and batching of a connection, without sockets: two ends joined in memory, under a test's clock. */
+/**
+ * Keep-alive and batching of a connection, without sockets: two ends joined in memory, under a test's clock.
+ */
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { FrameReader } from "../../src/internal/frames/FrameReader.ts"
 import * as MessageFrame from "../../src/internal/frames/MessageFrame.ts"
@@ -17,7 +19,10 @@ import * as TestClock from "effect/testing/TestClock"
 import { frameOf, message } from "../support/Peers.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 
-/** One direction: what was written, one item for each write, and what was not read yet. Writes wait while `room` is closed. */
+/**
+ * One direction: what was written, one item for each write, and what was not read yet. Writes wait while
+ * `room` is closed.
+ */
 const makePipe = Effect.map(Queue.unbounded<Uint8Array>(), (unread) => ({
   written: [] as Array<Uint8Array>,
   unread,

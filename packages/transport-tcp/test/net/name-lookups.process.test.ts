@@ -1,6 +1,6 @@
 /**
- * Members whose names cannot be resolved. getaddrinfo is replaced by one with two threads, as a process has, in which a
- * call for `dead.test` never returns.
+ * Members whose names cannot be resolved. getaddrinfo is replaced by one with two threads, as a process has,
+ * in which a call for `dead.test` never returns.
  */
 import Dns from "node:dns"
 import { Authority } from "@effect-raft/test-certificates/Authority"

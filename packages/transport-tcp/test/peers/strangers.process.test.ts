@@ -1,4 +1,7 @@
-/** Processes at the port for peers that are not peers: they are disconnected, logged in one line, and do no harm. */
+/**
+ * Processes at the port for peers that are not peers: they are disconnected, logged in one line, and do no
+ * harm.
+ */
 import { ClusterName, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"

@@ -1,6 +1,6 @@
 /**
- * Shared by the tests of the transport: nodes that record what they receive, readable logs, and raw sockets for an end
- * that misbehaves.
+ * Shared by the tests of the transport: nodes that record what they receive, readable logs, and raw sockets
+ * for an end that misbehaves.
  */
 import * as Net from "node:net"
 import type { EndpointOptions } from "@effect-raft/core/RaftTransport"

@@ -1,4 +1,7 @@
-/** Roles of certificates between nodes: a client cannot pass for a node, whatever the names in its certificate. */
+/**
+ * Roles of certificates between nodes: a client cannot pass for a node, whatever the names in its
+ * certificate.
+ */
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -1,4 +1,7 @@
-/** Certificates that become invalid while a connection is open. Nodes and native clients connect through `SecureSocket`. */
+/**
+ * Certificates that become invalid while a connection is open. Nodes and native clients connect through
+ * `SecureSocket`.
+ */
 import * as NodeFs from "node:fs"
 import * as Net from "node:net"
 import { Authority } from "@effect-raft/test-certificates/Authority"
@@ -50,7 +53,10 @@ const connect = Effect.fnUntraced(function* (end: "accepting" | "dialling", othe
   )
   const { proof, socket } = isAccepting ? accepted : dialled
   assert.isUndefined(proof.authorizationError)
-  /** Requests reloads for a moment of real time, and returns whether the checking end has closed the connection. */
+  /**
+   * Requests reloads for a moment of real time, and returns whether the checking end has closed the
+   * connection.
+   */
   const isClosedByReload = (times: number) =>
     TestClock.withLive(Effect.sleep(5)).pipe(
       Effect.andThen(requested.release),

@@ -1,8 +1,8 @@
 /**
  * Nodes with certificates: a node with the right one is accepted, and a refusal is reported on both sides.
  *
- * Tests with an expired certificate use `it.effect`: a node checks its own certificate with its clock, which is in 1970
- * there, while OpenSSL uses the real time.
+ * Tests with an expired certificate use `it.effect`: a node checks its own certificate with its clock, which
+ * is in 1970 there, while OpenSSL uses the real time.
  */
 import * as NodeFs from "node:fs"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"

@@ -1,4 +1,6 @@
-/** Who may use a served contract, how much of it, and for how long. HTTP and the socket share these limits. */
+/**
+ * Who may use a served contract, how much of it, and for how long. HTTP and the socket share these limits.
+ */
 import type * as Caller from "@effect-raft/core/Caller"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { PortQueues } from "@effect-raft/transport-tcp/unstable"
@@ -20,14 +22,19 @@ import * as Shares from "./Shares.ts"
 
 /** What a `WebServer` tells the handlers of its requests. */
 export const Server = Context.Reference<{
-  /** Completes when the server closes. A live query or a socket does not end by itself, so a drain must end it. */
+  /**
+   * Completes when the server closes. A live query or a socket does not end by itself, so a drain must end
+   * it.
+   */
   readonly closing: Effect.Effect<void>
   readonly maxConnections: number
   /** Where requests wait while the process is saturated. */
   readonly queues?: PortQueues
   /** A new connection may displace that of `request` whenever it is not busy. */
   readonly setBusy: (request: object, isBusy: () => boolean) => void
-  /** Runs `notify` a few times a second while parts of a large message arrive on the WebSocket of `request`. */
+  /**
+   * Runs `notify` a few times a second while parts of a large message arrive on the WebSocket of `request`.
+   */
   readonly onProgress: (request: object, notify: Effect.Effect<void>) => void
 }>("@effect-raft/web/Server", {
   defaultValue: () => ({
@@ -38,7 +45,10 @@ export const Server = Context.Reference<{
   })
 })
 
-/** What must succeed for the `/readyz` of a `WebServer`, besides its option `ready`. Routes add to it when they are built. */
+/**
+ * What must succeed for the `/readyz` of a `WebServer`, besides its option `ready`. Routes add to it when
+ * they are built.
+ */
 export const Probes = Context.Reference<Set<Effect.Effect<unknown, unknown>> | undefined>(
   "@effect-raft/web/Probes",
   { defaultValue: () => undefined }
@@ -61,8 +71,8 @@ export const defaultLimits = {
 }
 
 /**
- * For so long a cancelled call still counts. The node may be busy with it, and otherwise a caller could escape its limit by
- * cancelling each call at once.
+ * For so long a cancelled call still counts. The node may be busy with it, and otherwise a caller could
+ * escape its limit by cancelling each call at once.
  */
 const cancelledMillis = 1000
 
@@ -71,9 +81,15 @@ interface Settings extends Authentication.Settings {
   readonly maxAgeMillis: number
   /** The Scope of the layer that serves the contract. */
   readonly scope: Scope.Scope
-  /** Waits for a time slice. Sockets and live queries open and close by the thousand, and heartbeats must not wait for all. */
+  /**
+   * Waits for a time slice. Sockets and live queries open and close by the thousand, and heartbeats must not
+   * wait for all.
+   */
   readonly awaitTurn: Effect.Effect<void>
-  /** The same for large bodies, one of which can take 100 ms to parse. They have their own queue, so that no page waits behind them. */
+  /**
+   * The same for large bodies, one of which can take 100 ms to parse. They have their own queue, so that no
+   * page waits behind them.
+   */
   readonly awaitBodyTurn: Effect.Effect<void>
 }
 
@@ -171,7 +187,10 @@ export const make = (settings: Settings) => {
   const failures = Failures.make(report)
   const shared = { limits, report, scope }
 
-  /** Nothing displaces a subscriber's connection, so subscribers must leave room for requests, and for one another. */
+  /**
+   * Nothing displaces a subscriber's connection, so subscribers must leave room for requests, and for one
+   * another.
+   */
   const streamsOf = memoize(({ maxConnections }: typeof Server.Service) => {
     const streams = Math.ceil((7 / 8) * maxConnections)
     const streamsPerCaller = Math.max(limits.socketsPerCaller, Math.floor(streams / 8))
@@ -189,7 +208,10 @@ export const make = (settings: Settings) => {
     )
   )
 
-  /** Commands and queries are counted apart, so that writes that wait for a leader or a migration leave room for reads. */
+  /**
+   * Commands and queries are counted apart, so that writes that wait for a leader or a migration leave room
+   * for reads.
+   */
   const makeRunner = (what: string, kind: keyof PortQueues) => {
     const { during } = makeCounter(shared, "calls", what, 64 * 1024)
     const shares = Shares.make()
@@ -215,7 +237,9 @@ export const make = (settings: Settings) => {
     maxAgeMillis,
     /** When a page should replace its socket, which is before it has `expired`. */
     drawRenewalMillis: Effect.map(Random.nextBetween(0.7, 0.85), (share) => Math.round(share * maxAgeMillis)),
-    /** Completes when a socket or stream must end. The jitter spreads the pages that have connected together. */
+    /**
+     * Completes when a socket or stream must end. The jitter spreads the pages that have connected together.
+     */
     expired: Effect.raceFirst(
       Effect.flatMap(Random.nextBetween(0.9, 1), (share) => Effect.sleep(share * maxAgeMillis)),
       Effect.andThen(

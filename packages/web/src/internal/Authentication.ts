@@ -1,4 +1,7 @@
-/** Finds the web user of a request: for the routes and the socket of a contract, and for the application's own routes. */
+/**
+ * Finds the web user of a request: for the routes and the socket of a contract, and for the application's own
+ * routes.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import { RaftError } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
@@ -10,7 +13,10 @@ import * as Errors from "./Errors.ts"
 import type { Failures } from "./Failures.ts"
 import type * as Refusals from "./Refusals.ts"
 
-/** The option `caller` may look up a session. That happens before any limit for a caller applies, so it has bounds of its own. */
+/**
+ * The option `caller` may look up a session. That happens before any limit for a caller applies, so it has
+ * bounds of its own.
+ */
 const lookups = { concurrency: 256, timeout: "5 seconds" } as const
 
 const loginUnavailable = Errors.make(

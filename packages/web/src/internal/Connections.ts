@@ -1,4 +1,7 @@
-/** Bounds the number of TCP connections of a `WebServer`, and what they hold before a call is admitted, and after it has ended. */
+/**
+ * Bounds the number of TCP connections of a `WebServer`, and what they hold before a call is admitted, and
+ * after it has ended.
+ */
 import { makeHttpServer, makeSlots } from "@effect-raft/transport-tcp/unstable"
 import * as NodeWS from "@effect/platform-node/NodeWS"
 import * as Effect from "effect/Effect"
@@ -12,14 +15,20 @@ import * as Tokens from "./Tokens.ts"
 const maxUnsentBytes = 16 * 1024 * 1024
 const checkMillis = 250
 
-/** A connection counts as idle if its upload is so far behind, or its answer has waited so long for the client to read. */
+/**
+ * A connection counts as idle if its upload is so far behind, or its answer has waited so long for the client
+ * to read.
+ */
 const stalledMillis = 1000
 
 interface Connection {
   readonly touch: () => void
   /** Whether its last request is still being answered, or its WebSocket has a call or a live query. */
   isBusy: () => boolean
-  /** For how long it has had unsent bytes. It stays 0 for a WebSocket, because those have a limit of their own. */
+  /**
+   * For how long it has had unsent bytes. It stays 0 for a WebSocket, because those have a limit of their
+   * own.
+   */
   unsentMillis: number
   /** For the WebSocket of a page. */
   progress?: Progress
@@ -35,7 +44,10 @@ interface Progress {
 /** For the connection of a WebSocket: its `bytesRead` at the last complete message. */
 const deliveredBytes = new WeakMap<Socket, number>()
 
-/** Effect writes to a WebSocket without backpressure, so a client that asks and never reads would fill the memory. */
+/**
+ * Effect writes to a WebSocket without backpressure, so a client that asks and never reads would fill the
+ * memory.
+ */
 export class BoundedWebSocket extends NodeWS.WebSocket {
   /** `ws` has no public way to tell how much of an incomplete message it holds. */
   declare protected readonly _socket: Socket

@@ -24,7 +24,10 @@ const mapFields = (fields: Fields, f: (field: Field) => Schema.Top): Fields =>
 
 const toBody = (fields: Fields): Fields => mapFields(fields, (field) => field)
 
-/** Whether each value of a field is a string in JSON, as a `Date` is. Such a parameter of a URL needs no quotes. */
+/**
+ * Whether each value of a field is a string in JSON, as a `Date` is. Such a parameter of a URL needs no
+ * quotes.
+ */
 export const isText = (ast: SchemaAST.AST): boolean => {
   const encoded = SchemaAST.toEncoded(ast)
   // The members are asked one by one, because in JSON the `undefined` of an optional field is `null`.

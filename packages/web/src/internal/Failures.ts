@@ -83,8 +83,9 @@ export const make = (report: Refusals.Report) => {
   })
 
   /**
-   * For the stream of a page's states. A query that may have stalled its node is not retryable elsewhere. But a page asks again after
-   * any error, so a 500 would protect no node, and would replace all its answers when a node was only frozen.
+   * For the stream of a page's states. A query that may have stalled its node is not retryable elsewhere. But
+   * a page asks again after any error, so a 500 would protect no node, and would replace all its answers when
+   * a node was only frozen.
    */
   const failStates = (error: AnyRaftError) =>
     error.reason._tag === "QueryStalled" ? Effect.fail(Errors.make(503)) : failPublicly(Rpcs.states, error)

@@ -1,16 +1,20 @@
 /**
- * How a page sees that a large message is under way. On a slow link, a pong waits behind such a message for longer than the
- * page waits for a frozen server, and a browser tells nothing of a message until it is complete.
+ * How a page sees that a large message is under way. On a slow link, a pong waits behind such a message for
+ * longer than the page waits for a frozen server, and a browser tells nothing of a message until it is
+ * complete.
  *
- * So the server sends a large message in fragments, each a WebSocket message of its own. A fragment begins with "+", and the
- * message ends with its final "}", which is sent alone. While the server receives a large message, it sends empty fragments.
- * Pages load this file.
+ * So the server sends a large message in fragments, each a WebSocket message of its own. A fragment begins
+ * with "+", and the message ends with its final "}", which is sent alone. While the server receives a large
+ * message, it sends empty fragments. Pages load this file.
  */
 import * as Array from "effect/Array"
 
 const marker = "+"
 
-/** In UTF-16 code units. A fragment must arrive within the page's ping timeout, which for ASCII takes 3.5 kB a second. */
+/**
+ * In UTF-16 code units. A fragment must arrive within the page's ping timeout, which for ASCII takes 3.5 kB a
+ * second.
+ */
 export const maxLength = 16 * 1024
 
 export const empty = marker

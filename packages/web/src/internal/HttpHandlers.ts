@@ -1,4 +1,7 @@
-/** The handlers of the HTTP endpoints. They decode requests themselves, because the 400 of `HttpApiBuilder` does not say what is wrong. */
+/**
+ * The handlers of the HTTP endpoints. They decode requests themselves, because the 400 of `HttpApiBuilder`
+ * does not say what is wrong.
+ */
 import type { Caller } from "@effect-raft/core/Caller"
 import type { Contract, Method } from "@effect-raft/core/Contract"
 import { Payloads } from "@effect-raft/core/unstable"
@@ -36,7 +39,10 @@ const readParameters = (method: Method) => {
 /** Proxies close a connection that is silent for longer. */
 const keepAlives = Stream.fromEffectRepeat(Effect.as(Effect.sleep("15 seconds"), ": keepalive\n\n"))
 
-/** Sends answers that are JSON text in the format of `HttpApiSchema.StreamSse`, which would encode them for each subscriber. */
+/**
+ * Sends answers that are JSON text in the format of `HttpApiSchema.StreamSse`, which would encode them for
+ * each subscriber.
+ */
 const makeEventStream = (method: Method, { awaitTurn }: Admission) => {
   const error = toStreamError(method) as unknown as Schema.Codec<unknown>
   const encodeCause = Schema.encodeSync(
@@ -87,7 +93,8 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
       const expiry = yield* Effect.forkScoped(admission.expired, { startImmediately: true })
       const pull = yield* Stream.toPull(subscribe(caller, yield* parameters))
       const next = Effect.raceFirst(Effect.andThen(Fiber.join(expiry), Effect.fail(expired)), pull)
-      // The response waits for the first answer, so that a query that fails at once gets the status of its error.
+      // The response waits for the first answer, so that a query that fails at once gets the status of its
+      // error.
       return toEventStream(
         Stream.concat(Stream.fromArray(yield* next), Stream.fromPull(Effect.succeed(next)))
       )
@@ -103,12 +110,14 @@ const expired = Errors.make(
 
 const toIncomplete = () => Errors.make(400, "The body is missing or incomplete; expected a JSON object")
 
-/** A body of this size is not counted, because it holds no more memory than the headers of its request may. */
+/**
+ * A body of this size is not counted, because it holds no more memory than the headers of its request may.
+ */
 const smallBodyBytes = 16 * 1024
 
 /**
- * Counts the bytes that have arrived, and never the declared length, which costs its sender nothing. Effect's own limit for a
- * body ends in a defect, without a response that the caller could understand.
+ * Counts the bytes that have arrived, and never the declared length, which costs its sender nothing. Effect's
+ * own limit for a body ends in a defect, without a response that the caller could understand.
  */
 const readBody = Effect.fnUntraced(function* (
   request: HttpServerRequest,

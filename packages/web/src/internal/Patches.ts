@@ -1,9 +1,9 @@
 /**
- * Sends a page only the rows of an answer that it does not have yet. A *row* is an element of an array, if that array is the answer
- * itself or in one of its fields, at any depth. Pages load this file.
+ * Sends a page only the rows of an answer that it does not have yet. A _row_ is an element of an array, if
+ * that array is the answer itself or in one of its fields, at any depth. Pages load this file.
  *
- * Rows are compared as a whole. With a finer comparison, as in compression, a stranger who can put text into an answer and watch
- * the size of the messages could guess a secret in that answer letter by letter.
+ * Rows are compared as a whole. With a finer comparison, as in compression, a stranger who can put text into
+ * an answer and watch the size of the messages could guess a secret in that answer letter by letter.
  */
 import * as Predicate from "effect/Predicate"
 
@@ -42,7 +42,10 @@ export interface Answer {
   rendered?: WeakMap<Answer, string>
 }
 
-/** Shorter rows would take several times their size in memory, so an array of such rows is always sent as a whole. */
+/**
+ * Shorter rows would take several times their size in memory, so an array of such rows is always sent as a
+ * whole.
+ */
 const minRowLength = 16
 
 /** A patch must save this many characters. */
@@ -123,7 +126,10 @@ const renderOnce = (previous: Answer, { length, pieces }: Answer): string => {
     : `"value":${join(pieces)}`
 }
 
-/** The field `patch` or `value` of a result in `Rpcs.State`, for a socket whose last answer to this query was `previous`. */
+/**
+ * The field `patch` or `value` of a result in `Rpcs.State`, for a socket whose last answer to this query was
+ * `previous`.
+ */
 export const render = (previous: Answer | undefined, answer: Answer): string => {
   if (typeof answer.pieces === "string") return `"value":${answer.pieces}`
   const [rendered, from] = [(answer.rendered ??= new WeakMap()), previous ?? answer]

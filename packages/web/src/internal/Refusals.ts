@@ -1,4 +1,7 @@
-/** Tells operators that a limit has refused a call or closed a connection. A stranger can cause that at any rate. */
+/**
+ * Tells operators that a limit has refused a call or closed a connection. A stranger can cause that at any
+ * rate.
+ */
 import { BoundedLog } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -9,7 +12,9 @@ const refusals = Metric.counter("web_refusals_total", {
   incremental: true
 })
 
-/** `limit` is one of a few fixed names, such as that of an option. `what` must not quote the caller's input. */
+/**
+ * `limit` is one of a few fixed names, such as that of an option. `what` must not quote the caller's input.
+ */
 export type Report = (limit: string, what: string) => Effect.Effect<void>
 
 /** Counts every refusal, and logs at most one warning a minute for each limit. */

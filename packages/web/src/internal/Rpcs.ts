@@ -1,8 +1,10 @@
 /**
- * The protocol of the socket: a contract as an RpcGroup, in JSON. Pages load this file, so it imports nothing of a node.
+ * The protocol of the socket: a contract as an RpcGroup, in JSON. Pages load this file, so it imports nothing
+ * of a node.
  *
- * A command carries its idempotency key and its caller, and may name the command that must run before it. The call of a query adds it to the socket's live queries until the page
- * interrupts the call, and has no result of its own. The results of all queries arrive together, in the stream {@link states}.
+ * A command carries its idempotency key and its caller, and may name the command that must run before it. The
+ * call of a query adds it to the socket's live queries until the page interrupts the call, and has no result
+ * of its own. The results of all queries arrive together, in the stream {@link states}.
  */
 import type { Contract, Method } from "@effect-raft/core/Contract"
 import * as Predicate from "effect/Predicate"
@@ -31,33 +33,50 @@ export type Hello = typeof Hello.Type
 /** The method that asks a query once. */
 export const toOnce = (query: string) => `~once ${query}`
 
-/** How far a page may be ahead of its oldest pending command. A query set watches a few more keys than that. */
+/**
+ * How far a page may be ahead of its oldest pending command. A query set watches a few more keys than that.
+ */
 export const maxSentCommands = 100
 
 /** Only a call up to this size may wait in a server, as a command does for the one before it. */
 export const maxWaitingBytes = 16 * 1024
 
-/** The status of a command that was not started, because the command before it has not run. The page sends it again. */
+/**
+ * The status of a command that was not started, because the command before it has not run. The page sends it
+ * again.
+ */
 export const skippedStatus = 424
 
-/** Whether the machine has run a command and refused it: a declared error, a violated constraint, or a reply that is too large. */
+/**
+ * Whether the machine has run a command and refused it: a declared error, a violated constraint, or a reply
+ * that is too large.
+ */
 export const hasRun = (error: unknown): boolean =>
   !Predicate.isTagged(error, "ApiError") || [409, 410].includes((error as ApiError).status)
 
-/** The states of the socket's live queries. A socket has one such stream at a time; its queries outlast a stream that fails. */
+/**
+ * The states of the socket's live queries. A socket has one such stream at a time; its queries outlast a
+ * stream that fails.
+ */
 export const states = "~states"
 
 export const StatesRequest = Schema.Struct({
   /** The `index` of the latest state that the page has shown, or 0. No state of the stream is older. */
   after: Schema.Natural,
-  /** The idempotency keys of the commands that the page has sent before, and of which it does not know whether they have run. */
+  /**
+   * The idempotency keys of the commands that the page has sent before, and of which it does not know whether
+   * they have run.
+   */
   keys: Schema.optionalKey(Schema.Array(Schema.String).check(Schema.isMaxLength(maxSentCommands)))
 })
 
 /** A page trusts its server, and decodes the patched answer anyway. */
 const AnyPatch: Schema.Codec<Patch> = Schema.Any
 
-/** What has changed since the previous state. Together, the latest results of all queries describe the machine at `index`. */
+/**
+ * What has changed since the previous state. Together, the latest results of all queries describe the machine
+ * at `index`.
+ */
 export const State = Schema.Struct({
   index: Schema.Natural,
   /** The earlier results no longer count. Each query gets a new one, in this state or a later one. */
@@ -78,7 +97,9 @@ export const State = Schema.Struct({
 })
 export type State = typeof State.Type
 
-/** The page chooses `id`, under which the results of this call arrive. Each `input` is the JSON of a payload. */
+/**
+ * The page chooses `id`, under which the results of this call arrive. Each `input` is the JSON of a payload.
+ */
 export const Query = Schema.Struct({ id: Schema.Int, input: Schema.Any })
 
 export const Once = Schema.Struct({ input: Schema.Any })
@@ -86,16 +107,22 @@ export const Once = Schema.Struct({ input: Schema.Any })
 export const Command = Schema.Struct({
   key: Schema.String,
   /**
-   * The id under which the command was made; the server refuses it on a socket of anyone else. Only a client whose credentials
-   * cannot change may leave it out.
+   * The id under which the command was made; the server refuses it on a socket of anyone else. Only a client
+   * whose credentials cannot change may leave it out.
    */
   caller: Schema.optionalKey(CallerId),
-  /** The key of the previous command on this socket. This one runs when that one has, and is skipped if that one does not. */
+  /**
+   * The key of the previous command on this socket. This one runs when that one has, and is skipped if that
+   * one does not.
+   */
   follows: Schema.optionalKey(Schema.String),
   input: Schema.Any
 })
 
-/** Only the server adds constructor defaults, so that a retry has the same input. `suspend` hides them from the client. */
+/**
+ * Only the server adds constructor defaults, so that a retry has the same input. `suspend` hides them from
+ * the client.
+ */
 export const toInput = ({ payload = {} }: Method) =>
   Schema.Struct(
     Record.map(

@@ -12,8 +12,8 @@ interface Audience<A> {
 }
 
 /**
- * A query whose answers are decoded and rendered once for all subscribers with the same payload. `undefined` if the application has
- * replaced the method.
+ * A query whose answers are decoded and rendered once for all subscribers with the same payload. `undefined`
+ * if the application has replaced the method.
  */
 export const share = <A>(changes: Answers.Changes, render: (answer: unknown) => A) => {
   const source = Answers.sourceOf(changes)
@@ -46,7 +46,10 @@ export const share = <A>(changes: Answers.Changes, render: (answer: unknown) => 
 
   return {
     channel: source.channel,
-    /** Joins the subscribers of a payload. `render` shares a result only for the same bytes, and fails with a declared error. */
+    /**
+     * Joins the subscribers of a payload. `render` shares a result only for the same bytes, and fails with a
+     * declared error.
+     */
     join: Effect.fnUntraced(function* (payload: object) {
       const query = yield* source.encode(payload)
       const audience = yield* joinAudience(Hex.encode(query))
@@ -56,8 +59,9 @@ export const share = <A>(changes: Answers.Changes, render: (answer: unknown) => 
 }
 
 /**
- * Like `changes` with `Stream.map(render)`, but an answer is decoded and rendered once for all subscribers with its payload.
- * Each still has its own subscription and access check, and shares a result only if it has received the same bytes.
+ * Like `changes` with `Stream.map(render)`, but an answer is decoded and rendered once for all subscribers
+ * with its payload. Each still has its own subscription and access check, and shares a result only if it has
+ * received the same bytes.
  */
 export const shareChanges = <A>(
   changes: Answers.Changes,

@@ -1,7 +1,7 @@
 /**
- * The subscriber's end of query sets, for a web server: one set for each page, at the node of this process or at a cluster.
- * It remembers the queries and the keys, so that a set can be opened again after its node has failed. All sets share the
- * decoding and rendering of equal answers.
+ * The subscriber's end of query sets, for a web server: one set for each page, at the node of this process or
+ * at a cluster. It remembers the queries and the keys, so that a set can be opened again after its node has
+ * failed. All sets share the decoding and rendering of equal answers.
  */
 import { fromReason, type RaftError } from "@effect-raft/core/RaftError"
 import { Answers, keyPattern, QuerySet } from "@effect-raft/core/unstable"
@@ -23,19 +23,28 @@ export interface Result<Label, A> {
 
 /** See `Transition`. */
 export interface State<Label, A> extends Omit<QuerySet.Transition, "results"> {
-  /** The set was reopened, so earlier results no longer belong to the state. Each query gets a new one, now or later. */
+  /**
+   * The set was reopened, so earlier results no longer belong to the state. Each query gets a new one, now or
+   * later.
+   */
   readonly isFirst: boolean
   readonly results: ReadonlyArray<Result<Label, A>>
 }
 
 export interface SharedQuerySet<Label, A> {
-  /** Adds a query until the Scope closes. It is a defect if the application has replaced the query's method. */
+  /**
+   * Adds a query until the Scope closes. It is a defect if the application has replaced the query's method.
+   */
   readonly add: (name: string, payload: object, label: Label) => Effect.Effect<void, RaftError, Scope.Scope>
-  /** Call it before the command with this key is sent. Then no state includes that command without saying so. */
+  /**
+   * Call it before the command with this key is sent. Then no state includes that command without saying so.
+   */
   readonly watchKey: (key: string) => void
   /** Watches only these keys. Call it only while the set is not open. */
   readonly replaceKeys: (keys: ReadonlyArray<string>) => void
-  /** Opens the set for `Caller.Current`. Only one such stream may run at a time. A slow consumer skips states. */
+  /**
+   * Opens the set for `Caller.Current`. Only one such stream may run at a time. A slow consumer skips states.
+   */
   readonly states: (after: number) => Stream.Stream<State<Label, A>, RaftError>
 }
 
@@ -53,7 +62,10 @@ const toResult = <Label, A>(
     ? { label, answer: Effect.suspend(() => render(result)), hasEnded: false }
     : { label, answer: Effect.fail(fromReason(result.reason)), hasEnded: result.hasEnded }
 
-/** Succeeds when a node accepts the client that has these queries. It opens an empty set, which costs the node no query. */
+/**
+ * Succeeds when a node accepts the client that has these queries. It opens an empty set, which costs the node
+ * no query.
+ */
 export const probe = (queries: ReadonlyArray<Answers.Changes>): Effect.Effect<void, RaftError> => {
   const channel = queries.map((changes) => share(changes, constVoid)).find(Boolean)?.channel
   if (channel === undefined || channel.local !== undefined) return Effect.void
@@ -63,7 +75,9 @@ export const probe = (queries: ReadonlyArray<Answers.Changes>): Effect.Effect<vo
   })
 }
 
-/** Takes the queries of one machine's service by their names, and returns a function that makes an empty set. */
+/**
+ * Takes the queries of one machine's service by their names, and returns a function that makes an empty set.
+ */
 export const make = <A>(
   methods: Readonly<
     Record<string, { readonly changes: Answers.Changes; readonly render: (answer: unknown) => A }>

@@ -1,16 +1,20 @@
 /**
- * Finds the callers who take more than their share of a server. No queue behind the login or in front of it tells callers apart,
- * so each would give most of its turns to whoever sends the most. A caller that is alone never takes too much.
+ * Finds the callers who take more than their share of a server. No queue behind the login or in front of it
+ * tells callers apart, so each would give most of its turns to whoever sends the most. A caller that is alone
+ * never takes too much.
  *
- * A caller can crowd out the others in two places. If the process is short of CPU time, the port's queue is the bottleneck, and
- * the rate of its calls counts. If the handlers are slow, the queue is at the leader, and the number of its running calls counts.
+ * A caller can crowd out the others in two places. If the process is short of CPU time, the port's queue is
+ * the bottleneck, and the rate of its calls counts. If the handlers are slow, the queue is at the leader, and
+ * the number of its running calls counts.
  */
 import { ConcurrencyLimit } from "@effect-raft/core/unstable"
 
 /** The counts are halved this often, so that they show the last few seconds. */
 const halfLifeMillis = 1000
 
-/** A caller with fewer recent calls, or fewer running ones, is within its share, however few the others make. */
+/**
+ * A caller with fewer recent calls, or fewer running ones, is within its share, however few the others make.
+ */
 const minCalls = 32
 const minRunning = 8
 
@@ -54,7 +58,10 @@ export const make = () => {
   const isAboveMean = (usage: Usage, key: keyof Usage) => usage[key] > (tolerance * total[key]) / callers.size
 
   return {
-    /** Counts a call, and says whether its caller takes too much. `isSaturated`: requests wait noticeably at the port. */
+    /**
+     * Counts a call, and says whether its caller takes too much. `isSaturated`: requests wait noticeably at
+     * the port.
+     */
     isExcess: (id: string | null, nowMillis: number, isSaturated: boolean): boolean => {
       if (nowMillis - halvedMillis >= halfLifeMillis) decay(nowMillis)
       const usage = usageOf(id)

@@ -1,6 +1,7 @@
 /**
- * Handles the network events of sockets and event streams in time slices. Node handles those of all ready connections before
- * any timer, so thousands that connect, ping or close together would delay the heartbeats of the process's node.
+ * Handles the network events of sockets and event streams in time slices. Node handles those of all ready
+ * connections before any timer, so thousands that connect, ping or close together would delay the heartbeats
+ * of the process's node.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { startTimeSlices, subscriberSliceMillis } from "@effect-raft/core/unstable"
@@ -33,7 +34,10 @@ const deferEvents = (
 
 const isEnding = (event: EventName) => event === "end" || event === "error" || event === "close"
 
-/** The router also ends a path at `;` and `#`. Otherwise any query could pose as an event stream, and pass the queue of the port. */
+/**
+ * The router also ends a path at `;` and `#`. Otherwise any query could pose as an event stream, and pass the
+ * queue of the port.
+ */
 export const asksForEvents = ({ method, url }: IncomingMessage) =>
   method === "GET" && /^[^?;#]*\/changes(\?|$)/.test(url!)
 
@@ -41,7 +45,10 @@ export const asksForEvents = ({ method, url }: IncomingMessage) =>
 const isEventStream = (request: IncomingMessage, { socket }: ServerResponse) =>
   socket !== null && asksForEvents(request)
 
-/** `ws` handles all frames of the bytes that it gets at once, and a frame can have six bytes. So it gets small pieces. */
+/**
+ * `ws` handles all frames of the bytes that it gets at once, and a frame can have six bytes. So it gets small
+ * pieces.
+ */
 const pieceBytes = 512
 const perTurn = { frames: 16, pieces: 64 }
 const framesPerSecond = 1000
@@ -49,7 +56,10 @@ const framesPerSecond = 1000
 interface Turns {
   readonly nowMillis: () => number
   readonly defer: Defer
-  /** For a socket that has used up a turn. It has a queue of its own, so that a page's few frames do not wait behind floods. */
+  /**
+   * For a socket that has used up a turn. It has a queue of its own, so that a page's few frames do not wait
+   * behind floods.
+   */
   readonly deferBusy: Defer
   /** For a socket that has used up its second, which ends after `millis`. */
   readonly throttle: (millis: number) => Defer
@@ -63,7 +73,8 @@ const makeWebSocket = ({ defer, deferBusy, nowMillis, throttle }: Turns): typeof
 
     override emit(event: EventName, ...args: Array<unknown>) {
       if (event === "message" || event === "ping" || event === "pong") this.framesInSecond++
-      // With this listener, the connection emits data only during `read`. Until then, TCP holds back further input.
+      // With this listener, the connection emits data only during `read`. Until then, TCP holds back further
+      // input.
       if (event === "open") this._socket.on("readable", () => this.deferRead())
       if (event !== "close") return super.emit(event, ...args)
       defer(() => super.emit(event, ...args))

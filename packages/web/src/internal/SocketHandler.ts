@@ -67,7 +67,10 @@ const otherCaller = Errors.make(
   "The login has changed since this command was issued, so it was refused."
 )
 
-/** A request that cannot be served becomes a call of this method, so that it fails alone and with an `ApiError`. */
+/**
+ * A request that cannot be served becomes a call of this method, so that it fails alone and with an
+ * `ApiError`.
+ */
 const refuse = "~refuse"
 
 /** Tells a handler the size of its frame. */
@@ -101,7 +104,10 @@ const makeRouter = (methods: ReadonlyMap<string, Kind>, service: object, maxComm
   }
 }
 
-/** `outdated` completes when the node has lost its cluster. It would still answer pings, so it must send its pages away. */
+/**
+ * `outdated` completes when the node has lost its cluster. It would still answer pings, so it must send its
+ * pages away.
+ */
 export const make = Effect.fnUntraced(function* (
   contract: Contract,
   service: object,
@@ -145,7 +151,8 @@ export const make = Effect.fnUntraced(function* (
       return ({ caller: madeBy, input, key }: typeof Rpcs.Command.Type, { headers }: Metadata) =>
         Effect.flatMap(admit, ({ caller, queries: live }) => {
           if (madeBy !== undefined && madeBy !== caller.id) return Effect.fail(otherCaller)
-          // Only an admitted command is watched, because in a separate web process each new key holds states back briefly.
+          // Only an admitted command is watched, because in a separate web process each new key holds states
+          // back briefly.
           const watchAndCall = Effect.suspend(() => {
             live.watchKey(key)
             return call(caller, input, key)
@@ -220,7 +227,8 @@ export const make = Effect.fnUntraced(function* (
       Effect.catchTag("BadFrame", () =>
         admission.report("badFrame", "closed a socket that sent an invalid frame")
       ),
-      // A broken connection, an oversized frame or a repeated request id is the client's matter, and must not fill the log.
+      // A broken connection, an oversized frame or a repeated request id is the client's matter, and must not
+      // fill the log.
       Effect.catchCause((cause) =>
         Cause.hasInterruptsOnly(cause) || Socket.isSocketError(Cause.squash(cause))
           ? Effect.logDebug("A socket closed", cause)

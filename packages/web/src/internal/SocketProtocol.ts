@@ -1,6 +1,6 @@
 /**
- * Carries the messages of an `RpcServer` over the WebSockets of pages. Effect's own protocol trusts the shape of a message, reads
- * on after an invalid one, and cannot send a message in fragments.
+ * Carries the messages of an `RpcServer` over the WebSockets of pages. Effect's own protocol trusts the shape
+ * of a message, reads on after an invalid one, and cannot send a message in fragments.
  */
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
@@ -50,8 +50,9 @@ const hasRun = (exit: ExitEncoded<unknown, unknown>) =>
 const logWriteError = (error: Socket.SocketError) => Effect.logDebug("A socket write failed", error)
 
 /**
- * A write to a client that does not read waits, and keeps its whole request in memory. No limit of calls counts a request that
- * is refused, or `hello`. So the server stops reading a socket while this many of its writes wait.
+ * A write to a client that does not read waits, and keeps its whole request in memory. No limit of calls
+ * counts a request that is refused, or `hello`. So the server stops reading a socket while this many of its
+ * writes wait.
  */
 const maxWaitingWrites = 16
 
@@ -77,7 +78,10 @@ const waitingOverheadBytes = 1024
 export interface Options {
   /** Gets each request with the size of its frame, and returns the request that the `RpcServer` is to run. */
   readonly route: (request: Request, bytes: number) => RequestEncoded
-  /** In which of the port's queues a method waits. Live queries have none, because they open in time slices of their own. */
+  /**
+   * In which of the port's queues a method waits. Live queries have none, because they open in time slices of
+   * their own.
+   */
   readonly kindOf: (name: string) => SocketQueue.Call["kind"] | undefined
   /** The error for a call beyond `SocketQueue.maxCalls`. */
   readonly refuseExcess: Effect.Effect<ApiError>
@@ -130,8 +134,8 @@ export const make = Effect.fnUntraced(function* ({ kindOf, refuseExcess, route }
     })
 
   /**
-   * A waiting call keeps only the text of its frame, and parses it again when it starts, because parsed JSON can take twenty times
-   * the memory that was counted. So no closure in here may refer to `payload`.
+   * A waiting call keeps only the text of its frame, and parses it again when it starts, because parsed JSON
+   * can take twenty times the memory that was counted. So no closure in here may refer to `payload`.
    */
   const enqueue = (
     client: Client,

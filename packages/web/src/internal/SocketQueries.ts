@@ -1,4 +1,7 @@
-/** The live queries of a socket. They are one query set of the core, whose states become the messages of `Rpcs.states`. */
+/**
+ * The live queries of a socket. They are one query set of the core, whose states become the messages of
+ * `Rpcs.states`.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import type { Contract } from "@effect-raft/core/Contract"
 import type { RaftError } from "@effect-raft/core/RaftError"
@@ -31,7 +34,10 @@ const isPartOfState = (error: unknown) => !isApiError(error) || error.status ===
 
 const alreadyOpen = Errors.make(400, `This socket already has a ${Rpcs.states} stream; close it first`)
 
-/** In a separate web process, succeeds only if a node accepts its client. After a restore, none does until the process is restarted. */
+/**
+ * In a separate web process, succeeds only if a node accepts its client. After a restore, none does until the
+ * process is restarted.
+ */
 export const probe = ({ queries = {} }: Contract, service: object, { failures }: Admission) =>
   SharedQuerySets.probe(
     Object.entries(queries).map(([name, method]) => WebCalls.make(service, name, method, failures).changes)
@@ -64,8 +70,8 @@ export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, f
   }
 
   /**
-   * The answers are JSON text, which all sockets share. Each may be large, so each has a time slice of its own. `sent` has the
-   * latest answer of each query in this stream.
+   * The answers are JSON text, which all sockets share. Each may be large, so each has a time slice of its
+   * own. `sent` has the latest answer of each query in this stream.
    */
   const renderState = Effect.fnUntraced(function* (
     state: SharedQuerySets.State<Label, Patches.Answer>,
@@ -116,8 +122,8 @@ export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, f
       },
       watchKey: set.watchKey,
       states: ({ after, keys = [] }: typeof Rpcs.StatesRequest.Type): Stream.Stream<string, ApiError> => {
-        // Before the wait for a time slice, during which the page may send its next command. A request that will be refused
-        // must not reach the node, because no limit counts it.
+        // Before the wait for a time slice, during which the page may send its next command. A request that
+        // will be refused must not reach the node, because no limit counts it.
         if (!isOpen) set.replaceKeys(keys)
         const sent = new WeakMap<Label, Patches.Answer>()
         const states = set.states(after).pipe(

@@ -1,10 +1,11 @@
 /**
- * The commands and one-time queries of a socket, from their arrival until their end. Each waits in one of the port's queues, and tells
- * that queue how it ends.
+ * The commands and one-time queries of a socket, from their arrival until their end. Each waits in one of the
+ * port's queues, and tells that queue how it ends.
  *
- * A page sends its commands without waiting for replies. Their order is kept here: a command that `follows` another one enters the
- * port's queue only when that one has run. After any other result it is skipped, and so are all behind it. Even a final refusal
- * skips them, because its reply may be lost. The page would then retry the refused command, which could succeed after its successors.
+ * A page sends its commands without waiting for replies. Their order is kept here: a command that `follows`
+ * another one enters the port's queue only when that one has run. After any other result it is skipped, and
+ * so are all behind it. Even a final refusal skips them, because its reply may be lost. The page would then
+ * retry the refused command, which could succeed after its successors.
  */
 import type { EndRequest, PortQueues } from "@effect-raft/transport-tcp/unstable"
 import type { ApiError } from "../ApiError.ts"
@@ -70,10 +71,11 @@ export const make = (queues: PortQueues | undefined) => {
       call.start()
       call.release()
     }
-    // A large call starts at once: most of its cost is spent by now, and the limits of its caller must count its memory.
+    // A large call starts at once: most of its cost is spent by now, and the limits of its caller must count
+    // its memory.
     if (queues === undefined || call.bytes > Rpcs.maxWaitingBytes) return start()
-    // No other call does, because that would use up the time slice in which sockets are read. The calls behind it would then wait
-    // unread, in front of the frames that cancel them.
+    // No other call does, because that would use up the time slice in which sockets are read. The calls
+    // behind it would then wait unread, in front of the frames that cancel them.
     const refuse = () => call.refuse(Errors.overloaded)
     entry.endRequest = queues[call.kind].add({ start, refuse })
     if (entry.endRequest === undefined) refuse()

@@ -1,6 +1,7 @@
 /**
- * How a page sends the token of its login. A browser cannot set `Authorization` for a WebSocket, and a URL ends up in logs. So the
- * token travels as one of the offered subprotocols, as with the API of Kubernetes. Pages load this file.
+ * How a page sends the token of its login. A browser cannot set `Authorization` for a WebSocket, and a URL
+ * ends up in logs. So the token travels as one of the offered subprotocols, as with the API of Kubernetes.
+ * Pages load this file.
  */
 import * as Base64Url from "effect/encoding/Base64Url"
 import * as Result from "effect/Result"

@@ -1,4 +1,7 @@
-/** Calls a machine's methods for a web user. HTTP and the socket share this validation, and these public errors. */
+/**
+ * Calls a machine's methods for a web user. HTTP and the socket share this validation, and these public
+ * errors.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import type { Contract, Method } from "@effect-raft/core/Contract"
 import { RaftError } from "@effect-raft/core/RaftError"
@@ -22,7 +25,10 @@ import * as Errors from "./Errors.ts"
 import type { Failures } from "./Failures.ts"
 import { shareChanges } from "./SharedAnswers.ts"
 
-/** How long an event stream waits for its node to be up to date again. Then the caller is better served by another one. */
+/**
+ * How long an event stream waits for its node to be up to date again. Then the caller is better served by
+ * another one.
+ */
 const resubscribe = { interval: "250 millis", times: 40 } as const
 
 /** Why `machine` cannot serve `contract`, if so. */
@@ -61,7 +67,10 @@ const hasLoneSurrogate = (json: unknown): boolean => {
   return false
 }
 
-/** JSON can escape half of a surrogate pair, but UTF-8 cannot store it: SQLite would change it, and a timer's key refuses it. */
+/**
+ * JSON can escape half of a surrogate pair, but UTF-8 cannot store it: SQLite would change it, and a timer's
+ * key refuses it.
+ */
 const toMalformedText = (field: string) =>
   Errors.make(400, `${field}: Expected well-formed Unicode, but got half of a surrogate pair`, field)
 
@@ -89,7 +98,10 @@ const toPublic = (error: unknown): unknown =>
     ? (error.toPublic as () => unknown)()
     : error
 
-/** Whether a live query has ended because this server has lost touch with the cluster, which it may regain. Once the nodes refuse it, it cannot. */
+/**
+ * Whether a live query has ended because this server has lost touch with the cluster, which it may regain.
+ * Once the nodes refuse it, it cannot.
+ */
 const isOutdated = (error: unknown): boolean => {
   if (!(error instanceof RaftError)) return false
   const { isRetryable, reason } = error
@@ -101,7 +113,9 @@ const isOutdated = (error: unknown): boolean => {
 
 type Call = (input: object, options?: { readonly idempotencyKey: string }) => Effect.Effect<unknown, unknown>
 
-/** `call` and `subscribe` take the JSON of a payload, and fail with an error of the contract or an `ApiError`. */
+/**
+ * `call` and `subscribe` take the JSON of a payload, and fail with an error of the contract or an `ApiError`.
+ */
 export const make = (
   service: object,
   name: string,

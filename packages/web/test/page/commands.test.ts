@@ -1,4 +1,7 @@
-/** A page sends its commands without waiting for replies, and keeps their order through refusals and lost sockets. */
+/**
+ * A page sends its commands without waiting for replies, and keeps their order through refusals and lost
+ * sockets.
+ */
 import { Schema } from "effect"
 import { assert, it } from "vitest"
 import { board, dropSocket, openPage, sent, socket, useScriptedSockets } from "../support/Board.ts"

@@ -62,7 +62,8 @@ it.live("a page of another release loses every other reply, and none is doubled 
     const shown: Array<string> = []
     registry.subscribe(cards, (result) => shown.push(AsyncResult.getOrElse(result, () => []).join("")))
     yield* AtomRegistry.getResult(registry, cards)
-    // That has resumed this fiber within the batch of the first state, which would also swallow the next changes.
+    // That has resumed this fiber within the batch of the first state, which would also swallow the next
+    // changes.
     yield* Effect.yieldNow
 
     const add = registry.get(

@@ -1,6 +1,7 @@
 /**
- * Real pages, web servers and nodes under faults, on virtual time. `support/simulation/Model.ts` has the checks, and
- * `tests/planted/PageBugs.ts` the bugs that they must detect. A run depends only on its machine and its seed.
+ * Real pages, web servers and nodes under faults, on virtual time. `support/simulation/Model.ts` has the
+ * checks, and `tests/planted/PageBugs.ts` the bugs that they must detect. A run depends only on its machine
+ * and its seed.
  */
 import { assert, describe, it } from "vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"

@@ -119,8 +119,8 @@ export class ScriptedSocket extends EventTarget {
   }
 
   /**
-   * Sends a state with results by the names of their queries, for the latest call of each. With `includes`, it has so many of the
-   * commands of this socket, or all.
+   * Sends a state with results by the names of their queries, for the latest call of each. With `includes`,
+   * it has so many of the commands of this socket, or all.
    */
   state(results: Readonly<Record<string, Result>>, options?: StateOptions) {
     const withIds = Object.entries(results).map(([tag, result]) => ({

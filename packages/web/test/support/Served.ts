@@ -1,4 +1,7 @@
-/** A machine of private notes on a real port, and clients that send whatever they are told to. Time is virtual. */
+/**
+ * A machine of private notes on a real port, and clients that send whatever they are told to. Time is
+ * virtual.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import type * as RaftConfig from "@effect-raft/core/RaftConfig"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"

@@ -1,5 +1,6 @@
 /**
- * The launcher of all tools: a server process that can be started, killed, frozen and restarted. It ends with its scope.
+ * The launcher of all tools: a server process that can be started, killed, frozen and restarted. It ends with
+ * its scope.
  */
 import * as Effect from "effect/Effect"
 import * as Host from "effect/net/Host"
@@ -38,7 +39,10 @@ export interface Member {
   readonly exited: Effect.Effect<number | string>
   /** Freezes the process, or resumes it. */
   readonly freeze: (isFrozen: boolean) => void
-  /** Sends a message to a process with `hasProbe`, and returns the next one from it. Fails if the process exits first. */
+  /**
+   * Sends a message to a process with `hasProbe`, and returns the next one from it. Fails if the process
+   * exits first.
+   */
   readonly ask: <Answer>(message: string | object) => Effect.Effect<Answer, BenchFailed>
   /** Asks the probe inside; an empty record where there is none. */
   readonly probe: Effect.Effect<Readonly<Record<string, number>>>
@@ -141,8 +145,8 @@ const askProbe = (child: NodeChildProcess.ChildProcess) =>
   )
 
 /**
- * Waits for the next change of a file. To ask all servers a hundred times a second whether they listen took a twentieth of the CPU
- * time that they need to start.
+ * Waits for the next change of a file. To ask all servers a hundred times a second whether they listen took a
+ * twentieth of the CPU time that they need to start.
  */
 const untilWritten = (file: string): Effect.Effect<void> =>
   Effect.callback<void>((resume) => {

@@ -42,7 +42,10 @@ export const bundle = (checkout: string): Effect.Effect<Program, BenchFailed> =>
 /** Bundles the command once in a process. */
 export const bundled: Effect.Effect<Program, BenchFailed> = Effect.runSync(Effect.cached(bundle(root)))
 
-/** Bundles an application into a new folder of `directory`, as the template's `npm run build` does. Returns the file to run. */
+/**
+ * Bundles an application into a new folder of `directory`, as the template's `npm run build` does. Returns
+ * the file to run.
+ */
 export const bundleApp = (input: string, directory: string) =>
   Effect.promise(async () => {
     const { build } = await import("rolldown")

@@ -1,6 +1,6 @@
 /**
- * Our own servers on the loopback interface: `effect-raft serve` processes, with their defaults but for
- * what a scenario asks for. One cluster has a face for each protocol.
+ * Our own servers on the loopback interface: `effect-raft serve` processes, with their defaults but for what
+ * a scenario asks for. One cluster has a face for each protocol.
  */
 import * as NodePath from "node:path"
 import * as NodeProcess from "@effect-raft/cli/cluster/NodeProcess"

@@ -87,7 +87,10 @@ const native = ({ endpoints }: LoadSpec) =>
     connected
   )
 
-/** A client connects when it is first asked. That thousands do so at once, from one process, is not what is measured. */
+/**
+ * A client connects when it is first asked. That thousands do so at once, from one process, is not what is
+ * measured.
+ */
 const connected = (driver: Driver) =>
   Effect.mapError(driver.get("any", "stale"), ({ message }) => new BenchFailed({ message }))
 

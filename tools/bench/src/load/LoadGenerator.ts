@@ -1,6 +1,6 @@
 /**
- * The load generator. For each `LoadSpec` on its standard input, it writes the keys that reads will look for, runs
- * the clients, and reports the figures. It ends with its input.
+ * The load generator. For each `LoadSpec` on its standard input, it writes the keys that reads will look for,
+ * runs the clients, and reports the figures. It ends with its input.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -75,7 +75,8 @@ const operationOf = (
   value: Uint8Array
 ) => {
   let count = 0
-  // Spread over the keys, the same way for every system; made before, for it is the clients that are measured.
+  // Spread over the keys, the same way for every system; made before, for it is the clients that are
+  // measured.
   const sequence = Array.from({ length: keys }, (_, at) => keyOf((at * 7919) % keys))
   const nextKey = () => sequence[count++ % keys]!
   const makeDriver = (client: number) => drivers[client % drivers.length]!

@@ -26,7 +26,10 @@ export type Generate = (
 
 const toFailure = (message: string) => new BenchFailed({ message: `The load generator failed: ${message}` })
 
-/** Starts a process that runs one load after the other, so that its code warms up together with that of the servers. */
+/**
+ * Starts a process that runs one load after the other, so that its code warms up together with that of the
+ * servers.
+ */
 export const start = Effect.fnUntraced(function* (
   nodeFlags: ReadonlyArray<string> = []
 ): Effect.fn.Return<Generate, never, Scope.Scope> {

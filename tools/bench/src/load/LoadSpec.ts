@@ -4,7 +4,10 @@
  */
 import * as Schema from "effect/Schema"
 
-/** What the clients do. A mix is nine reads to one put; a fill writes every key once and ends. Only etcd's API has the transaction. */
+/**
+ * What the clients do. A mix is nine reads to one put; a fill writes every key once and ends. Only etcd's API
+ * has the transaction.
+ */
 export const operations = ["put", "linearizable get", "mix 90:10", "fill", "kubernetes txn"] as const
 export const Operation = Schema.Literals(operations)
 export type Operation = typeof Operation.Type
@@ -17,8 +20,8 @@ export const LoadSpec = Schema.Struct({
   operation: Operation,
   clients: Schema.Int,
   /**
-   * The clients are divided among this many instances of the client library; 1 by default. An instance of ours has one
-   * connection. One of etcd has a connection for every 32 of its clients, at most 8.
+   * The clients are divided among this many instances of the client library; 1 by default. An instance of
+   * ours has one connection. One of etcd has a connection for every 32 of its clients, at most 8.
    */
   connections: Schema.optionalKey(Schema.Int),
   /** Beside the clients one more operation begins this often. */

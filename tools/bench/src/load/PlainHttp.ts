@@ -1,12 +1,15 @@
 /**
- * Our HTTP API and etcd's JSON gateway through the same client: `node:http`, with a connection for each caller.
- * It is too expensive for callers that give up in a rush, so those are in `overload/HttpUsers.ts`.
+ * Our HTTP API and etcd's JSON gateway through the same client: `node:http`, with a connection for each
+ * caller. It is too expensive for callers that give up in a rush, so those are in `overload/HttpUsers.ts`.
  */
 import * as Effect from "effect/Effect"
 import * as NodeHttp from "node:http"
 import { BenchFailed } from "../Scenario.ts"
 
-/** Returns a function that sends a request, and returns the body of the response; `undefined` for a 404. An interrupted request hangs up. */
+/**
+ * Returns a function that sends a request, and returns the body of the response; `undefined` for a 404. An
+ * interrupted request hangs up.
+ */
 export const connect = Effect.fnUntraced(function* (
   endpoint: string,
   headers?: NodeHttp.OutgoingHttpHeaders

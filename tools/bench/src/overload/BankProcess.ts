@@ -1,6 +1,6 @@
 /**
- * A node of `Bank` with a web server, both with their default settings: `node PROGRAM PORT OPTIONS`. Its parent asks it for the
- * term, or has it run a load with callers in this process.
+ * A node of `Bank` with a web server, both with their default settings: `node PROGRAM PORT OPTIONS`. Its
+ * parent asks it for the term, or has it run a load with callers in this process.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import { RaftNode } from "@effect-raft/core/RaftNode"

@@ -1,6 +1,7 @@
 /**
- * The two kinds of callers. Patient ones wait for each answer before they call again, so they never send more than the servers
- * take. Impatient ones arrive at a fixed rate whatever the servers do (an open loop), and give up.
+ * The two kinds of callers. Patient ones wait for each answer before they call again, so they never send more
+ * than the servers take. Impatient ones arrive at a fixed rate whatever the servers do (an open loop), and
+ * give up.
  */
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { ConstraintViolated } from "@effect-raft/sqlite/SqlMachine"
@@ -17,7 +18,10 @@ export interface Failure {
   readonly message: string
 }
 
-/** Makes the call with this number. When it is interrupted, it must tell the server as a real client of its kind would. */
+/**
+ * Makes the call with this number. When it is interrupted, it must tell the server as a real client of its
+ * kind would.
+ */
 export type Call = (number: number, isPatient: boolean) => Effect.Effect<unknown, Failure>
 
 export type Load =
@@ -27,7 +31,10 @@ export type Load =
 
 /** What became of one call. Times count from the start of the load. */
 export interface Result {
-  /** When the call should have begun. Latency and timeout count from here, so that a late generator hides nothing. */
+  /**
+   * When the call should have begun. Latency and timeout count from here, so that a late generator hides
+   * nothing.
+   */
   readonly dueMillis: number
   readonly beganMillis: number
   readonly endedMillis: number

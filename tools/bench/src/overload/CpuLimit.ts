@@ -1,6 +1,7 @@
 /**
- * Limits each server to a share of a core, as the CPU limit of a container does: a process that has used up its share is stopped
- * until it has earned more. Without a limit, a load generator on the same machine could not offer three times the capacity.
+ * Limits each server to a share of a core, as the CPU limit of a container does: a process that has used up
+ * its share is stopped until it has earned more. Without a limit, a load generator on the same machine could
+ * not offer three times the capacity.
  *
  * It runs in a thread of its own, so that a busy load generator does not lengthen the stops.
  */
@@ -19,7 +20,10 @@ const tickMillis = 10
 /** The most CPU time that a process can save up or owe. */
 const maxBalanceMillis = 20
 
-/** A smaller share must not mean longer stops, which would look like lost heartbeats. A container's stops are about this long. */
+/**
+ * A smaller share must not mean longer stops, which would look like lost heartbeats. A container's stops are
+ * about this long.
+ */
 const maxStopMillis = 80
 
 const limitForever = ({ pids, shareOfCore }: Limit) => {

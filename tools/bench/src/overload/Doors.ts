@@ -1,4 +1,7 @@
-/** The ways into a cluster. Each starts three servers, and has callers that give up as real ones of its kind do. */
+/**
+ * The ways into a cluster. Each starts three servers, and has callers that give up as real ones of its kind
+ * do.
+ */
 import * as EtcdCalls from "@effect-raft/cost/EtcdCalls"
 import { methods } from "@effect-raft/etcd/internal/protocol/Methods"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -123,7 +126,10 @@ const toEtcdFailure = ({ message }: { readonly message: string }): Callers.Failu
   message
 })
 
-/** Puts of 256 bytes to 1,000 keys. An impatient caller sends its deadline, and cancels its stream, as gRPC's clients do. */
+/**
+ * Puts of 256 bytes to 1,000 keys. An impatient caller sends its deadline, and cancels its stream, as gRPC's
+ * clients do.
+ */
 const connectEtcd = Effect.fnUntraced(function* (cluster: Cluster.Cluster) {
   yield* Cluster.startAll(cluster)
   const { addressOf, members } = cluster
@@ -161,14 +167,15 @@ const startEtcd = (directory: string) =>
 const ours = { subject: "effect-raft", shareOfCore: 0.4 }
 
 export const all: ReadonlyArray<Door> = [
-  // First, so that a run without etcd fails at once. A put costs a server little more than it costs the load generator, so these two
-  // limits must be lower.
+  // First, so that a run without etcd fails at once. A put costs a server little more than it costs the load
+  // generator, so these two limits must be lower.
   { subject: "etcd", shareOfCore: 0.1, name: "etcd", start: startEtcd },
   { ...ours, shareOfCore: 0.25, name: "etcd-api", start: startEtcdApi },
   // Its callers run in the servers, so there is no load generator to leave room for.
   { ...ours, shareOfCore: 1, name: "method", start: startMethod },
   { ...ours, name: "native", start: startNative },
-  // Callers that give up must open new connections, which costs the load generator as much as it costs the servers.
+  // Callers that give up must open new connections, which costs the load generator as much as it costs the
+  // servers.
   { ...ours, shareOfCore: 0.3, name: "http", start: startHttp },
   { ...ours, name: "sockets", start: startSockets }
 ]

@@ -5,7 +5,10 @@ import type { Result } from "./Callers.ts"
 /** The multiples of its capacity that each door is offered. */
 export const loads = [0.5, 1, 2, 3]
 
-/** The first seconds of a load are not counted: until its queues are full, even a server that collapses answers in time. */
+/**
+ * The first seconds of a load are not counted: until its queues are full, even a server that collapses
+ * answers in time.
+ */
 export const leadInSeconds = 2
 
 /** A call that begins later than this was not offered at the intended rate. */
@@ -16,7 +19,10 @@ const [normalShare, normalMillis] = [0.95, 1000]
 
 const latencyOf = ({ dueMillis, endedMillis }: Result) => endedMillis - dueMillis
 
-/** By the time of the answer, because the calls of the last seconds are answered with the capacity after the load. */
+/**
+ * By the time of the answer, because the calls of the last seconds are answered with the capacity after the
+ * load.
+ */
 const findCountedAnswers = (results: ReadonlyArray<Result>, seconds: number) =>
   results.filter(
     ({ endedMillis, outcome }) =>
@@ -70,7 +76,9 @@ export const countAnswers = (results: ReadonlyArray<Result>): ReadonlyArray<numb
   return Array.from(counts, (count) => count ?? 0)
 }
 
-/** The three most frequent errors, with their counts. Messages that differ only in their numbers count as one. */
+/**
+ * The three most frequent errors, with their counts. Messages that differ only in their numbers count as one.
+ */
 export const listErrors = (results: ReadonlyArray<Result>): ReadonlyArray<string> => {
   const messages = results.flatMap(({ message }) => message ?? [])
   return Array.from(Map.groupBy(messages, (message) => message.replaceAll(/\d+/g, "")).values())

@@ -1,6 +1,7 @@
 /**
- * Users who post commands over HTTP/1.1. They write to their sockets directly, and understand only responses with a
- * `content-length`. With `node:http`, a user who gives up costs the load generator so much that it may not keep its rate.
+ * Users who post commands over HTTP/1.1. They write to their sockets directly, and understand only responses
+ * with a `content-length`. With `node:http`, a user who gives up costs the load generator so much that it may
+ * not keep its rate.
  */
 import * as Effect from "effect/Effect"
 import * as Net from "node:net"
@@ -14,7 +15,9 @@ interface Connection {
   resume: ((outcome: Outcome) => void) | undefined
 }
 
-/** As in Node's own client. Without a limit, one rush would leave all the connections that the next one needs. */
+/**
+ * As in Node's own client. Without a limit, one rush would leave all the connections that the next one needs.
+ */
 const maxIdleConnections = 256
 
 const fail = (message: string): Outcome => Effect.fail({ outcome: "failed", message })
@@ -32,7 +35,10 @@ const parseResponse = (text: string): Outcome | undefined => {
   return Effect.fail({ outcome, message: `status ${status}: ${body}` })
 }
 
-/** Returns a function that posts JSON on an idle connection, or on a new one. An interrupted request closes its connection. */
+/**
+ * Returns a function that posts JSON on an idle connection, or on a new one. An interrupted request closes
+ * its connection.
+ */
 export const make = Effect.fnUntraced(function* (address: string) {
   const { hostname, port } = new URL(`http://${address}`)
   const idle: Array<Connection> = []

@@ -1,6 +1,6 @@
 /**
- * A page that sends commands over its WebSocket. It speaks the protocol of `MachineAtoms` directly, without pings and retries:
- * hundreds of whole clients would take the CPU from the servers.
+ * A page that sends commands over its WebSocket. It speaks the protocol of `MachineAtoms` directly, without
+ * pings and retries: hundreds of whole clients would take the CPU from the servers.
  */
 import type { ApiError } from "@effect-raft/web/ApiError"
 import * as Fragments from "@effect-raft/web/internal/Fragments"
@@ -48,7 +48,10 @@ const open = (url: string, user: string) => {
   return { socket, pending, send }
 }
 
-/** Returns a function that sends a command, and connects first if it must. An interrupted command sends `Interrupt`. */
+/**
+ * Returns a function that sends a command, and connects first if it must. An interrupted command sends
+ * `Interrupt`.
+ */
 export const make = Effect.fnUntraced(function* (url: string, user: string) {
   let connection: ReturnType<typeof open> | undefined
   let commands = 0

@@ -39,7 +39,10 @@ export const queries = {
   Audit: { success: Audit }
 }
 
-/** The figures that a process reports as a number at `GET /probe/<name>`. PostgreSQL's side has only the first. */
+/**
+ * The figures that a process reports as a number at `GET /probe/<name>`. PostgreSQL's side has only the
+ * first.
+ */
 export type Probe = "jobsRun" | "term" | "isLeader" | "heapBytes" | "blockCpuMillis"
 
 /** How many jobs may run at a time in all three processes together. */

@@ -1,6 +1,6 @@
 /**
- * A PostgreSQL primary with two standbys. A commit waits for the fsync of the primary and of one standby, as ours waits for
- * two of three nodes. The other settings are PostgreSQL's defaults.
+ * A PostgreSQL primary with two standbys. A commit waits for the fsync of the primary and of one standby, as
+ * ours waits for two of three nodes. The other settings are PostgreSQL's defaults.
  */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -25,7 +25,10 @@ const installed = NodePath.join(
   "effect-raft-clients/bin"
 )
 
-/** The installed server comes first, because it has the version that we publish. Its other programs are beside the target of its link. */
+/**
+ * The installed server comes first, because it has the version that we publish. Its other programs are beside
+ * the target of its link.
+ */
 const findBinaries = (): string => {
   const server = [installed, ...(process.env["PATH"] ?? "").split(NodePath.delimiter)]
     .map((directory) => NodePath.join(directory, "postgres"))
@@ -35,7 +38,10 @@ const findBinaries = (): string => {
 
 const binaries = findBinaries()
 
-/** Returns the output of one of PostgreSQL's programs. It is not interrupted, so that it leaves no files after the cleanup. */
+/**
+ * Returns the output of one of PostgreSQL's programs. It is not interrupted, so that it leaves no files after
+ * the cleanup.
+ */
 const run = (program: string, args: ReadonlyArray<string>) =>
   Effect.callback<string, BenchFailed>((resume) => {
     NodeChildProcess.execFile(

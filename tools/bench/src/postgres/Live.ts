@@ -19,7 +19,10 @@ export const target: Target = { atMost: 2, aim: 1.2 }
 /** Each edit writes a higher version, by which a subscriber recognizes it. */
 let lastVersion = 0
 
-/** Waits until the servers use less than a third of a core, so that no case pays for the sockets of the one before. */
+/**
+ * Waits until the servers use less than a third of a core, so that no case pays for the sockets of the one
+ * before.
+ */
 const awaitIdle = (stack: Stack.Stack) =>
   Waiting.until(
     "the nodes to become idle",
@@ -70,8 +73,8 @@ const pace = Effect.fnUntraced(function* (seconds: number, write: (turn: number)
 })
 
 /**
- * Writes beside `count` distinct live queries that are spread over the nodes. All writes go to the table that they read, and
- * each tenth changes the answer of one.
+ * Writes beside `count` distinct live queries that are spread over the nodes. All writes go to the table that
+ * they read, and each tenth changes the answer of one.
  */
 export const measureWrites = Effect.fnUntraced(function* (
   stack: Stack.Stack,
@@ -167,8 +170,8 @@ export const measureFanOut = Effect.fnUntraced(function* (stack: Stack.Stack, co
 }, Effect.scoped)
 
 /**
- * Returns one round in which `count` sockets at the leader, with distinct live queries, close and all connect again at once.
- * The sockets stay open between rounds, until the scope ends.
+ * Returns one round in which `count` sockets at the leader, with distinct live queries, close and all connect
+ * again at once. The sockets stay open between rounds, until the scope ends.
  */
 export const makeReconnect = Effect.fnUntraced(function* (stack: Stack.Stack, count: number) {
   const sockets = yield* Subscribers.make

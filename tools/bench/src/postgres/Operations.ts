@@ -136,7 +136,9 @@ const send = (
 /** Standbys and followers finish their share of the work after the last answer. */
 const settleMillis = 150
 
-/** One round of a load. The CPU time is that of all servers, divided by the operations that have succeeded. */
+/**
+ * One round of a load. The CPU time is that of all servers, divided by the operations that have succeeded.
+ */
 export const measure = Effect.fnUntraced(function* (
   stack: Stack.Stack,
   routes: Routes,
@@ -200,7 +202,10 @@ export const measureRestart = Effect.fnUntraced(function* (stack: Stack.Stack) {
   return { restartMillis }
 })
 
-/** Fails unless a retry with a key is applied once, the sums of the tables agree, and they have as many writes as were acknowledged. */
+/**
+ * Fails unless a retry with a key is applied once, the sums of the tables agree, and they have as many writes
+ * as were acknowledged.
+ */
 export const audit = Effect.fnUntraced(function* (stack: Stack.Stack) {
   const retried = keyedTransfer(stack.sizes)
   const sendAgain = (turn: number) =>

@@ -1,6 +1,7 @@
 /**
- * One of three processes in front of PostgreSQL: `node PROGRAM PORT URL`. It has a pool, prepared statements and
- * graphile-worker. The statements are plain promises, so that this side pays for Effect only in its HTTP server.
+ * One of three processes in front of PostgreSQL: `node PROGRAM PORT URL`. It has a pool, prepared statements
+ * and graphile-worker. The statements are plain promises, so that this side pays for Effect only in its HTTP
+ * server.
  */
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"

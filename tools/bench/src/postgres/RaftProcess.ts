@@ -1,4 +1,7 @@
-/** One of our three processes, a node with a web server as in the template: `node --expose-gc PROGRAM PORT OPTIONS`. */
+/**
+ * One of our three processes, a node with a web server as in the template: `node --expose-gc PROGRAM PORT
+ * OPTIONS`.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as Contract from "@effect-raft/core/Contract"
 import { RaftNode } from "@effect-raft/core/RaftNode"

@@ -1,4 +1,6 @@
-/** The Markdown tables of `pnpm bench postgres`. Figures are medians of the runs, but elections are their sum. */
+/**
+ * The Markdown tables of `pnpm bench postgres`. Figures are medians of the runs, but elections are their sum.
+ */
 import { sumAll } from "effect/Number"
 import { describe, type Measurement, select } from "../Measurement.ts"
 import * as Runs from "../Runs.ts"

@@ -1,4 +1,7 @@
-/** All servers of one side: three bundled Node processes that serve `Api.ts`, and on PostgreSQL's side the database. */
+/**
+ * All servers of one side: three bundled Node processes that serve `Api.ts`, and on PostgreSQL's side the
+ * database.
+ */
 import * as Effect from "effect/Effect"
 import { sumAll } from "effect/Number"
 import * as NodePath from "node:path"

@@ -1,6 +1,6 @@
 /**
- * Subscribers of the live query `Notes`, each on its own WebSocket. They speak the protocol of `MachineAtoms` directly and
- * send no pings: thousands of whole clients would take the CPU from the servers.
+ * Subscribers of the live query `Notes`, each on its own WebSocket. They speak the protocol of `MachineAtoms`
+ * directly and send no pings: thousands of whole clients would take the CPU from the servers.
  */
 import * as Patches from "@effect-raft/web/internal/Patches"
 import * as Rpcs from "@effect-raft/web/internal/Rpcs"

@@ -1,4 +1,6 @@
-/** The tables and rows of both subjects: those of pgbench, a part of TPC-C, and notes for the live queries. */
+/**
+ * The tables and rows of both subjects: those of pgbench, a part of TPC-C, and notes for the live queries.
+ */
 
 /** A node accepts 10,000 sockets, and in a reconnect it has the old and the new ones. */
 export const maxSubscribers = 5000
@@ -93,7 +95,9 @@ export const computeTotal = (
 export const takeFromStock = (stock: number, quantity: number): number =>
   stock - quantity + (stock < quantity + 10 ? 91 : 0)
 
-/** Counts the transfers, orders and signups. `balanced` is 1 if each of them has changed all of its tables. */
+/**
+ * Counts the transfers, orders and signups. `balanced` is 1 if each of them has changed all of its tables.
+ */
 export const audit = `SELECT
   CAST((SELECT count(*) FROM history) + (SELECT count(*) FROM orders) + (SELECT count(*) FROM signups) AS INTEGER) AS writes,
   CAST(
@@ -104,7 +108,10 @@ export const audit = `SELECT
     (SELECT sum(sold) FROM stock) = (SELECT coalesce(sum(quantity), 0) FROM lines)
   AS INTEGER) AS balanced`
 
-/** Only PostgreSQL needs it, because a node keeps the keys itself. The index is for their expiry, which no run lasts long enough for. */
+/**
+ * Only PostgreSQL needs it, because a node keeps the keys itself. The index is for their expiry, which no run
+ * lasts long enough for.
+ */
 export const keys = `
   CREATE TABLE idempotency_keys (owner TEXT, key TEXT, reply INTEGER, created TIMESTAMP, PRIMARY KEY (owner, key));
   CREATE INDEX ON idempotency_keys (created)`

@@ -1,4 +1,6 @@
-/** The longest block of this process's event loop. In CPU time, other processes on the machine do not count. */
+/**
+ * The longest block of this process's event loop. In CPU time, other processes on the machine do not count.
+ */
 
 const cpuMillis = (): number => {
   const { system, user } = process.threadCpuUsage()

@@ -1,6 +1,6 @@
 /**
- * The process of a node of any machine: `node PROGRAM OPTIONS ADDRESS`. It answers the probe of its parent, and exits with the parent.
- * On SIGUSR2 it adds n3 at ADDRESS to the cluster.
+ * The process of a node of any machine: `node PROGRAM OPTIONS ADDRESS`. It answers the probe of its parent,
+ * and exits with the parent. On SIGUSR2 it adds n3 at ADDRESS to the cluster.
  */
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as RaftNode from "@effect-raft/core/RaftNode"

@@ -1,7 +1,7 @@
 /**
  * The parts that the time of an operation is divided into, by the file that was running: the nearest file of
- * this project, counting from the function that was at work outwards. So what Node and Effect do on
- * behalf of a file counts as that file's.
+ * this project, counting from the function that was at work outwards. So what Node and Effect do on behalf of
+ * a file counts as that file's.
  */
 
 type Rule = readonly [part: string, file: RegExp]

@@ -1,6 +1,6 @@
 /**
- * `pnpm run profile`: three servers under load with Node's profiler on, and where the time of
- * leader, follower and client went, in microseconds per operation.
+ * `pnpm run profile`: three servers under load with Node's profiler on, and where the time of leader,
+ * follower and client went, in microseconds per operation.
  */
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"

@@ -1,6 +1,6 @@
 /**
- * Measurements as SVG, drawn by Vega-Lite. A chart has no background, and its colors have a contrast of at least 3:1 to both
- * white and GitHub's dark background, so one file serves both themes.
+ * Measurements as SVG, drawn by Vega-Lite. A chart has no background, and its colors have a contrast of at
+ * least 3:1 to both white and GitHub's dark background, so one file serves both themes.
  */
 import * as Vega from "vega"
 import * as VegaLite from "vega-lite"

@@ -1,4 +1,6 @@
-/** Reads the runs from which the documentation is made, and refuses those that would leave a gap in a table. */
+/**
+ * Reads the runs from which the documentation is made, and refuses those that would leave a gap in a table.
+ */
 import * as Effect from "effect/Effect"
 import * as NodePath from "node:path"
 import * as Budget from "../Budget.ts"

@@ -1,4 +1,6 @@
-/** `pnpm docs:performance`: rewrites the tables of the README and of PERFORMANCE.md, and draws docs/charts. */
+/**
+ * `pnpm docs:performance`: rewrites the tables of the README and of PERFORMANCE.md, and draws docs/charts.
+ */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Command from "effect/cli/Command"

@@ -1,6 +1,6 @@
 /**
- * One node in each region, in virtual time. The network takes all the time: disks and CPUs take none. A client calls the node of
- * its own region, which forwards to the leader.
+ * One node in each region, in virtual time. The network takes all the time: disks and CPUs take none. A
+ * client calls the node of its own region, which forwards to the leader.
  */
 import { NodeId } from "@effect-raft/core/Identity"
 import * as StateMachine from "@effect-raft/core/StateMachine"

@@ -1,6 +1,6 @@
 /**
- * etcd, this checkout and optionally an earlier one (`--before`) in one run of about twenty minutes. The clients are always those of this
- * checkout.
+ * etcd, this checkout and optionally an earlier one (`--before`) in one run of about twenty minutes. The
+ * clients are always those of this checkout.
  */
 import * as Effect from "effect/Effect"
 import * as Os from "node:os"

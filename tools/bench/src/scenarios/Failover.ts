@@ -1,7 +1,7 @@
 /**
- * How long writes fail when the leader dies: it is killed, or frozen, while 16 clients write, and a
- * further write is tried every two milliseconds whatever became of those before. The figure is the longest
- * time between two acknowledged writes.
+ * How long writes fail when the leader dies: it is killed, or frozen, while 16 clients write, and a further
+ * write is tried every two milliseconds whatever became of those before. The figure is the longest time
+ * between two acknowledged writes.
  *
  * Once with the defaults of both systems, once with the same election timeout and heartbeat.
  */

@@ -1,6 +1,7 @@
 /**
- * Three processes with default timeouts and 1,000,000 entries in a `HashMap`, under writes. It fails if there is an
- * election, a call fails, or the digests differ. Only snapshots and digests are more frequent than by default.
+ * Three processes with default timeouts and 1,000,000 entries in a `HashMap`, under writes. It fails if there
+ * is an election, a call fails, or the digests differ. Only snapshots and digests are more frequent than by
+ * default.
  *
  * The third node joins when the others are full. Each row has the worst figures of the nodes in that phase.
  */

@@ -1,5 +1,6 @@
 /**
- * Offers each door of a cluster multiples of its capacity, and watches how it recovers. The parts are in `overload/`.
+ * Offers each door of a cluster multiples of its capacity, and watches how it recovers. The parts are in
+ * `overload/`.
  */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -24,7 +25,10 @@ const maxCapacityPeriods = 4
 /** The last case of each door is a rush with so many patient callers in it. */
 const mixedCallers = 32
 
-/** After a rush comes this multiple of the capacity, in periods of this length, until the cluster is normal or the time is up. */
+/**
+ * After a rush comes this multiple of the capacity, in periods of this length, until the cluster is normal or
+ * the time is up.
+ */
 const [calmLoad, calmSeconds, maxRecoverySeconds] = [0.3, 5, 60]
 
 const repeatRate = (rate: number, seconds: number) => Array.from({ length: seconds }, () => Math.ceil(rate))
@@ -60,8 +64,9 @@ const warmUp = Effect.fnUntraced(function* (servers: Doors.Servers, answers: num
 })
 
 /**
- * The CPU limit begins after the warm-up, and stays until the scope closes. A period with an election understates the
- * capacity, and would make the rush too easy. So it is followed by another one, and the best period counts.
+ * The CPU limit begins after the warm-up, and stays until the scope closes. A period with an election
+ * understates the capacity, and would make the rush too easy. So it is followed by another one, and the best
+ * period counts.
  */
 const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door, servers: Doors.Servers) {
   yield* warmUp(servers, bench.isQuick ? 8000 : WarmUp.minOperations.first)

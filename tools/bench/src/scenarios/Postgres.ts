@@ -1,4 +1,7 @@
-/** The same backend on a SQL machine and on PostgreSQL, and live queries on ours. The parts are in `postgres/`. */
+/**
+ * The same backend on a SQL machine and on PostgreSQL, and live queries on ours. The parts are in
+ * `postgres/`.
+ */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as NodeFs from "node:fs"

@@ -1,6 +1,7 @@
 /**
- * Three processes of a `SqlMachine` under load are killed, lose the part of SQLite's WAL that was not fsynced, and stay
- * away until they need a snapshot. At the end every acknowledged command must be there once, and all rows must be equal.
+ * Three processes of a `SqlMachine` under load are killed, lose the part of SQLite's WAL that was not
+ * fsynced, and stay away until they need a snapshot. At the end every acknowledged command must be there
+ * once, and all rows must be equal.
  */
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

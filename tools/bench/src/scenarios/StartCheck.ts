@@ -1,8 +1,8 @@
 /**
  * What the check at start adds to the restart of a follower with a large state, in an idle cluster of three.
  *
- * The check of the node's own log ends before the node has caught up, so a second restart omits it, with `acceptHistory`.
- * The comparison with the peers is the time between having caught up and being ready.
+ * The check of the node's own log ends before the node has caught up, so a second restart omits it, with
+ * `acceptHistory`. The comparison with the peers is the time between having caught up and being ready.
  */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Duration from "effect/Duration"

@@ -112,8 +112,8 @@ export const read = <A>({ database }: Node, f: (db: DatabaseSync) => A): A => {
 }
 
 /**
- * Call it when the writes have ended, with a command that changes the row `end` of `pairs`. Kills the nodes once they have
- * committed that, and checks that every file is intact and that all have the same rows.
+ * Call it when the writes have ended, with a command that changes the row `end` of `pairs`. Kills the nodes
+ * once they have committed that, and checks that every file is intact and that all have the same rows.
  */
 export const stopAndCompare = Effect.fnUntraced(function* <E>(
   nodes: ReadonlyArray<Node>,
@@ -142,7 +142,9 @@ export const stopAndCompare = Effect.fnUntraced(function* <E>(
       return yield* fail(`${node.id} has different rows than ${nodes[0]!.id}`)
 })
 
-/** In SQL, because reading 1 GB of rows into JavaScript takes several times as long. No column can be NULL. */
+/**
+ * In SQL, because reading 1 GB of rows into JavaScript takes several times as long. No column can be NULL.
+ */
 const hasRowsOf = (other: Node) => (db: DatabaseSync) => {
   db.prepare("ATTACH ? AS other").run(other.database())
   const count = (from: string) => db.prepare(`SELECT count(*) AS count FROM ${from}`).get()!["count"]

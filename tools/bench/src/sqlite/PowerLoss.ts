@@ -1,6 +1,6 @@
 /**
- * Cuts off a part of SQLite's WAL that no fsync has covered, as a power failure could. The formats are those of
- * https://sqlite.org/walformat.html.
+ * Cuts off a part of SQLite's WAL that no fsync has covered, as a power failure could. The formats are those
+ * of https://sqlite.org/walformat.html.
  */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"

@@ -1,4 +1,7 @@
-/** VitePress's settings. They import nothing from it, because the workspace checks this file without installing it. */
+/**
+ * VitePress's settings. They import nothing from it, because the workspace checks this file without
+ * installing it.
+ */
 import { sidebar, summary } from "../../site/Pages.ts"
 
 /** GitHub's anchors, so that the same links work in the repository and on the site. */

@@ -1,5 +1,6 @@
 /**
- * The archiver of one node. It checks the store, keeps the tail of the log, and runs an Uploader while the node leads.
+ * The archiver of one node. It checks the store, keeps the tail of the log, and runs an Uploader while the
+ * node leads.
  */
 import * as Leadership from "@effect-raft/core/Leadership"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
@@ -21,26 +22,44 @@ import * as Uploader from "./Uploader.ts"
 /**
  * How a cluster is archived. Give every node the same settings.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Settings {
-  /** How far back you can restore. Older objects are kept for as long as a restore within this window needs them. Default: 7 days. */
+  /**
+   * How far back you can restore. Older objects are kept for as long as a restore within this window needs
+   * them. Default: 7 days.
+   */
   readonly retention?: Duration.Input | undefined
-  /** How long a write waits for others to share its segment. This does not include the upload time. Default: 750 milliseconds. */
+  /**
+   * How long a write waits for others to share its segment. This does not include the upload time. Default:
+   * 750 milliseconds.
+   */
   readonly interval?: Duration.Input | undefined
-  /** A new backup is taken after this many segments, or after 128 MiB of log (the size of the last backup, if that is more). Default: 10,000. */
+  /**
+   * A new backup is taken after this many segments, or after 128 MiB of log (the size of the last backup, if
+   * that is more). Default: 10,000.
+   */
   readonly backupAfterSegments?: number | undefined
-  /** How much of the latest log each node keeps in memory. An outage during which more than this is written can leave a gap. Default: 32 MiB. */
+  /**
+   * How much of the latest log each node keeps in memory. An outage during which more than this is written
+   * can leave a gap. Default: 32 MiB.
+   */
   readonly bufferBytes?: ByteSize.Input | undefined
 }
 
 const backupAfterBytes = 128 * 1024 * 1024
 /** The longest that the store delays the stop of a node. */
 const maxDelayMillis = 5_000
-/** How much of that a leader waits for the writes that it has already taken. Without a quorum they never complete. */
+/**
+ * How much of that a leader waits for the writes that it has already taken. Without a quorum they never
+ * complete.
+ */
 const lastWritesMillis = 1_000
-/** A node that stops transfers its leadership first. For so long afterwards it still flushes, because its successor may stop too. */
+/**
+ * A node that stops transfers its leadership first. For so long afterwards it still flushes, because its
+ * successor may stop too.
+ */
 const handoverMillis = 30_000
 /** The time that a new leader has to write its marker. */
 const markerDelayMillis = 5_000
@@ -97,7 +116,8 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
       ...(continuedMarker !== undefined && { continuedMarker })
     })
   })
-  // An expired key must not turn a restart into an outage. Only the creation of a cluster waits for the store (see Guard).
+  // An expired key must not turn a restart into an outage. Only the creation of a cluster waits for the store
+  // (see Guard).
   yield* Effect.forkScoped(
     problems.retry("use the archive", requests.probe(node.nodeId), maxProbeBackoffMillis)
   )
@@ -119,7 +139,8 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
   )
 
   const lead = Effect.gen(function* () {
-    // Until this node has read the archive, any write may be missing there: the previous leader may have been unable to upload too.
+    // Until this node has read the archive, any write may be missing there: the previous leader may have been
+    // unable to upload too.
     const current: typeof term = { oldestMillis: tail.findWriteMillis(0) ?? source.logMillis() }
     term = current
     yield* Effect.addFinalizer(() => Effect.sync(() => (current.endedMillis = source.logMillis())))
@@ -135,7 +156,10 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
       )
   })
 
-  /** Each node writes a marker, and looks for that of its leader, which is missing if they have different stores. */
+  /**
+   * Each node writes a marker, and looks for that of its leader, which is missing if they have different
+   * stores.
+   */
   const checkShared = Effect.fnUntraced(function* (leader: string) {
     const history = yield* readHistory
     const toKey = (nodeId: string) => Keys.toMarkerKey(history, nodeId)
@@ -163,7 +187,10 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     Stream.runDrain
   )
 
-  /** A restore can't tell an idle cluster from a lost one. Every node looks for its marker, because a leftover node has no leader. */
+  /**
+   * A restore can't tell an idle cluster from a lost one. Every node looks for its marker, because a leftover
+   * node has no leader.
+   */
   const checkContinued = Effect.gen(function* () {
     const history = yield* readHistory
     const key = Keys.toContinuedKey(history)
@@ -192,7 +219,8 @@ export const start = Effect.fnUntraced(function* (store: Service, given: Setting
     Effect.catch(() => Effect.logInfo("The next leader will archive the writes that are not committed yet"))
   )
   const finish = Effect.gen(function* () {
-    // The node stops next. Its ports stay open for a while, and even a follower may still be elected. Nobody would archive its writes.
+    // The node stops next. Its ports stay open for a while, and even a follower may still be elected. Nobody
+    // would archive its writes.
     source.refuseProposals()
     const { role } = yield* node.status
     const hasJustLed = source.logMillis() - (term?.endedMillis ?? -Infinity) < handoverMillis

@@ -35,7 +35,8 @@ export const listSegments = ({ history, requests }: Parts, from: number, to = Nu
 
 const checkForFork = Effect.fnUntraced(function* ({ node, requests, tail }: Parts, listed: Catalog.History) {
   const objects = [...listed.backups, ...listed.segments]
-  // A later leader may have archived more than this node has applied, but nothing that was not committed before the listing.
+  // A later leader may have archived more than this node has applied, but nothing that was not committed
+  // before the listing.
   if (objects.some(({ lastIndex }) => lastIndex > tail.lastIndex)) yield* node.catchUp
   const { appliedIndex } = yield* node.status
   const foreign = objects.find((object) => object.lastIndex > appliedIndex || tail.contradicts(object))
@@ -55,7 +56,9 @@ export const inspectLatest = Effect.fnUntraced(function* (parts: Parts) {
   return { backups, chain, last: chain.at(-1) ?? newest }
 })
 
-/** The index up to which the segments that begin after `index` continue the log. It takes one short listing. */
+/**
+ * The index up to which the segments that begin after `index` continue the log. It takes one short listing.
+ */
 export const inspectAfter = Effect.fnUntraced(function* (parts: Parts, index: number) {
   const listed = { name: parts.history, backups: [], segments: yield* listSegments(parts, index + 1) }
   yield* checkForFork(parts, listed)

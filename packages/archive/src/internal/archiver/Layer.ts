@@ -15,16 +15,18 @@ import * as Archiver from "./Archiver.ts"
 /**
  * Where and how a cluster is archived. Give every node the same options.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options extends Archiver.Settings {
-  /** `s3://BUCKET/PREFIX`, or `file:DIRECTORY` with a directory that all nodes share. See `ObjectStore.open`. */
+  /**
+   * `s3://BUCKET/PREFIX`, or `file:DIRECTORY` with a directory that all nodes share. See `ObjectStore.open`.
+   */
   readonly url: string
   /**
-   * The history to restore if all bootstrap members are empty: `HISTORY` for its latest state, `HISTORY@TIME` or `HISTORY@INDEX`.
-   * The restore waits while the history is still growing. A history is restored only once, so the setting can stay.
-   * Default: none.
+   * The history to restore if all bootstrap members are empty: `HISTORY` for its latest state, `HISTORY@TIME`
+   * or `HISTORY@INDEX`. The restore waits while the history is still growing. A history is restored only
+   * once, so the setting can stay. Default: none.
    */
   readonly restore?: string | undefined
 }
@@ -32,11 +34,14 @@ export interface Options extends Archiver.Settings {
 /**
  * The archive of a node: the option `archive` of `NodeRaft.layer`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Archive {
-  /** Adds this archive to a node that you assemble from its ports, such as an in-memory node. It cannot `restore`. */
+  /**
+   * Adds this archive to a node that you assemble from its ports, such as an in-memory node. It cannot
+   * `restore`.
+   */
   readonly layer: <A, E, R>(
     node: Layer.Layer<A | RaftNode, E, R>
   ) => Layer.Layer<A | RaftNode, E | InvalidOptions, R>
@@ -54,13 +59,17 @@ const schema = OptionSchema.struct<Options>()({
 })
 
 /**
- * An archive for `NodeRaft.layer`. Give it to every node. The leader uploads periodic backups and every committed entry.
+ * An archive for `NodeRaft.layer`. Give it to every node. The leader uploads periodic backups and every
+ * committed entry.
  *
- * Nodes that are all empty create a cluster only if the archive has no history of a cluster with their name and group. Otherwise,
- * and while they cannot use the archive, they wait, and `creationObstacle` in their status says why. With `restore` they
- * continue a history. The layer of the lowest bootstrap member is then built only when that node has a cluster.
+ * Nodes that are all empty create a cluster only if the archive has no history of a cluster with their name
+ * and group. Otherwise, and while they cannot use the archive, they wait, and `creationObstacle` in their
+ * status says why. With `restore` they continue a history. The layer of the lowest bootstrap member is then
+ * built only when that node has a cluster.
  *
- * The node's layer fails with `InvalidOptions` if an option is malformed. Once the cluster exists, a failing store never blocks startup or writes, but delays shutdown by about five seconds. The log and `archive` in the node's status report it.
+ * The node's layer fails with `InvalidOptions` if an option is malformed. Once the cluster exists, a failing
+ * store never blocks startup or writes, but delays shutdown by about five seconds. The log and `archive` in
+ * the node's status report it.
  *
  * **Example**
  *
@@ -77,8 +86,8 @@ const schema = OptionSchema.struct<Options>()({
  * })
  * ```
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make = (options: Options): Archive => {
   const opened = Effect.gen(function* () {
@@ -97,7 +106,10 @@ export const make = (options: Options): Archive => {
   }
 }
 
-/** An archive in a store that is open already. Tests pass one in memory, and on a real clock they shorten the wait before a restore. */
+/**
+ * An archive in a store that is open already. Tests pass one in memory, and on a real clock they shorten the
+ * wait before a restore.
+ */
 export const makeOn = (
   store: ObjectStore.Service,
   { restore: text, ...options }: Omit<Options, "url">,

@@ -1,5 +1,6 @@
 /**
- * Retries the archiver's tasks, and remembers which of them fail. Anybody may read a status, so only the log has the store's error.
+ * Retries the archiver's tasks, and remembers which of them fail. Anybody may read a status, so only the log
+ * has the store's error.
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -29,7 +30,10 @@ export const make = () => {
   /** The tasks that fail, and whether a fork is the reason. */
   const failing = new Map<string, boolean>()
 
-  /** Runs `attempt` until it succeeds. `task` completes the phrase "it cannot …". A defect must not end the archiving either. */
+  /**
+   * Runs `attempt` until it succeeds. `task` completes the phrase "it cannot …". A defect must not end the
+   * archiving either.
+   */
   const retry = Effect.fnUntraced(
     function* <A, E>(task: string, attempt: Effect.Effect<A, E>, maxBackoffMillis: number) {
       for (let failures = 0; ; failures++) {

@@ -34,7 +34,10 @@ export const make = (store: Service) => {
     put,
     delete: remove,
     list,
-    /** Writes an object, and returns the listing of `prefix`, which must have it. That shows that the write and the listing are real. */
+    /**
+     * Writes an object, and returns the listing of `prefix`, which must have it. That shows that the write
+     * and the listing are real.
+     */
     putAndList: Effect.fnUntraced(function* (key: string, bytes: Uint8Array, prefix: string) {
       yield* put(key, bytes)
       const objects = yield* store.list(prefix)

@@ -5,18 +5,24 @@ import type { BackupObject, History, SegmentObject } from "../Catalog.ts"
 
 const hourMillis = 3_600_000
 
-/** How often the rules are applied. Objects also stay so much longer, so that an export of the oldest time can finish. */
+/**
+ * How often the rules are applied. Objects also stay so much longer, so that an export of the oldest time can
+ * finish.
+ */
 export const toIntervalMillis = (retentionMillis: number): number => Math.min(hourMillis, retentionMillis / 4)
 
-/** The backup from which the state at `oldestMillis` is restored. Every later time needs only this one or later ones. */
+/**
+ * The backup from which the state at `oldestMillis` is restored. Every later time needs only this one or
+ * later ones.
+ */
 export const findBase = (
   { backups }: Pick<History, "backups">,
   oldestMillis: number
 ): BackupObject | undefined => backups.findLast(({ lastMillis }) => lastMillis <= oldestMillis)
 
 /**
- * The objects that no time from `oldestMillis` on needs. Delete the backups first, in this order: then a listing in between
- * shows a range that begins later, and no gap.
+ * The objects that no time from `oldestMillis` on needs. Delete the backups first, in this order: then a
+ * listing in between shows a range that begins later, and no gap.
  */
 export const findExpired = (
   history: History,
@@ -43,8 +49,8 @@ export interface Limits {
 }
 
 /**
- * A large state waits for as many bytes as its backup has, so that backups do not outweigh the log. A cluster with few writes
- * gets a backup each day, because deleted data expires only with the backup before it.
+ * A large state waits for as many bytes as its backup has, so that backups do not outweigh the log. A cluster
+ * with few writes gets a backup each day, because deleted data expires only with the backup before it.
  */
 export const isBackupDue = (
   newest: Pick<BackupObject, "lastMillis" | "sizeBytes">,

@@ -1,8 +1,9 @@
 /**
  * The latest applied entries of a node, with their confirmed digests.
  *
- * A busy node compacts its log several times a second, and never waits for the archive. So the tail keeps references to the
- * log's blocks, up to a size. Followers keep one too, because a new leader needs what the previous one has not archived.
+ * A busy node compacts its log several times a second, and never waits for the archive. So the tail keeps
+ * references to the log's blocks, up to a size. Followers keep one too, because a new leader needs what the
+ * previous one has not archived.
  */
 import type { EntryBlock, LogEntry as Entry, SnapshotMeta } from "@effect-raft/core/LogEntry"
 import { Envelope, Kind, LogEntry, LogIndex, RaftLog } from "@effect-raft/core/unstable"
@@ -80,7 +81,10 @@ export class Tail {
     return this.logAfter(index).base.index <= index
   }
 
-  /** The applied entries after an index that the tail reaches: up to `maxBytes`, but at least one if there is any. */
+  /**
+   * The applied entries after an index that the tail reaches: up to `maxBytes`, but at least one if there is
+   * any.
+   */
   read(index: number, maxBytes: number): ReadonlyArray<EntryBlock> {
     return RaftLog.blocksFrom(this.logAfter(index), after(index), {
       maxBytes,

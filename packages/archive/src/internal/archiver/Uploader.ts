@@ -1,11 +1,12 @@
 /**
  * What a leader does during its term: it uploads segments and backups, and deletes what has expired.
  *
- * It uploads only applied entries, under keys that name them, and overwrites nothing. So it needs no fencing: a deposed leader
- * or a repeated request adds at most an object that overlaps with another.
+ * It uploads only applied entries, under keys that name them, and overwrites nothing. So it needs no fencing:
+ * a deposed leader or a repeated request adds at most an object that overlaps with another.
  *
- * A leader that finds a fork when its term begins writes nothing, because it is probably the copy. One that finds it later goes
- * on with its segments, so that its branch has all writes, but takes no backup and deletes nothing.
+ * A leader that finds a fork when its term begins writes nothing, because it is probably the copy. One that
+ * finds it later goes on with its segments, so that its branch has all writes, but takes no backup and
+ * deletes nothing.
  */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
@@ -32,7 +33,9 @@ const assumedCompression = 4
 export const maxBackoffMillis = 2_000
 /** Each attempt at a backup may copy a database. */
 const maxBackupBackoffMillis = 300_000
-/** The pause between two checks of the new segments. A large directory is slow to list, and gets a longer one. */
+/**
+ * The pause between two checks of the new segments. A large directory is slow to list, and gets a longer one.
+ */
 const checkPause = { minMillis: 5_000, maxMillis: 300_000, timesDuration: 50 }
 /** Without writes, the status would otherwise stay green after the archive has disappeared. */
 const idleCheckMillis = 55_000
@@ -70,7 +73,9 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   let end: Keys.BackupName = last ?? describeTailEnd()
   /** The segments after the newest backup. */
   let replay = chain.map(({ lastIndex, sizeBytes }) => ({ lastIndex, bytes: sizeBytes * assumedCompression }))
-  /** Set while entries up to `index` are missing, so that later segments are of no use without a new backup. */
+  /**
+   * Set while entries up to `index` are missing, so that later segments are of no use without a new backup.
+   */
   let gap =
     newest === undefined
       ? { index: end.lastIndex, sinceMillis: tail.findWriteMillis(0) ?? logMillis() }
@@ -90,8 +95,8 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
     (writeMillis ??= tail.reaches(end.lastIndex) ? tail.findWriteMillis(end.lastIndex) : end.lastMillis)
 
   /**
-   * The running release may be unable to replay the entries before a change of the machines, so each change needs a backup.
-   * Both indexes are stored, so the next leader knows it too.
+   * The running release may be unable to replay the entries before a change of the machines, so each change
+   * needs a backup. Both indexes are stored, so the next leader knows it too.
    *
    * A member with a wrong state counts as a change, because the newest backup may be a copy of that state.
    */
@@ -150,7 +155,8 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
     const { bytes, header } = yield* node.backup
     const { lastIndex, lastTimestampMillis: lastMillis } = header.snapshot
     const name = { lastIndex, lastMillis, lastHash: tail.findHash(lastIndex) }
-    // The next leader continues after the newest backup, and would leave out the entries that are missing before it.
+    // The next leader continues after the newest backup, and would leave out the entries that are missing
+    // before it.
     yield* flush
     const key = Keys.toBackupKey(history, name)
     newest = { ...name, key, sizeBytes: yield* requests.putStream(key, bytes) }
@@ -166,7 +172,10 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
     return Retention.isBackupDue(newest, { segments: replay.length, bytes }, settings, logMillis())
   }
 
-  /** Fails at a fork, and asks for a backup if the latest state cannot be restored. Returns the backups if it can. */
+  /**
+   * Fails at a fork, and asks for a backup if the latest state cannot be restored. Returns the backups if it
+   * can.
+   */
   const checkLatest = Effect.gen(function* () {
     const expectedIndex = gap === undefined ? end.lastIndex : 0
     const { backups: listed, last: found } = yield* Inspection.inspectLatest(parts)
@@ -194,7 +203,8 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   const deleteExpired = Effect.gen(function* () {
     const listed = yield* checkLatest
     if (listed === undefined) return
-    // One clock that is ahead must not delete anything, so this takes the voters' median, unless the log's time is earlier.
+    // One clock that is ahead must not delete anything, so this takes the voters' median, unless the log's
+    // time is earlier.
     const nowMillis = Math.min(logMillis(), yield* readClockMillis)
     const oldestMillis = nowMillis - settings.retentionMillis - retentionIntervalMillis
     const baseIndex = Retention.findBase({ backups: listed }, oldestMillis)?.lastIndex ?? 0

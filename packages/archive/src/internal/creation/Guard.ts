@@ -1,10 +1,12 @@
 /**
- * Decides what an empty node does when all bootstrap members are empty. It may create a cluster only if it has seen that the
- * archive has no history under its cluster's name and group, because otherwise the data was lost, and an empty cluster would
- * hide that. With `restore` it never creates an empty cluster: it restores, or waits.
+ * Decides what an empty node does when all bootstrap members are empty. It may create a cluster only if it
+ * has seen that the archive has no history under its cluster's name and group, because otherwise the data was
+ * lost, and an empty cluster would hide that. With `restore` it never creates an empty cluster: it restores,
+ * or waits.
  *
- * A restore waits until its history has stopped growing, because a history that grows belongs to a running cluster. An idle
- * cluster uploads nothing, and so looks like a lost one. It finds the restore's marker instead (see Archiver).
+ * A restore waits until its history has stopped growing, because a history that grows belongs to a running
+ * cluster. An idle cluster uploads nothing, and so looks like a lost one. It finds the restore's marker
+ * instead (see Archiver).
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { BackupError } from "@effect-raft/core/Backup"
@@ -39,7 +41,10 @@ export interface Restore {
 interface Obstacle {
   readonly reason: string
   readonly cause?: string
-  /** Passed to the next attempt. A failed listing ends the watch, because a running cluster may be unable to upload then. */
+  /**
+   * Passed to the next attempt. A failed listing ends the watch, because a running cluster may be unable to
+   * upload then.
+   */
   readonly watch?: Watch
 }
 
@@ -56,7 +61,10 @@ const pause = { minMillis: 3_000, maxMillis: 300_000, timesDuration: 10 }
 /** An obstacle that lasts is logged again after so many attempts. */
 const attemptsPerWarning = 100
 
-/** How long a history must not grow before it is restored: the time between two segments, and enough for an election and an upload. */
+/**
+ * How long a history must not grow before it is restored: the time between two segments, and enough for an
+ * election and an upload.
+ */
 export const toQuietMillis = (intervalMillis: number): number => intervalMillis + 10_000
 
 /** The value of `CreationGuard` for the nodes of this archive. */
@@ -92,15 +100,17 @@ interface Parts extends Partial<Restore> {
 }
 
 /**
- * A listing without a history proves nothing by itself, so it must contain a probe that this node has just written. The probe's key
- * sorts after those of all histories, so a listing that was cut short lacks it. It also shows that the node can write.
+ * A listing without a history proves nothing by itself, so it must contain a probe that this node has just
+ * written. The probe's key sorts after those of all histories, so a listing that was cut short lacks it. It
+ * also shows that the node can write.
  */
 const listGroup = Effect.fnUntraced(function* (store: Service, owner: StoreOwner) {
   const requests = Requests.make(store)
   const prefix = Keys.toHistoryPrefix(owner)
   const probe = `${prefix}probe-${owner.nodeId}`
   const objects = yield* requests.putAndList(probe, new Uint8Array(1), prefix)
-  // A probe that was not listed stays, so that the next attempt succeeds on a server whose listings lag behind.
+  // A probe that was not listed stays, so that the next attempt succeeds on a server whose listings lag
+  // behind.
   yield* requests.delete(probe)
   return objects.filter(({ key }) => Keys.isOfGroup(key, owner))
 })
@@ -176,8 +186,9 @@ const describeEarlierRestore = Effect.fnUntraced(function* (
 })
 
 /**
- * Names every history, beginning with the one that ends last. It recommends none, because only a person knows which history is the
- * real one: a history that was restored before may be that of production, and its successor that of a drill.
+ * Names every history, beginning with the one that ends last. It recommends none, because only a person knows
+ * which history is the real one: a history that was restored before may be that of production, and its
+ * successor that of a drill.
  */
 const advise = Effect.fnUntraced(function* (
   store: Service,

@@ -1,11 +1,12 @@
 /**
- * Restores a history on the lowest bootstrap member, as the only voter of a new cluster whose learners are the other members.
+ * Restores a history on the lowest bootstrap member, as the only voter of a new cluster whose learners are
+ * the other members.
  *
- * The slow part runs inside the guard, so the empty node answers its probes meanwhile. It writes a complete store into a hidden
- * folder of the node's directory, which a store ignores:
+ * The slow part runs inside the guard, so the empty node answers its probes meanwhile. It writes a complete
+ * store into a hidden folder of the node's directory, which a store ignores:
  *
- * 1. `stage` writes `.restoring/HISTORY@INDEX`, with the index at which the history ends, and renames the folder to `.restored`.
- *    A node that dies earlier begins again.
+ * 1. `stage` writes `.restoring/HISTORY@INDEX`, with the index at which the history ends, and renames the folder
+ *    to `.restored`. A node that dies earlier begins again.
  * 2. The node is closed. From here on, every start does the remaining steps, whatever its settings are.
  * 3. `finish` moves the store into place, and writes the marker that spends the setting.
  * 4. Only then does the node start on that store. So no write is acknowledged before the setting is spent.

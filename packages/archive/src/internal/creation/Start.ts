@@ -15,7 +15,9 @@ import type * as Guard from "./Guard.ts"
 import * as Restorer from "./Restorer.ts"
 import type * as RestoreSetting from "./RestoreSetting.ts"
 
-/** The layer of a node and its admin API. The API and the application get the service that `mapNode` returns. */
+/**
+ * The layer of a node and its admin API. The API and the application get the service that `mapNode` returns.
+ */
 export type MakeNode<E> = (
   mapNode: (node: RaftNode["Service"]) => RaftNode["Service"]
 ) => Layer.Layer<RaftNode, E>
@@ -65,7 +67,8 @@ export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, s
     const context = yield* Scope.provide(build(layer, setting && { setting, run }), scope)
     const node = Context.get(context, RaftNode)
 
-    // The application keeps the services that it is built with, so it gets no node that a restore may still replace.
+    // The application keeps the services that it is built with, so it gets no node that a restore may still
+    // replace.
     const joined = awaitStatus(node, ({ clusterId }) => clusterId !== null)
     if (run !== undefined && (yield* Effect.raceFirst(Deferred.await(staged), Effect.as(joined, false)))) {
       yield* Scope.close(scope, Exit.void)

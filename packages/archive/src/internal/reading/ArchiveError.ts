@@ -5,8 +5,8 @@ import * as Catalog from "../Catalog.ts"
 /**
  * The archive cannot provide what was requested.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ArchiveError extends Schema.TaggedError<ArchiveError>()("ArchiveError", {
   reason: Schema.Literals([

@@ -1,6 +1,6 @@
 /**
- * A time selects entries by their timestamps, but a user remembers what the clock said. The two differ for a while after a
- * clock was wrong, because the log's time never goes back, and catches up only slowly.
+ * A time selects entries by their timestamps, but a user remembers what the clock said. The two differ for a
+ * while after a clock was wrong, because the log's time never goes back, and catches up only slowly.
  */
 import * as Duration from "effect/Duration"
 import type { History, SegmentObject } from "../Catalog.ts"
@@ -11,7 +11,8 @@ const findStartMillis = ({ backups, segments }: History, at: number): number => 
   const { aheadMillis, firstMillis } = segments[at]!
   if (aheadMillis < 0) return firstMillis
   if ((segments[at - 1]?.aheadMillis ?? 0) > 0) return firstMillis - aheadMillis
-  // An offset shows only once the clock is corrected. It began earlier, when the log's time jumped ahead by at least as much.
+  // An offset shows only once the clock is corrected. It began earlier, when the log's time jumped ahead by
+  // at least as much.
   for (let after = at; after >= 0; after--) {
     const before = segments[after - 1] ?? backups[0]
     if (before !== undefined && segments[after]!.lastMillis - before.lastMillis >= aheadMillis)

@@ -1,8 +1,9 @@
 /**
  * Turns a backup of the archive and the segments after it into an ordinary backup.
  *
- * The segments are read twice. Digests are confirmed after their entry, often in a later segment, but the replay must know them
- * when it passes that entry. The first pass also finds damage and missing code before a large backup is loaded.
+ * The segments are read twice. Digests are confirmed after their entry, often in a later segment, but the
+ * replay must know them when it passes that entry. The first pass also finds damage and missing code before a
+ * large backup is loaded.
  */
 import * as Backup from "@effect-raft/core/Backup"
 import { NodeId } from "@effect-raft/core/Identity"
@@ -24,13 +25,16 @@ import * as Reader from "./Reader.ts"
 /**
  * What to export, and where to replay it.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ExportOptions extends Reader.ReadOptions {
   /** Leaves out the in-memory machines, so their code is not needed. */
   readonly sqlOnly?: boolean | undefined
-  /** An empty directory with room for twice the database; the caller removes it. Without it, the database is in memory. */
+  /**
+   * An empty directory with room for twice the database; the caller removes it. Without it, the database is
+   * in memory.
+   */
   readonly directory?: string | undefined
   /** Called with the progress of each step of the export. */
   readonly onProgress?:
@@ -52,8 +56,8 @@ const schema = OptionSchema.struct<ExportOptions>()({
 /**
  * The result of an export.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Exported {
   readonly history: string
@@ -61,16 +65,20 @@ export interface Exported {
   /** An ordinary backup. It can be read once, until the Scope closes. */
   readonly bytes: Stream.Stream<Uint8Array, StorageError, Digest>
   readonly replayedEntries: number
-  /** The last index at which the state was compared with a majority's digest; `undefined` if the replay encountered no digest. */
+  /**
+   * The last index at which the state was compared with a majority's digest; `undefined` if the replay
+   * encountered no digest.
+   */
   readonly checkedIndex: number | undefined
   /** The machines that `sqlOnly` has left out. */
   readonly omitted: ReadonlyArray<string>
 }
 
 /**
- * Computes the state that the cluster had at an index or a time. No job runs. If an object is damaged, an overlapping segment or
- * an earlier backup takes its place, with a warning. If that exact state cannot be reached, it fails with an `ArchiveError` that
- * names the nearest times. A `StorageError` concerns `directory`.
+ * Computes the state that the cluster had at an index or a time. No job runs. If an object is damaged, an
+ * overlapping segment or an earlier backup takes its place, with a warning. If that exact state cannot be
+ * reached, it fails with an `ArchiveError` that names the nearest times. A `StorageError` concerns
+ * `directory`.
  *
  * **Example**
  *
@@ -89,8 +97,8 @@ export interface Exported {
  * }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
  * ```
  *
- * @category reading
  * @since 0.1.0
+ * @category reading
  */
 export const exportBackup = Effect.fnUntraced(function* (
   store: ObjectStore.Service,

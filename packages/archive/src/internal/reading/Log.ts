@@ -12,8 +12,8 @@ import * as Reader from "./Reader.ts"
 /**
  * A log entry. The state before it is the state at `index - 1`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface LogLine extends EntrySummary.EntrySummary {
   readonly index: number
@@ -23,8 +23,9 @@ export interface LogLine extends EntrySummary.EntrySummary {
 }
 
 /**
- * The entries that are at most `within` (default: 1 minute) before or after `at`, without the nodes' housekeeping. A command
- * that was retried may be listed twice, although it took effect once. A gap among them is logged as a warning.
+ * The entries that are at most `within` (default: 1 minute) before or after `at`, without the nodes'
+ * housekeeping. A command that was retried may be listed twice, although it took effect once. A gap among
+ * them is logged as a warning.
  *
  * **Example**
  *
@@ -35,12 +36,14 @@ export interface LogLine extends EntrySummary.EntrySummary {
  * const program = Effect.gen(function* () {
  *   const store = yield* ObjectStore.open("file:/mnt/archive/shop")
  *   const at = { millis: Date.parse("2026-03-01T14:30:00Z") }
- *   yield* Stream.runForEach(Archive.log(store, { at, within: "5 minutes" }), (line) => Console.log(line))
+ *   yield* Stream.runForEach(Archive.log(store, { at, within: "5 minutes" }), (line) =>
+ *     Console.log(line)
+ *   )
  * }).pipe(Effect.scoped)
  * ```
  *
- * @category reading
  * @since 0.1.0
+ * @category reading
  */
 export const log = (
   store: ObjectStore.Service,

@@ -1,4 +1,7 @@
-/** What `list`, `log` and `export` share: the choice of a history and a target, the segments, and the machines' code. */
+/**
+ * What `list`, `log` and `export` share: the choice of a history and a target, the segments, and the
+ * machines' code.
+ */
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { AnyClass } from "@effect-raft/core/unstable"
 import { OptionSchema } from "@effect-raft/core/unstable"
@@ -18,32 +21,36 @@ import * as ClockWarning from "./ClockWarning.ts"
 /**
  * The point in an archive to read, and the code of its state machines.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ReadOptions {
   /**
-   * An index, a log time in whole milliseconds since the epoch, or the last archived entry. A warning is logged if the
-   * log's time was far from the clock at that time.
+   * An index, a log time in whole milliseconds since the epoch, or the last archived entry. A warning is
+   * logged if the log's time was far from the clock at that time.
    */
   readonly at: { readonly index: number } | { readonly millis: number } | "latest"
   /** A name from `list`. Required if there are several. */
   readonly history?: string | undefined
-  /** Classes of state machines. If several have the same name, the highest version that can load the archived state is used. */
+  /**
+   * Classes of state machines. If several have the same name, the highest version that can load the archived
+   * state is used.
+   */
   readonly machines?: ReadonlyArray<{ readonly key: string }> | undefined
   /**
-   * Replaces the class of the SQL machine, whose entries need no application code:
-   * `(name) => SqlMachine.Service()(name, { migrations: [] })`.
+   * Replaces the class of the SQL machine, whose entries need no application code: `(name) =>
+   * SqlMachine.Service()(name, { migrations: [] })`.
    */
   readonly makeDatabase?: ((name: string) => { readonly key: string }) | undefined
 }
 
 /**
- * The objects of one cluster. A restored or recovered cluster has a history of its own. If a cluster with copied
- * disks has written to the same history, each branch of that fork is listed as a separate history: `NAME~1` and `NAME~2`.
+ * The objects of one cluster. A restored or recovered cluster has a history of its own. If a cluster with
+ * copied disks has written to the same history, each branch of that fork is listed as a separate history:
+ * `NAME~1` and `NAME~2`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface HistoryInfo {
   readonly name: string
@@ -64,8 +71,8 @@ const readHistories = Effect.fnUntraced(function* (store: ObjectStore.Service) {
 })
 
 /**
- * The histories of an archive; the one with the newest entry comes last. Reads only the names, and the few segments
- * that overlap, so it does not check for damage.
+ * The histories of an archive; the one with the newest entry comes last. Reads only the names, and the few
+ * segments that overlap, so it does not check for damage.
  *
  * **Example**
  *
@@ -81,8 +88,8 @@ const readHistories = Effect.fnUntraced(function* (store: ObjectStore.Service) {
  * }).pipe(Effect.scoped)
  * ```
  *
- * @category reading
  * @since 0.1.0
+ * @category reading
  */
 export const list = (
   store: ObjectStore.Service
@@ -169,7 +176,9 @@ export type MachineName = Segment.Segment["machines"][number]
 
 const internalsOf = (machine: { readonly key: string }) => (machine as AnyClass).internals
 
-/** Prefers a class that still has `version`, at which a replay begins. A later release may have deleted it. */
+/**
+ * Prefers a class that still has `version`, at which a replay begins. A later release may have deleted it.
+ */
 export const findCode = (
   { machines = [], makeDatabase }: ReadOptions,
   { kind, name }: MachineName,

@@ -1,6 +1,6 @@
 /**
- * Objects as files. A new one is written to `.incomplete`, fsynced, and then hard-linked to its name: unlike a rename,
- * a link never replaces a file.
+ * Objects as files. A new one is written to `.incomplete`, fsynced, and then hard-linked to its name: unlike
+ * a rename, a link never replaces a file.
  */
 import { randomUUID } from "node:crypto"
 import type { Dirent } from "node:fs"
@@ -73,7 +73,10 @@ export const make = (root: string): Service => {
   const semaphore = Semaphore.makeUnsafe(1)
   let isCreated = false
 
-  /** A share that is not mounted looks like a missing or an empty directory, which must not pass for an empty archive. */
+  /**
+   * A share that is not mounted looks like a missing or an empty directory, which must not pass for an empty
+   * archive.
+   */
   const checkMounted = async () => {
     if ((await Fs.stat(isCreated ? incomplete : Path.dirname(root)).catch(allowCode("ENOENT"))) !== undefined)
       return
@@ -91,8 +94,9 @@ export const make = (root: string): Service => {
     })
 
   /**
-   * A call to a hanging network share blocks one of Node's four I/O threads, which the Raft log needs too. So only one step
-   * runs at a time, and it keeps the permit after its caller has given up. No file stays open between steps.
+   * A call to a hanging network share blocks one of Node's four I/O threads, which the Raft log needs too. So
+   * only one step runs at a time, and it keeps the permit after its caller has given up. No file stays open
+   * between steps.
    */
   const runStep = <A>(step: () => Promise<A>) =>
     Effect.acquireUseRelease(
@@ -128,7 +132,8 @@ export const make = (root: string): Service => {
       await removeAbandoned(incomplete, nowMillis)
       await Fs.writeFile(temporary, "", { flag: "wx", mode: 0o600 })
     })
-    // Without O_CREAT, so that a file which another node has taken for abandoned is not continued in its middle.
+    // Without O_CREAT, so that a file which another node has taken for abandoned is not continued in its
+    // middle.
     const flag = Fs.constants.O_WRONLY | Fs.constants.O_APPEND
     // If this fails too, `removeAbandoned` gets the file.
     const remove = runStep(() => Fs.rm(temporary, { force: true })).pipe(

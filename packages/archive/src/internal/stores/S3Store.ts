@@ -1,4 +1,7 @@
-/** Objects in a bucket of S3, or of a server with its API. `If-None-Match` keeps an upload from replacing an object. */
+/**
+ * Objects in a bucket of S3, or of a server with its API. `If-None-Match` keeps an upload from replacing an
+ * object.
+ */
 import type { Readable } from "node:stream"
 import type { CompletedPart, S3 as S3Client, S3ServiceException } from "@aws-sdk/client-s3"
 import { messageOf } from "@effect-raft/core/RaftError"
@@ -20,7 +23,10 @@ export interface Location {
 /** S3 takes 10,000 parts, so an object can have 78 GiB. Some servers require parts of equal size. */
 const partBytes = 8 * 1024 * 1024
 
-/** The client library reads any answer with status 200 as a listing without objects, even an empty body or a proxy's page. */
+/**
+ * The client library reads any answer with status 200 as a listing without objects, even an empty body or a
+ * proxy's page.
+ */
 const isPage = Schema.is(
   Schema.Struct({
     IsTruncated: Schema.Boolean,
@@ -81,7 +87,8 @@ const makeClient = Effect.fnUntraced(function* (url: string, { endpoint, region 
     ...(isOtherServer && { forcePathStyle: true, region: AWS_REGION || "us-east-1" }),
     ...(endpoint && { endpoint }),
     ...(region && { region }),
-    // Not all servers know these checksums. An upload's signature covers its bytes, and our objects have their own.
+    // Not all servers know these checksums. An upload's signature covers its bytes, and our objects have
+    // their own.
     requestChecksumCalculation: "WHEN_REQUIRED",
     responseChecksumValidation: "WHEN_REQUIRED"
   } as const
@@ -97,7 +104,10 @@ const makeClient = Effect.fnUntraced(function* (url: string, { endpoint, region 
   return client
 })
 
-/** Without the library or a region, each call fails, as it does without credentials. So a node that has data still starts. */
+/**
+ * Without the library or a region, each call fails, as it does without credentials. So a node that has data
+ * still starts.
+ */
 export const make = (location: Location) => {
   const url = `s3://${location.bucket}/${location.prefix}`.slice(0, -1)
   return Effect.match(makeClient(url, location), {

@@ -16,7 +16,10 @@ export interface KeyRange {
 export interface Service {
   /** Names the store in messages. It holds no credentials. */
   readonly url: string
-  /** Stores all of `content` durably, or nothing. If the key already exists, its object is kept and the call succeeds. */
+  /**
+   * Stores all of `content` durably, or nothing. If the key already exists, its object is kept and the call
+   * succeeds.
+   */
   readonly put: <E>(
     key: string,
     content: Stream.Stream<Uint8Array, E>

@@ -1,4 +1,6 @@
-/** Opens the store that a URL names. No message quotes the URL, since a user may have put a secret into it. */
+/**
+ * Opens the store that a URL names. No message quotes the URL, since a user may have put a secret into it.
+ */
 import * as Path from "node:path"
 import { fileURLToPath } from "node:url"
 import * as Effect from "effect/Effect"

@@ -86,10 +86,10 @@ class WorkflowsGroup extends HttpApiGroup.make("workflows")
   .annotate(HttpApi.QueryParseOptions, { onExcessProperty: "error" }) {}
 
 /**
- * The routes `/workflows` and `/workflow-overview`, which do what `RaftWorkflows` does. With certificates, a change needs
- * the `writer` role.
+ * The routes `/workflows` and `/workflow-overview`, which do what `RaftWorkflows` does. With certificates, a
+ * change needs the `writer` role.
  *
- * @category api
  * @since 0.1.0
+ * @category api
  */
 export class WorkflowsApi extends HttpApi.make("effect-raft-workflows").add(WorkflowsGroup) {}

@@ -1,6 +1,6 @@
 /**
- * The gauges of messages and workflows. Every series has the node's name, because a process can have several nodes. None has
- * the name of a workflow: senders choose those, and a series cannot be removed.
+ * The gauges of messages and workflows. Every series has the node's name, because a process can have several
+ * nodes. None has the name of a workflow: senders choose those, and a series cannot be removed.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"

@@ -1,6 +1,6 @@
 /**
- * Snapshots of the state: one frame for each record, and an empty frame at the end. A frame is the length of its contents (4
- * bytes, little-endian) and a record in binary form.
+ * Snapshots of the state: one frame for each record, and an empty frame at the end. A frame is the length of
+ * its contents (4 bytes, little-endian) and a record in binary form.
  */
 import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import type { Structure, StructureRestoration } from "@effect-raft/core/StateMachine"
@@ -12,7 +12,8 @@ const headerBytes = 4
 const chunkBytes = 64 * 1024
 
 export const structure: Structure<ClusterState> = {
-  // Its limits refuse only new work. The alarm of the heap would also stop the running workflows, whose end makes room.
+  // Its limits refuse only new work. The alarm of the heap would also stop the running workflows, whose end
+  // makes room.
   hasOwnQuota: true,
   snapshot: (state) => {
     const records = state.records()

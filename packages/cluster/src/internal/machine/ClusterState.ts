@@ -1,9 +1,9 @@
 /**
  * The state of a cluster. Each part of it has the rules of its commands, and records.
  *
- * Records are immutable. A change replaces the record, so a snapshot needs only a list of the current ones, and is encoded
- * while commands continue. Every node applies the same commands, so the order of the records must be the same on each, also
- * after a snapshot was restored: they are restored in the order of `records`.
+ * Records are immutable. A change replaces the record, so a snapshot needs only a list of the current ones,
+ * and is encoded while commands continue. Every node applies the same commands, so the order of the records
+ * must be the same on each, also after a snapshot was restored: they are restored in the order of `records`.
  */
 import * as Schema from "effect/Schema"
 import { Request } from "./Message.ts"

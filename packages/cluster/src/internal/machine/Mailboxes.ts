@@ -1,7 +1,9 @@
 /**
- * The open requests of each shard, which its runner reads. It follows from the requests, so it is not in snapshots.
+ * The open requests of each shard, which its runner reads. It follows from the requests, so it is not in
+ * snapshots.
  *
- * Delayed requests are sorted by their time: there may be many workflows that sleep, and a runner reads often.
+ * Delayed requests are sorted by their time: there may be many workflows that sleep, and a runner reads
+ * often.
  */
 import type { Request } from "./Message.ts"
 

@@ -1,12 +1,12 @@
 /**
- * The messages between entities as they are stored. Effect's cluster encodes them as JSON; the fields that the rules need are
- * beside it.
+ * The messages between entities as they are stored. Effect's cluster encodes them as JSON; the fields that
+ * the rules need are beside it.
  *
- * `position` is the index of the log at which a message became available: when it was saved or, for a request, when it was
- * last reset. A runner remembers the positions that it has read.
+ * `position` is the index of the log at which a message became available: when it was saved or, for a
+ * request, when it was last reset. A runner remembers the positions that it has read.
  *
- * These records are in logs and snapshots. So a new field must be optional or have a default, for records that were written
- * without it. `storage/EncodedMessage.ts` sets the fields of new messages.
+ * These records are in logs and snapshots. So a new field must be optional or have a default, for records
+ * that were written without it. `storage/EncodedMessage.ts` sets the fields of new messages.
  */
 import * as Schema from "effect/Schema"
 
@@ -68,7 +68,10 @@ export type NewRequest = typeof NewRequest.Type
 
 export const Request = Schema.TaggedStruct("Request", {
   ...newRequest,
-  /** Whether it came for a workflow that was deleted or had not started. Unless that starts, it expires by itself. */
+  /**
+   * Whether it came for a workflow that was deleted or had not started. Unless that starts, it expires by
+   * itself.
+   */
   isOrphan: Schema.optionalKey(Schema.Boolean),
   /** The index at which it was saved. */
   arrival: Schema.Natural,

@@ -24,7 +24,10 @@ export class IdTaken extends Schema.TaggedError<IdTaken>()("IdTaken", { id: Sche
   }
 }
 
-/** A request or a reply does not fit into a single command. The caller gets this as a defect, because a retry cannot help. */
+/**
+ * A request or a reply does not fit into a single command. The caller gets this as a defect, because a retry
+ * cannot help.
+ */
 export class MessageTooLarge extends Schema.TaggedError<MessageTooLarge>()("MessageTooLarge", {
   kind: Schema.Literals(["request", "reply"]),
   bytes: Schema.Natural,

@@ -1,10 +1,10 @@
 /**
  * The requests to entities, with their replies.
  *
- * A request is **open** until its final reply, and again after a reset. Then it is **finished**: `endedMillis` is the time of
- * that reply. A workflow that sleeps is finished too, with the reply that it is suspended. It is **settled** when it will not
- * continue. Finished requests stay, because they answer duplicates and replays: settled workflows and cron jobs for a time, the
- * others until they are deleted.
+ * A request is **open** until its final reply, and again after a reset. Then it is **finished**:
+ * `endedMillis` is the time of that reply. A workflow that sleeps is finished too, with the reply that it is
+ * suspended. It is **settled** when it will not continue. Finished requests stay, because they answer
+ * duplicates and replays: settled workflows and cron jobs for a time, the others until they are deleted.
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import { isOwnWork, runWithId } from "../workflows/Runs.ts"
@@ -32,7 +32,10 @@ import { AlreadyAnswered, IdTaken, MessagesFull, type ReplyRefused, ShardLost } 
 import type { ShardLocks } from "./ShardLocks.ts"
 
 export interface Limits {
-  /** Above this size new workflows are refused. Other requests may take more: see `shareOf` and `continuesWork`. */
+  /**
+   * Above this size new workflows are refused. Other requests may take more: see `shareOf` and
+   * `continuesWork`.
+   */
   readonly maxBytes: number
   /** How long finished workflows and runs of cron jobs are kept. */
   readonly keepFinishedMillis: number
@@ -52,14 +55,17 @@ export interface Wanted {
   readonly maxDelayed?: number
 }
 
-/** The messages of one answer take about this much at most, because remote clients accept only answers of limited size. */
+/**
+ * The messages of one answer take about this much at most, because remote clients accept only answers of
+ * limited size.
+ */
 const answerBytes = 4 * 1024 * 1024
 
 export class Messages {
   private readonly locks: ShardLocks
   /**
-   * A request that is finished or reset moves to the end. So the indexes below have the same order on a node that has
-   * restored a snapshot.
+   * A request that is finished or reset moves to the end. So the indexes below have the same order on a node
+   * that has restored a snapshot.
    */
   private readonly requests = new Map<string, Request>()
   private readonly byPrimaryKey = new Map<string, string>()
@@ -129,7 +135,8 @@ export class Messages {
     }
     const known = this.requests.get(request.id)
     if (known !== undefined) return isRepetition(request, known) ? known : new IdTaken({ id: known.id })
-    // Steps, timers and results older than `keepFinished` are from an earlier run, which was deleted, and must not decide this one.
+    // Steps, timers and results older than `keepFinished` are from an earlier run, which was deleted, and
+    // must not decide this one.
     if (isWorkflowRun(request)) {
       for (const late of this.ofEntity(request.entityType, request.entityId))
         if (isOld(late) || isOwnWork(late)) this.remove(late)
@@ -168,12 +175,14 @@ export class Messages {
   }
 
   /**
-   * Whether accepted work cannot end or continue without this request: a step, result, child or call of a running workflow, a timer,
-   * or the next run of a cron job. These are never refused, because only work that ends can be deleted.
+   * Whether accepted work cannot end or continue without this request: a step, result, child or call of a
+   * running workflow, a timer, or the next run of a cron job. These are never refused, because only work that
+   * ends can be deleted.
    */
   private continuesWork({ caller, entityId, entityType, parent }: NewRequest): boolean {
     if (entityType === clockType || isCronType(entityType)) return true
-    // Also if the workflow has ended: a worker retries the result of its job forever, and takes no other job meanwhile.
+    // Also if the workflow has ended: a worker retries the result of its job forever, and takes no other job
+    // meanwhile.
     const own = this.withKey(runKey(entityType, entityId))
     if (own !== undefined && isWorkflowRun(own)) return true
     const waiting = this.withKey(caller ?? parent)
@@ -275,7 +284,10 @@ export class Messages {
     this.deleteEntity(clockType, request.entityId)
   }
 
-  /** Whether a workflow that is not finished may ask for the result again, because it is replayed from its beginning. */
+  /**
+   * Whether a workflow that is not finished may ask for the result again, because it is replayed from its
+   * beginning.
+   */
   private isNeeded(request: Request): boolean {
     if (request.isOrphan === true) return !this.lacksRun(request)
     return Array.from(this.byEntity.get(entityKey(request))).some((id) => {
@@ -300,8 +312,8 @@ export class Messages {
   }
 
   /**
-   * The messages that a runner has to process. They come from each shard in turn, so that many in one shard do not delay the
-   * others, and in turn from those with and without a time.
+   * The messages that a runner has to process. They come from each shard in turn, so that many in one shard
+   * do not delay the others, and in turn from those with and without a time.
    */
   unprocessed(wanted: Wanted): { readonly messages: ReadonlyArray<Message>; readonly hasMore: boolean } {
     return firstOf(this.unread(wanted), wanted.limit)
@@ -330,7 +342,8 @@ export class Messages {
         turn.push(messages)
         if (room > 0 || !isDelayed(messages[0]!)) left.push(queue)
       }
-      // The oldest first. Otherwise a runner that has room for few messages would only ever get those of the first shards.
+      // The oldest first. Otherwise a runner that has room for few messages would only ever get those of the
+      // first shards.
       turn.sort(([one], [other]) => one!.position - other!.position)
       for (const messages of turn) if (!isDelayed(messages[0]!) || room-- > 0) yield* messages
       queues = left
@@ -355,8 +368,8 @@ export class Messages {
   }
 
   /**
-   * The replies to the first of these requests, as many as fit into an answer. `checked` is the number of these requests.
-   * Without `all`, only those that the client may still need.
+   * The replies to the first of these requests, as many as fit into an answer. `checked` is the number of
+   * these requests. Without `all`, only those that the client may still need.
    */
   repliesTo(
     ids: ReadonlyArray<string>,
@@ -403,10 +416,16 @@ export const entityKey = ({ entityId, entityType }: Pick<Request, "entityId" | "
 export const addressKey = (shard: string, entity: Parameters<typeof entityKey>[0]): string =>
   `${shard}\0${entityKey(entity)}`
 
-/** How much of `maxBytes` may be taken when this request is saved. Entities continue for a while when workflows are refused. */
+/**
+ * How much of `maxBytes` may be taken when this request is saved. Entities continue for a while when
+ * workflows are refused.
+ */
 const shareOf = (request: NewRequest): number => (isWorkflowRun(request) ? 1 : 1.125)
 
-/** Whether a finished request is deleted after a time. Users cannot do that for workflows, because of their replays. */
+/**
+ * Whether a finished request is deleted after a time. Users cannot do that for workflows, because of their
+ * replays.
+ */
 const expires = (request: Request): boolean =>
   request.isOrphan === true
     ? request.endedMillis !== null
@@ -415,8 +434,8 @@ const expires = (request: Request): boolean =>
 const hasReply = ({ replies }: Request, id: string): boolean => replies.some((reply) => reply.id === id)
 
 /**
- * Whether a request with the id of a known one is the same request, which its process has sent again. Processes that only send
- * have random machine ids, so ids can collide.
+ * Whether a request with the id of a known one is the same request, which its process has sent again.
+ * Processes that only send have random machine ids, so ids can collide.
  */
 const isRepetition = (request: NewRequest, known: Request): boolean =>
   request.sender === known.sender &&
@@ -425,7 +444,10 @@ const isRepetition = (request: NewRequest, known: Request): boolean =>
   request.primaryKey === known.primaryKey &&
   request.body === known.body
 
-/** Whether a runner may continue: there is no final reply, and the client has received all chunks or wants no more. */
+/**
+ * Whether a runner may continue: there is no final reply, and the client has received all chunks or wants no
+ * more.
+ */
 const isReady = ({ endedMillis, replies, signals }: Request): boolean =>
   endedMillis === null && (signals.some(isInterrupt) || replies.every(({ isAcknowledged }) => isAcknowledged))
 

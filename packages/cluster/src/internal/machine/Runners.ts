@@ -1,8 +1,9 @@
 /**
  * The runners of the cluster, and when each was last heard of.
  *
- * By mistake, two processes may run with one address. So locks belong to a process, and the first one is the runner, until it leaves
- * or is silent for too long. The other one waits, and gets no locks. Both send messages, so each has its own machine id.
+ * By mistake, two processes may run with one address. So locks belong to a process, and the first one is the
+ * runner, until it leaves or is silent for too long. The other one waits, and gets no locks. Both send
+ * messages, so each has its own machine id.
  */
 import { type ApplyMeta, hasLeaseEnded } from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
@@ -18,7 +19,10 @@ export type Sender = Schema.Struct.Type<typeof Sender>
 
 export const processOf = ({ address, process = address }: Sender): string => process
 
-/** A process that has registered. Its machine id stays reserved as long as others are free, also when it has left. */
+/**
+ * A process that has registered. Its machine id stays reserved as long as others are free, also when it has
+ * left.
+ */
 export const Runner = Schema.TaggedStruct("Runner", {
   ...Sender,
   /** The node of the state machine in this process, if it has one. A node has one process at a time. */
@@ -73,8 +77,8 @@ export class Runners {
   /**
    * Adds a process, and returns its machine id. It waits if another one is the runner with its address.
    *
-   * A node has one process at a time, so the work of its `previous` ones continues at once. They are named, because this command may come late,
-   * when its sender has crashed and the node has a new process.
+   * A node has one process at a time, so the work of its `previous` ones continues at once. They are named,
+   * because this command may come late, when its sender has crashed and the node has a new process.
    */
   register({ previous = [], ...registration }: Registration, meta: ApplyMeta): number {
     this.removeSilent(meta)
@@ -136,8 +140,9 @@ export class Runners {
   }
 
   /**
-   * The lowest id that no process has had. If there is none, that of the process that has been absent for the longest time,
-   * because one may still send messages while it leaves or waits. With more runners than ids, two share one.
+   * The lowest id that no process has had. If there is none, that of the process that has been absent for the
+   * longest time, because one may still send messages while it leaves or waits. With more runners than ids,
+   * two share one.
    */
   private takeMachineId(): number {
     const taken = new Set(Array.from(this.byProcess.values(), ({ machineId }) => machineId))

@@ -1,7 +1,8 @@
 /**
  * The locks of the shards. Only the runner that holds a shard's lock runs its entities and singletons.
  *
- * No timer releases a lock. One that has expired stays until `acquire` gives it to another runner, or its holder renews it.
+ * No timer releases a lock. One that has expired stays until `acquire` gives it to another runner, or its
+ * holder renews it.
  */
 import { type ApplyMeta, hasLeaseEnded } from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
@@ -60,7 +61,10 @@ export class ShardLocks {
     })
   }
 
-  /** Renews the locks that `holder` still has, and returns their shards. A lock that it has lost is not taken back. */
+  /**
+   * Renews the locks that `holder` still has, and returns their shards. A lock that it has lost is not taken
+   * back.
+   */
   renew(holder: string, shards: ReadonlyArray<string>, meta: ApplyMeta): ReadonlyArray<string> {
     const renewedMillis = meta.uptimeMillis
     return shards.filter((shard) => {

@@ -46,7 +46,10 @@ export class PendingElements {
     return this.byQueue.get(queue)?.elements.peek()?.visibleMillis ?? Infinity
   }
 
-  /** The index of the last command by which an element became pending, at least while that element is; 0 if there are none. */
+  /**
+   * The index of the last command by which an element became pending, at least while that element is; 0 if
+   * there are none.
+   */
   revision(queue: string): number {
     return this.byQueue.get(queue)?.revision ?? 0
   }

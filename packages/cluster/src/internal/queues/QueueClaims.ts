@@ -1,5 +1,6 @@
 /**
- * The elements that this process has claimed. It renews the claims, so that no other process gets the elements meanwhile.
+ * The elements that this process has claimed. It renews the claims, so that no other process gets the
+ * elements meanwhile.
  */
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -42,8 +43,8 @@ export const make = (machine: ClusterMachine["Service"]): Effect.Effect<QueueCla
       add: (claimed) => {
         claims.add(claimed)
         return (outcome) =>
-          // The claim lasts as long as others of this process, so it must be settled at some time. There are at most as many of
-          // these fibers as elements were claimed.
+          // The claim lasts as long as others of this process, so it must be settled at some time. There are
+          // at most as many of these fibers as elements were claimed.
           limited(machine.SettleElement({ ...claimed, outcome }), ttlMillis).pipe(
             Effect.tapError((error) =>
               Effect.logWarning("Cannot settle an element of a persisted queue. Retrying", error)

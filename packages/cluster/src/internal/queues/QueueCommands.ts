@@ -15,7 +15,9 @@ type Payload<Fields extends Schema.Struct.Fields> = Schema.Struct.Type<Fields>
 /** A handler changes the state that it gets, and returns it. */
 const done = (state: ClusterState) => ({ state })
 
-/** The result of a handler that may refuse its command: the error if there is one, or else the changed state. */
+/**
+ * The result of a handler that may refuse its command: the error if there is one, or else the changed state.
+ */
 const doneOrRefused = <E extends object>(state: ClusterState, error: E | undefined) =>
   error === undefined ? { state } : { error }
 

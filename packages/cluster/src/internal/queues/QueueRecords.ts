@@ -26,7 +26,10 @@ export const QueueElement = Schema.TaggedStruct("QueueElement", {
 })
 export type QueueElement = typeof QueueElement.Type
 
-/** A process that takes elements of a queue. Its claims last as long as it renews them, so those of a dead process expire. */
+/**
+ * A process that takes elements of a queue. Its claims last as long as it renews them, so those of a dead
+ * process expire.
+ */
 export const QueueConsumer = Schema.TaggedStruct("QueueConsumer", {
   consumer: Schema.String,
   queue: Schema.String,
@@ -51,7 +54,10 @@ export const OfferRequest = {
   delayMillis: Millis,
   /** Whether the element replaces a completed or failed one with the same id. */
   untilExecuted: Schema.Boolean,
-  /** For a job of a workflow: the primary key of the request with its result. If that exists, the job is not added again. */
+  /**
+   * For a job of a workflow: the primary key of the request with its result. If that exists, the job is not
+   * added again.
+   */
   resultKey: Schema.optionalKey(Schema.String)
 }
 export type OfferRequest = Schema.Struct.Type<typeof OfferRequest>

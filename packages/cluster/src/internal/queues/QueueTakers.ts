@@ -1,8 +1,8 @@
 /**
  * The fibers of this process that wait for an element of a queue.
  *
- * Another fiber claims as many elements as they need, with one command. If there are too few, it waits until an element becomes
- * pending or is due, or until the claims of another process expire if that is dead.
+ * Another fiber claims as many elements as they need, with one command. If there are too few, it waits until
+ * an element becomes pending or is due, or until the claims of another process expire if that is dead.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -72,7 +72,10 @@ export const make = (
     const askForElements = (count: number) =>
       machine.ClaimElements({ queue, consumer, claim, count, maxAttempts, ttlMillis })
 
-    /** A claim is repeated with the same number until its answer is there, so that no element is lost with the answer. */
+    /**
+     * A claim is repeated with the same number until its answer is there, so that no element is lost with the
+     * answer.
+     */
     const claimElements = (count: number): Effect.Effect<Claimed> =>
       limited(askForElements(count)).pipe(
         Effect.tapError((error) => Effect.logWarning("Cannot take elements from a persisted queue", error)),
@@ -81,7 +84,10 @@ export const make = (
         Effect.onInterrupt(() => returnElements(count))
       )
 
-    /** The process stops before it has the answer. Without this, the elements would wait for 30 seconds, and lose an attempt. */
+    /**
+     * The process stops before it has the answer. Without this, the elements would wait for 30 seconds, and
+     * lose an attempt.
+     */
     const returnElements = (count: number): Effect.Effect<void> =>
       askForElements(count).pipe(
         Effect.flatMap(({ elements }) =>

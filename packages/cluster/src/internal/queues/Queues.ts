@@ -81,7 +81,10 @@ export class Queues {
     return undefined
   }
 
-  /** Claims the first elements that are due. A repeated claim gets the elements that it still has, and no others. */
+  /**
+   * Claims the first elements that are due. A repeated claim gets the elements that it still has, and no
+   * others.
+   */
   claim(request: ClaimRequest, meta: Time): Claimed {
     const { claim, consumer, queue, ttlMillis } = request
     this.endClaims(meta)

@@ -1,8 +1,9 @@
 /**
  * Releases the shards of a runner whose process has exited, without waiting for its locks to expire.
  *
- * A runner listens from before it takes a lock until after it has stopped its work. So if a connection to it breaks and its
- * port then refuses the next one, it does nothing more. A runner that is slow, suspended or cut off refuses nothing.
+ * A runner listens from before it takes a lock until after it has stopped its work. So if a connection to it
+ * breaks and its port then refuses the next one, it does nothing more. A runner that is slow, suspended or
+ * cut off refuses nothing.
  */
 import * as NodeSocket from "@effect/platform-node/NodeSocket"
 import * as Effect from "effect/Effect"
@@ -29,7 +30,10 @@ const isRefusal = (cause: unknown): boolean =>
 const outcomeOf = ({ reason }: SocketError) =>
   reason._tag !== "SocketOpenError" ? "broken" : isRefusal(reason.cause) ? "refused" : "unreachable"
 
-/** Connects to a runner, sends nothing, and waits until the connection ends. Keep-alives end one to a lost machine. */
+/**
+ * Connects to a runner, sends nothing, and waits until the connection ends. Keep-alives end one to a lost
+ * machine.
+ */
 export const holdConnection: Probe = ({ address }) =>
   Effect.gen(function* () {
     // Effect writes an IPv6 address without brackets.

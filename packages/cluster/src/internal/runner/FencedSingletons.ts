@@ -1,8 +1,9 @@
 /**
  * Stops a singleton whose process was suspended for longer than its lock lasts.
  *
- * Effect's runner notices a lost lock at its next renewal. After a pause, the singleton's own timers and sockets are ready
- * before that, so it would act beside its successor. Here its fibers check the lock before each step.
+ * Effect's runner notices a lost lock at its next renewal. After a pause, the singleton's own timers and
+ * sockets are ready before that, so it would act beside its successor. Here its fibers check the lock before
+ * each step.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Clock from "effect/Clock"
@@ -25,7 +26,8 @@ const runWhile = Effect.fnUntraced(function* <E, R>(
   const checking: Scheduler = {
     executionMode: scheduler.executionMode,
     makeDispatcher: () => scheduler.makeDispatcher(),
-    // The fiber that opens the latch yields, and is interrupted before its next step. Finalizers then run as usual.
+    // The fiber that opens the latch yields, and is interrupted before its next step. Finalizers then run as
+    // usual.
     shouldYield: (fiber) => (!isAllowed() && stopped.openUnsafe()) || scheduler.shouldYield(fiber)
   }
   yield* Effect.raceFirst(stopped.await, Effect.provideService(task, Scheduler, checking))
@@ -46,7 +48,8 @@ export const layer: Layer.Layer<Sharding, never, Sharding | LocalRunner> = Layer
       const fenced = Effect.gen(function* () {
         yield* runWhile(Effect.scoped(Effect.andThen(run, Effect.never)), isHeld)
         yield* Effect.logWarning(`The singleton ${name} was stopped, because its lock may have expired`)
-        // Effect interrupts this fiber if the lock is lost. If no other runner took it, the next renewal succeeds.
+        // Effect interrupts this fiber if the lock is lost. If no other runner took it, the next renewal
+        // succeeds.
         while (!isHeld()) yield* Effect.sleep("100 millis")
       })
       return sharding.registerSingleton(name, Effect.forever(fenced), options)

@@ -1,8 +1,8 @@
 /**
  * Connects the runners of a test with sockets in memory, so that they speak the same protocol as over TCP.
  *
- * Several test clusters may use the same addresses. So a runner listens under the unique name of its process, and a caller looks
- * that name up in its own cluster.
+ * Several test clusters may use the same addresses. So a runner listens under the unique name of its process,
+ * and a caller looks that name up in its own cluster.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as RunnerAddress from "effect/cluster/RunnerAddress"

@@ -1,6 +1,7 @@
 /**
- * Makes `getRunners` a long poll. Effect's runner calls it in a loop with `refreshAssignmentsInterval` between the calls.
- * That interval can thus be short: the runner learns at once that another one has left, and an idle cluster stays idle.
+ * Makes `getRunners` a long poll. Effect's runner calls it in a loop with `refreshAssignmentsInterval`
+ * between the calls. That interval can thus be short: the runner learns at once that another one has left,
+ * and an idle cluster stays idle.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { RunnerStorage } from "effect/cluster/RunnerStorage"

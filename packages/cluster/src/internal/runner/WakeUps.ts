@@ -22,8 +22,8 @@ const sleepUntil = (atMillis: number): Effect.Effect<void> =>
   )
 
 /**
- * Tells the runner when a message has arrived, a delayed one is due or a read has failed. Without it, the runner looks every
- * `entityMessagePollInterval` (10 seconds), so workflows that sleep wake late.
+ * Tells the runner when a message has arrived, a delayed one is due or a read has failed. Without it, the
+ * runner looks every `entityMessagePollInterval` (10 seconds), so workflows that sleep wake late.
  */
 export const layer: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMachine> = Layer.effectDiscard(
   Effect.gen(function* () {

@@ -39,8 +39,8 @@ export const toRequest = (
 })
 
 /**
- * The primary key of the workflow run that started this one. A workflow is replayed from its beginning, so until it has
- * finished it may ask for the results of its children again.
+ * The primary key of the workflow run that started this one. A workflow is replayed from its beginning, so
+ * until it has finished it may ask for the results of its children again.
  */
 const parentOf = (
   { entityType }: Envelope.Encoded["address"],

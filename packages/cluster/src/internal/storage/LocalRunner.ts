@@ -1,8 +1,8 @@
 /**
  * The runner of this process: its name, its locks, and which messages it has read.
  *
- * Only the runner that holds a shard's lock reads its messages, so it remembers alone which it has read. As in
- * Effect's SQL storage, a message that was not answered is read again after ten minutes.
+ * Only the runner that holds a shard's lock reads its messages, so it remembers alone which it has read. As
+ * in Effect's SQL storage, a message that was not answered is read again after ten minutes.
  */
 import * as ShardingConfig from "effect/cluster/ShardingConfig"
 import * as Context from "effect/Context"
@@ -20,14 +20,18 @@ import { Shutdown } from "./Shutdown.ts"
 const repeatMillis = 10 * 60 * 1000
 
 /**
- * How many delayed requests a runner works on at a time. Other messages are not limited, and are read in the same batches. So if many
- * workflows are due, the woken ones finish about as fast as further ones wake, and nothing waits for a place but a timer.
+ * How many delayed requests a runner works on at a time. Other messages are not limited, and are read in the
+ * same batches. So if many workflows are due, the woken ones finish about as fast as further ones wake, and
+ * nothing waits for a place but a timer.
  */
 export const maxTimers = 32
 
 const maxCountsMillis = 5000
 
-/** How long a delayed request counts at most. A workflow's timer waits only for the log; a handler of the application may wait for anything. */
+/**
+ * How long a delayed request counts at most. A workflow's timer waits only for the log; a handler of the
+ * application may wait for anything.
+ */
 const countsMillis = ({ entityType }: Message): number => (entityType === clockType ? maxCountsMillis : 50)
 
 /** When the locks of this runner end if they are not renewed, in the configuration of the caller. */

@@ -1,14 +1,16 @@
 /**
  * The messages and replies of Effect's cluster in a {@link ClusterMachine}.
  *
- * Finished requests stay, because they answer duplicates. Those of workflows and cron jobs are deleted after a week; a
- * workflow that is started again with the same key after that runs again. Delete those of other entities with
- * `MessageRetention` of Effect.
+ * Finished requests stay, because they answer duplicates. Those of workflows and cron jobs are deleted after
+ * a week; a workflow that is started again with the same key after that runs again. Delete those of other
+ * entities with `MessageRetention` of Effect.
  *
- * In `withTransaction`, final replies are saved together when the effect has succeeded. Nothing else is rolled back.
+ * In `withTransaction`, final replies are saved together when the effect has succeeded. Nothing else is
+ * rolled back.
  *
- * A message that does not fit into a command of the log would be refused each time, and workflows would send it again and again. So
- * the caller gets a defect with {@link MessageTooLarge}, and in the place of a large reply that defect is saved.
+ * A message that does not fit into a command of the log would be refused each time, and workflows would send
+ * it again and again. So the caller gets a defect with {@link MessageTooLarge}, and in the place of a large
+ * reply that defect is saved.
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { RaftError } from "@effect-raft/core/RaftError"
@@ -49,14 +51,16 @@ import { expirationMillis, LocalRunner, type RunnerState } from "./LocalRunner.t
 /** How much is stored, and for how long. */
 export interface Options {
   /**
-   * How much memory the messages may use on each node. Above this limit, new workflows fail with a `PersistenceError` whose cause is
-   * {@link MessagesFull}. Requests to other entities may exceed it by an eighth. Cron jobs, running workflows and their
-   * calls to entities are never refused, so leave room for them. Default: 256 MiB. Use the same value in all processes, because the sender's value is the one that applies.
+   * How much memory the messages may use on each node. Above this limit, new workflows fail with a
+   * `PersistenceError` whose cause is {@link MessagesFull}. Requests to other entities may exceed it by an
+   * eighth. Cron jobs, running workflows and their calls to entities are never refused, so leave room for
+   * them. Default: 256 MiB. Use the same value in all processes, because the sender's value is the one that
+   * applies.
    */
   readonly maxBytes?: ByteSize.Input | undefined
   /**
-   * How long finished workflows and cron job runs are kept, at least 5 minutes. Default: 7 days. Use the same value in all
-   * processes.
+   * How long finished workflows and cron job runs are kept, at least 5 minutes. Default: 7 days. Use the same
+   * value in all processes.
    */
   readonly keepFinished?: Duration.Input | undefined
 }
@@ -66,7 +70,10 @@ export const schema = OptionSchema.struct<Options>()({
   keepFinishedMillis: OptionSchema.withDefault(OptionSchema.AnyMillis, "7 days")
 })
 
-/** The caller of a workflow that sleeps asks for the result up to every 30 seconds. If it was deleted, the workflow would run again. */
+/**
+ * The caller of a workflow that sleeps asks for the result up to every 30 seconds. If it was deleted, the
+ * workflow would run again.
+ */
 const minKeepFinished = Duration.minutes(5)
 
 /** The number of ids in a query, which may take 1 MiB. */
@@ -89,10 +96,11 @@ export const makeEncoded = Effect.fnUntraced(function* (options: Options) {
   }
 
   /**
-   * Effect saves a reply again after an error, with another id. If the first one was saved and only the answer is late, a chunk would
-   * be refused, so that its stream never ends. And a workflow that was woken meanwhile would sleep again, forever. So this waits for
-   * the answer. If there is none until the runner has lost its locks, another one continues the work. A defect ends the call then, because
-   * Effect would repeat it after an error, and the process would take minutes to stop.
+   * Effect saves a reply again after an error, with another id. If the first one was saved and only the
+   * answer is late, a chunk would be refused, so that its stream never ends. And a workflow that was woken
+   * meanwhile would sleep again, forever. So this waits for the answer. If there is none until the runner has
+   * lost its locks, another one continues the work. A defect ends the call then, because Effect would repeat
+   * it after an error, and the process would take minutes to stop.
    */
   const saveReplies = (replies: ReadonlyArray<NewReply>) =>
     Effect.flatMap(expirationMillis, (lockMillis) =>
@@ -142,7 +150,8 @@ export const makeEncoded = Effect.fnUntraced(function* (options: Options) {
         return MessageStorage.SaveResultEncoded.Success()
       }
       const caller = yield* findCaller(envelope.address, runner)
-      // A cron job retries its next run also when it is abandoned. It is replayed, because its reply is not saved either.
+      // A cron job retries its next run also when it is abandoned. It is replayed, because its reply is not
+      // saved either.
       const options = isCronType(envelope.address.entityType) ? { orElse: Effect.succeed(null) } : {}
       const save = (payload: unknown) => {
         const request = EncodedMessage.toRequest({ ...envelope, payload }, primaryKey, deliverAt)
@@ -290,8 +299,8 @@ const asDefect = (error: MessageTooLarge) => {
 }
 
 /**
- * Callers in this process get the reply that was saved, so its defect is made here and not in the encoded storage. Effect makes a
- * defect of `MalformedMessage`.
+ * Callers in this process get the reply that was saved, so its defect is made here and not in the encoded
+ * storage. Effect makes a defect of `MalformedMessage`.
  */
 const withSizeErrors = (
   storage: MessageStorage.MessageStorage["Service"]
@@ -327,7 +336,8 @@ export const layerWith = (
   ).pipe(Layer.provide([Snowflake.layerGenerator, LocalRunner.layer]))
 
 /**
- * Finds the workflow for which a request is sent. A full store accepts such a request, because the workflow could not end without it.
+ * Finds the workflow for which a request is sent. A full store accepts such a request, because the workflow
+ * could not end without it.
  *
  * The primary key of the run that sends the request, or that waits for the entity that sends it.
  */

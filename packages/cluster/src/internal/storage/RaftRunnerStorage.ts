@@ -1,8 +1,9 @@
 /**
  * The runners of Effect's cluster, and the locks of its shards, in a {@link ClusterMachine}.
  *
- * Locks expire after the runner's `shardLockExpiration`, by the time of the log. Wall clocks do not matter. Of two processes with the
- * same `runnerAddress`, the first one has the locks. The other one logs `AddressTaken`, and takes over when the first one has left.
+ * Locks expire after the runner's `shardLockExpiration`, by the time of the log. Wall clocks do not matter.
+ * Of two processes with the same `runnerAddress`, the first one has the locks. The other one logs
+ * `AddressTaken`, and takes over when the first one has left.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Monotonic from "@effect-raft/core/Monotonic"
@@ -25,7 +26,8 @@ const make = Effect.gen(function* () {
   )
   const { renewedMillis } = runner
   const { call } = runner.shutdown
-  // Effect's shutdown waits until these have succeeded. If the runner gives up, its locks and its registration expire instead.
+  // Effect's shutdown waits until these have succeeded. If the runner gives up, its locks and its
+  // registration expire instead.
   const release = <E>(command: Effect.Effect<void, E>) => call(command, { orElse: Effect.void })
   const lock = <E>(command: Effect.Effect<ReadonlyArray<string>, E>, timeout?: number) =>
     call(command, { orElse: Effect.succeed([]), timeout })
@@ -67,10 +69,12 @@ const make = Effect.gen(function* () {
     refresh: Effect.fnUntraced(function* (address, shards) {
       const nowMillis = yield* Monotonic.currentMillis
       const sinceMillis = nowMillis - (yield* expirationMillis) / 2
-      // Before each final reply the runner asks for one shard, and has others. Until a lock expires, no runner with another address gets it.
+      // Before each final reply the runner asks for one shard, and has others. Until a lock expires, no
+      // runner with another address gets it.
       const isCheck = shards.length === 1 && renewedMillis.size > 1
       if (isCheck && renewedMillis.get(shards[0]!)! > sinceMillis) return shards
-      // Without shards it is a probe during an outage, which Effect limits. A shutdown would wait for the pause between two probes.
+      // Without shards it is a probe during an outage, which Effect limits. A shutdown would wait for the
+      // pause between two probes.
       const timeout = shards.length === 0 ? Infinity : undefined
       return yield* renew(
         shards,
@@ -98,8 +102,8 @@ const make = Effect.gen(function* () {
         own = registered
         return storage.register(registered, isHealthy)
       }),
-    // Effect registers a runner again and again until it is in this list, and compares its weight too. If another process has the
-    // address, with another weight, this one must wait instead.
+    // Effect registers a runner again and again until it is in this list, and compares its weight too. If
+    // another process has the address, with another weight, this one must wait instead.
     getRunners: Effect.map(storage.getRunners, (runners) =>
       runners.map(([listed, isHealthy]) => [
         own !== undefined && Equal.equals(own.address, listed.address) ? own : listed,

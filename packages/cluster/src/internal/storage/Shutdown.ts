@@ -1,9 +1,10 @@
 /**
  * The calls of a runner, which must not keep its process from exiting.
  *
- * While Effect's cluster shuts down it saves replies and releases locks, and retries many of these calls for minutes or forever. If
- * the whole cluster is stopped, there is no quorum for them. So a runner that is shutting down and gets no answer **gives up**: it
- * makes no further call. For the others that is a crash: its locks expire, and its work is replayed.
+ * While Effect's cluster shuts down it saves replies and releases locks, and retries many of these calls for
+ * minutes or forever. If the whole cluster is stopped, there is no quorum for them. So a runner that is
+ * shutting down and gets no answer **gives up**: it makes no further call. For the others that is a crash:
+ * its locks expire, and its work is replayed.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { RaftError, specificOf } from "@effect-raft/core/RaftError"
@@ -39,7 +40,10 @@ const abandon: Effect.Effect<never> = Effect.withFiber((fiber) => {
   return Effect.interruptible(Effect.never)
 })
 
-/** Without these flags a step retries after the interruption, and a workflow that is ending runs its compensations. */
+/**
+ * Without these flags a step retries after the interruption, and a workflow that is ending runs its
+ * compensations.
+ */
 const markAbandoned = (context: Context.Context<never>): void => {
   const instance = Context.getOrUndefined(context, WorkflowInstance)
   if (instance === undefined) return
@@ -132,7 +136,9 @@ export class Shutdown {
     )
   )
 
-  /** Abandons the calls of entities, which would keep their callers running until `entityTerminationTimeout`. */
+  /**
+   * Abandons the calls of entities, which would keep their callers running until `entityTerminationTimeout`.
+   */
   abandonWaits(storage: MessageStorage.MessageStorage["Service"]): MessageStorage.MessageStorage["Service"] {
     const isOver = Effect.zipWith(
       Effect.suspend(() => this.hasBegun),

@@ -15,8 +15,9 @@ const withoutRootSpan = <A, E>(call: Effect.Effect<A, E>): Effect.Effect<A, E> =
   )
 
 /**
- * Ends a call after 5 seconds or `duration`, also in a region that cannot be interrupted. Until then it is retried by its
- * session, which applies a command once, and does not apply an abandoned one after a later one.
+ * Ends a call after 5 seconds or `duration`, also in a region that cannot be interrupted. Until then it is
+ * retried by its session, which applies a command once, and does not apply an abandoned one after a later
+ * one.
  */
 export const limited = <A, E>(
   call: Effect.Effect<A, E>,
@@ -39,7 +40,9 @@ export const call = <A, E>(
   duration?: Duration.Input
 ): Effect.Effect<A, PersistenceError> => PersistenceError.refail(limited(effect, duration))
 
-/** Commands and queries may take 1 MiB, if the nodes have the default. A character takes up to three bytes. */
+/**
+ * Commands and queries may take 1 MiB, if the nodes have the default. A character takes up to three bytes.
+ */
 const partLength = 256 * 1024
 
 /** Divides a list into parts that fit into a command or a query each. An item that is too large is alone. */

@@ -13,8 +13,8 @@ import { nameOf } from "./WorkflowIndex.ts"
 export type Refusal = string
 
 /**
- * A runner caches the deferreds of a workflow until its entity was idle for 10 seconds, and looks for idle ones about as often. A
- * replay before that would read a result that was discarded.
+ * A runner caches the deferreds of a workflow until its entity was idle for 10 seconds, and looks for idle
+ * ones about as often. A replay before that would read a result that was discarded.
  */
 const cachedMillis = 30_000
 
@@ -26,8 +26,8 @@ const describe = (run: Request): string => `${nameOf(run)} ${run.entityId} is ${
 const isWork = ({ name }: StoredStep): boolean => !name.startsWith("Activity.retry/")
 
 /**
- * The failed steps of a run. If a step has completed after one of them, the workflow has handled or compensated the failure, and must
- * take the same path when it is replayed. The others get another attempt.
+ * The failed steps of a run. If a step has completed after one of them, the workflow has handled or
+ * compensated the failure, and must take the same path when it is replayed. The others get another attempt.
  */
 const failuresOf = (messages: Messages, run: Request) => {
   const steps = stepsOf(messages, run).filter(isWork)
@@ -163,7 +163,10 @@ const checkChildren = (family: ReadonlyArray<Request>): Refusal | undefined => {
   return child && `its child ${describe(child)}. Interrupt the child first`
 }
 
-/** The run, then the descendants that belong to it alone: not detached ones, nor those that have another parent too. */
+/**
+ * The run, then the descendants that belong to it alone: not detached ones, nor those that have another
+ * parent too.
+ */
 const familyOf = (messages: Messages, run: Request): ReadonlyArray<Request> => {
   const family = new Set([run])
   for (const member of family)

@@ -1,8 +1,8 @@
 /**
  * Reads the replies of Effect's workflow engine without the schemas of the workflows.
  *
- * A reply may take 1 MiB, and each node classifies it while it applies a command. So the state is read from the beginning of the
- * JSON, and only errors of moderate size are parsed. The tests pin the engine's format.
+ * A reply may take 1 MiB, and each node classifies it while it applies a command. So the state is read from
+ * the beginning of the JSON, and only errors of moderate size are parsed. The tests pin the engine's format.
  */
 import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
@@ -61,7 +61,9 @@ export const parse = (json: string): unknown => Option.getOrUndefined(decodeJson
 export const field = (value: unknown, key: string): unknown =>
   Predicate.hasProperty(value, key) ? value[key] : undefined
 
-/** `JSON.stringify` throws if a value is nested too deeply for the stack, whose size may differ between nodes. */
+/**
+ * `JSON.stringify` throws if a value is nested too deeply for the stack, whose size may differ between nodes.
+ */
 export const stringify = (value: unknown): string => JSON.stringify(pruned(value, 64))
 
 const pruned = (value: unknown, depth: number): unknown => {

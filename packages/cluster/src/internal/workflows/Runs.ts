@@ -1,7 +1,8 @@
 /**
- * How Effect's engine stores a workflow. It is an entity of the type `Workflow/NAME`, whose id is the execution id, with these
- * requests: `run`; an `activity` for each attempt; a `deferred` for each result from outside, also of a timer or a job; `parent` for
- * each workflow that waits for it; `resume` for each child that has ended. Its timers are requests to another entity with that id.
+ * How Effect's engine stores a workflow. It is an entity of the type `Workflow/NAME`, whose id is the
+ * execution id, with these requests: `run`; an `activity` for each attempt; a `deferred` for each result from
+ * outside, also of a timer or a job; `parent` for each workflow that waits for it; `resume` for each child
+ * that has ended. Its timers are requests to another entity with that id.
  */
 import { clockType, isWorkflowRun, type Request, runKey } from "../machine/Message.ts"
 import { field, parse } from "./Outcome.ts"
@@ -45,7 +46,9 @@ const splitLast = (text: string): readonly [string, string] => {
   return [text.slice(0, at), text.slice(at + 1)]
 }
 
-/** The job for which this request has the result, as `DurableQueue` names it; `undefined` for other requests. */
+/**
+ * The job for which this request has the result, as `DurableQueue` names it; `undefined` for other requests.
+ */
 export const jobOf = (request: Request): { readonly queue: string; readonly id: string } | undefined => {
   if (request.tag !== "deferred" || !keyOf(request).startsWith(jobPrefix)) return undefined
   const [queue, id] = splitLast(keyOf(request))
@@ -99,7 +102,9 @@ export const childrenOf = (messages: Messages, { primaryKey }: Request): Readonl
   return Array.from(new Set(runs)).toSorted(byArrival)
 }
 
-/** The runs that read the result of this one when they are replayed. The parent of a detached child does not. */
+/**
+ * The runs that read the result of this one when they are replayed. The parent of a detached child does not.
+ */
 export const parentsOf = (messages: Messages, run: Request): ReadonlyArray<Request> => {
   const links = messages
     .ofEntity(run.entityType, run.entityId)

@@ -4,11 +4,12 @@
 import * as Schema from "effect/Schema"
 
 /**
- * The state of a workflow. It counts as `running` even while it waits for a runner, and `suspended` while it waits for a timer, a
- * deferred, a job or a child. A workflow stopped by `Workflow.SuspendOnFailure` is `failed`.
+ * The state of a workflow. It counts as `running` even while it waits for a runner, and `suspended` while it
+ * waits for a timer, a deferred, a job or a child. A workflow stopped by `Workflow.SuspendOnFailure` is
+ * `failed`.
  *
- * @category schemas
  * @since 0.1.0
+ * @category schemas
  */
 export const State = Schema.Literals(["running", "suspended", "completed", "failed", "interrupted"])
 export type State = typeof State.Type
@@ -25,8 +26,8 @@ const progress = {
 /**
  * A workflow in a list. `id` is its execution id, and `error` has only the first line, up to 200 characters.
  *
- * @category schemas
  * @since 0.1.0
+ * @category schemas
  */
 export const Summary = Schema.Struct({ id: Schema.String, name: Schema.String, ...progress })
 export type Summary = typeof Summary.Type
@@ -34,8 +35,8 @@ export type Summary = typeof Summary.Type
 /**
  * One page of a list, newest first. `next` is the `cursor` of the next page; `null` on the last one.
  *
- * @category schemas
  * @since 0.1.0
+ * @category schemas
  */
 export const Page = Schema.Struct({ workflows: Schema.Array(Summary), next: Schema.NullOr(Schema.Natural) })
 export type Page = typeof Page.Type
@@ -43,18 +44,19 @@ export type Page = typeof Page.Type
 /**
  * The number of stored workflows with a given name and state.
  *
- * @category schemas
  * @since 0.1.0
+ * @category schemas
  */
 export const Count = Schema.Struct({ name: Schema.String, state: State, count: Schema.Natural })
 export type Count = typeof Count.Type
 
 /**
- * A step of a workflow. Each attempt of an activity is a step. A timer that has not fired is `suspended`. A deferred or a `DurableQueue` job is stored only with its result, so it appears only once it has finished. `result` and `error` are truncated to 2,000
- * characters, with a trailing "…".
+ * A step of a workflow. Each attempt of an activity is a step. A timer that has not fired is `suspended`. A
+ * deferred or a `DurableQueue` job is stored only with its result, so it appears only once it has finished.
+ * `result` and `error` are truncated to 2,000 characters, with a trailing "…".
  *
- * @category schemas
  * @since 0.1.0
+ * @category schemas
  */
 export const Step = Schema.Struct({
   kind: Schema.Literals(["activity", "timer", "deferred", "job", "child"]),
@@ -73,10 +75,11 @@ export const Step = Schema.Struct({
 export type Step = typeof Step.Type
 
 /**
- * A workflow with its steps. `payload`, `result` and `error` are truncated to 64,000 characters, with a trailing "…".
+ * A workflow with its steps. `payload`, `result` and `error` are truncated to 64,000 characters, with a
+ * trailing "…".
  *
- * @category schemas
  * @since 0.1.0
+ * @category schemas
  */
 export const Details = Schema.Struct({
   ...Summary.fields,
@@ -101,8 +104,8 @@ export type Details = typeof Details.Type
 /**
  * A runner of the cluster, with the shards whose locks it holds, such as `default:7`.
  *
- * @category schemas
  * @since 0.1.0
+ * @category schemas
  */
 export const Runner = Schema.Struct({
   address: Schema.String,
@@ -116,15 +119,18 @@ export type Runner = typeof Runner.Type
 /**
  * The numbers to alert on.
  *
- * @category schemas
  * @since 0.1.0
+ * @category schemas
  */
 export const Usage = Schema.Struct({
   /** Roughly how much memory the messages use on each node. */
   bytes: Schema.Natural,
   /** The `maxBytes` of the process that most recently sent a request; `null` before the first one. */
   maxBytes: Schema.NullOr(Schema.Natural),
-  /** How long the oldest due message has been waiting for a final reply, even if it is being processed; 0 if there is none. */
+  /**
+   * How long the oldest due message has been waiting for a final reply, even if it is being processed; 0 if
+   * there is none.
+   */
   oldestUnprocessedMillis: Schema.Finite,
   /** The number of stored workflows that have failed. */
   failed: Schema.Natural
@@ -134,8 +140,8 @@ export type Usage = typeof Usage.Type
 /**
  * No stored workflow has this execution id.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class WorkflowNotFound extends Schema.TaggedError<WorkflowNotFound>()("WorkflowNotFound", {
   id: Schema.String
@@ -151,8 +157,8 @@ export class WorkflowNotFound extends Schema.TaggedError<WorkflowNotFound>()("Wo
 /**
  * The action is not possible in the workflow's current state. Nothing was changed. `reason` says what to do.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ActionRefused extends Schema.TaggedError<ActionRefused>()("ActionRefused", {
   action: Schema.Literals(["retry", "interrupt", "delete"]),

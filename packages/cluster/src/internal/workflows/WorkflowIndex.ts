@@ -1,6 +1,6 @@
 /**
- * The workflows by name and state, their children, and the messages that wait. It follows from the requests, so it is not in
- * snapshots.
+ * The workflows by name and state, their children, and the messages that wait. It follows from the requests,
+ * so it is not in snapshots.
  */
 import * as Order from "effect/Order"
 import * as Schema from "effect/Schema"
@@ -81,7 +81,10 @@ export class WorkflowIndex {
     )
   }
 
-  /** The newest runs that match. The time depends on `limit` and the number of names, not on the number of runs. */
+  /**
+   * The newest runs that match. The time depends on `limit` and the number of names, not on the number of
+   * runs.
+   */
   newest({ cursor, fromMillis, limit, name, state, untilMillis }: ListRequest): ReadonlyArray<Request> {
     const isTooNew = ({ arrival, savedMillis }: Request) =>
       arrival >= (cursor ?? Infinity) || savedMillis > (untilMillis ?? Infinity)

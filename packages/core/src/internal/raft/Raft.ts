@@ -1,5 +1,7 @@
 /**
- * A Raft node for any {@link Application}. `make` recovers the state and creates the queues (see Node), and `start` forks one fiber for each part. In between, the caller builds its application, which uses the node through a `RaftHandle`.
+ * A Raft node for any {@link Application}. `make` recovers the state and creates the queues (see Node), and
+ * `start` forks one fiber for each part. In between, the caller builds its application, which uses the node
+ * through a `RaftHandle`.
  *
  * Each fiber, and what it waits for:
  *
@@ -11,7 +13,8 @@
  * - admission: room in the log for queued commands, while this node leads
  * - timeouts: the request timeout of the oldest call
  * - status watch: a change of role, term or leader, for calls waiting for a leader
- * - snapshotter, idle snapshots, snapshot receiver: a snapshot to write; a second without entries; a leader's chunks
+ * - snapshotter, idle snapshots, snapshot receiver: a snapshot to write; a second without entries; a leader's
+ *   chunks
  * - peer directory, cluster: a change of members or addresses; the bootstrap members, and nodes that join
  * - contradiction: a leader that lacks committed entries, to record that fact (see Contradiction)
  * - pauses: its next tick, whose lateness shows that the process was paused
@@ -46,7 +49,10 @@ export interface Options extends Node.Options, Peers.Options {}
 
 export type Raft = Effect.Success<ReturnType<typeof make>>
 
-/** Recovers a node, and connects it to its peers (`Make` in the labs). Their messages wait in the mailbox until `start`. */
+/**
+ * Recovers a node, and connects it to its peers (`Make` in the labs). Their messages wait in the mailbox
+ * until `start`.
+ */
 export const make = (options: Options, supervisor: Supervisor) =>
   Effect.gen(function* () {
     const node = yield* Node.make(options, supervisor)
@@ -74,7 +80,10 @@ export const make = (options: Options, supervisor: Supervisor) =>
     return { node, applier, peers, calls, snapshotter, statusWatch, autopilot }
   }).pipe(Scope.provide(supervisor.scope))
 
-/** Runs the node until its supervisor stops it. `forkOthers` forks the application's own fibers, which are stopped first. */
+/**
+ * Runs the node until its supervisor stops it. `forkOthers` forks the application's own fibers, which are
+ * stopped first.
+ */
 export const start = <Reply>(
   raft: Raft,
   application: Application<Reply>,

@@ -1,7 +1,11 @@
 /**
- * The application's view of its Raft node. It is the counterpart of `Application`, through which Raft sees the application.
+ * The application's view of its Raft node. It is the counterpart of `Application`, through which Raft sees
+ * the application.
  *
- * A handle has no mailbox, no queue and no writable state, so an application cannot bypass the actor. It observes the node and makes calls, and the few things that it tells Raft are the operations at the end of {@link RaftHandle}. Most members are the node's own functions under a narrower type, so a call through the handle costs nothing extra.
+ * A handle has no mailbox, no queue and no writable state, so an application cannot bypass the actor. It
+ * observes the node and makes calls, and the few things that it tells Raft are the operations at the end of
+ * {@link RaftHandle}. Most members are the node's own functions under a narrower type, so a call through the
+ * handle costs nothing extra.
  */
 import * as Effect from "effect/Effect"
 import { until } from "../util/Condition.ts"
@@ -33,7 +37,10 @@ import type { Reason } from "./errors/Reason.ts"
 import type { Offer } from "./node/LogAdmission.ts"
 import type { Applier } from "./node/Applier.ts"
 
-/** `Reply` is the reply type of the node's `Application`. `Failure` covers both the application's failure reasons and Raft's. */
+/**
+ * `Reply` is the reply type of the node's `Application`. `Failure` covers both the application's failure
+ * reasons and Raft's.
+ */
 export interface RaftHandle<Reply, Failure = Reason> {
   /** The names of the cluster, the group and this node. */
   readonly owner: StoreOwner
@@ -47,7 +54,9 @@ export interface RaftHandle<Reply, Failure = Reason> {
   readonly wallMillis: () => number
   /** Draws a random number, for values that must differ from those of the node's earlier runs. */
   readonly randomNumber: () => number
-  /** Forks the application's fibers, whose failure stops the node, and reports whether the node has stopped. */
+  /**
+   * Forks the application's fibers, whose failure stops the node, and reports whether the node has stopped.
+   */
   readonly supervisor: Pick<Supervisor<Failure>, "ended" | "failure" | "fork" | "runFork" | "stopped">
 
   /** The state of the rules as of the last turn. It is immutable: each turn makes a new one. */
@@ -58,7 +67,10 @@ export interface RaftHandle<Reply, Failure = Reason> {
   readonly nextStatus: ObservedNode["nextStatus"]
   /** How far the log has been applied. */
   readonly applier: AppliedProgress
-  /** Waits until a condition holds. It is checked immediately and after each batch, with the index of the last applied entry. */
+  /**
+   * Waits until a condition holds. It is checked immediately and after each batch, with the index of the last
+   * applied entry.
+   */
   readonly untilApplied: (isMet: (appliedIndex: LogIndex) => boolean) => Effect.Effect<void>
   /** The index of the last read that a leader has confirmed, even if that read has timed out since. */
   readonly reads: { readonly lastReadIndex: number | undefined }
@@ -79,7 +91,10 @@ export interface RaftHandle<Reply, Failure = Reason> {
   readonly snapshots: Pick<SnapshotStore, "reader">
   /** The size of that snapshot. */
   readonly snapshotBytes: () => number
-  /** The current ids of the store and its cluster, with the fields that the application has saved alongside them. */
+  /**
+   * The current ids of the store and its cluster, with the fields that the application has saved alongside
+   * them.
+   */
   readonly identity: () => StoredIdentity
 
   /** Proposals, reads and leadership transfers. */
@@ -89,15 +104,24 @@ export interface RaftHandle<Reply, Failure = Reason> {
   /** The other nodes. */
   readonly peers: ApplicationPeers
 
-  /** The application has checked its state (see `Prepared.needsCheck`): the node may take snapshots, and become ready. */
+  /**
+   * The application has checked its state (see `Prepared.needsCheck`): the node may take snapshots, and
+   * become ready.
+   */
   readonly markChecked: Effect.Effect<void>
-  /** While `isHeldUp` returns true, the node may be ready without `markChecked`. In all other respects it stays unchecked. */
+  /**
+   * While `isHeldUp` returns true, the node may be ready without `markChecked`. In all other respects it
+   * stays unchecked.
+   */
   readonly setCheckHeldUp: (isHeldUp: () => boolean) => void
   /** Reports in the node's health whether its state differs from the other voters' state. */
   readonly setDiverged: (isDiverged: boolean) => void
   /** Lets the application explain, in the errors of delayed writes, what is holding them up. */
   readonly explainWaits: (explain: ExplainWait) => void
-  /** Changes and saves the application's fields of `identity`, such as digests for its next start. All other fields must remain unchanged. */
+  /**
+   * Changes and saves the application's fields of `identity`, such as digests for its next start. All other
+   * fields must remain unchanged.
+   */
   readonly updateIdentity: (
     change: (current: StoredIdentity) => StoredIdentity
   ) => Effect.Effect<void, StorageError>
@@ -117,7 +141,10 @@ export interface ReadonlyLatch {
 interface ApplicationCalls<Reply, Failure> {
   /** Proposes an entry on this node, and waits until it is applied. */
   readonly propose: ForwardingNode<Reply, Failure>["propose"]
-  /** Begins a proposal without waiting. The application chooses the `offer`, and may wrap it to refuse the proposal or to queue it first. */
+  /**
+   * Begins a proposal without waiting. The application chooses the `offer`, and may wrap it to refuse the
+   * proposal or to queue it first.
+   */
   readonly submit: (entry: CheckedEntry, offer: Offer) => PendingProposal
   /** The `offer` that lets a command wait for room in the log. */
   readonly offer: Offer
@@ -129,7 +156,10 @@ interface ApplicationCalls<Reply, Failure> {
   readonly describeBlockedLog: () => string | undefined
   /** Fails proposals that the application has queued but that are not in the log. */
   readonly refuse: RaftCalls["refuse"]
-  /** Fails the proposals that have been waiting for the log or for the applier since `sinceMillis` or earlier, as if they had timed out. */
+  /**
+   * Fails the proposals that have been waiting for the log or for the applier since `sinceMillis` or earlier,
+   * as if they had timed out.
+   */
   readonly expireProposals: (sinceMillis: number) => void
   /** Counts other calls that the application has refused with `Overloaded`. */
   readonly countRefusals: RaftCalls["countRefusals"]
@@ -144,7 +174,10 @@ interface ApplicationCalls<Reply, Failure> {
 export interface SubmittedProposals<Reply, Failure = Reason> {
   /** Waits for the outcome of one proposal. */
   readonly await: (proposal: PendingProposal) => Effect.Effect<Applied<Reply>, Failure>
-  /** Waits for several proposals, and reports each outcome with the proposal's position as soon as it is known. */
+  /**
+   * Waits for several proposals, and reports each outcome with the proposal's position as soon as it is
+   * known.
+   */
   readonly awaitEach: (
     proposals: ReadonlyArray<PendingProposal>,
     report: (position: number, outcome: Outcome<Reply, Failure>) => void
@@ -217,6 +250,7 @@ export const make = <Reply, Failure>(raft: Raft): RaftHandle<Reply, Failure> => 
     updateIdentity: peers.handshakes.updateIdentity,
     refuseProposals: calls.refuseProposals
   }
-  // Raft treats the application's replies and failure reasons as opaque values, and only passes them on. This cast restores their types.
+  // Raft treats the application's replies and failure reasons as opaque values, and only passes them on. This
+  // cast restores their types.
   return handle as RaftHandle<Reply, Failure>
 }

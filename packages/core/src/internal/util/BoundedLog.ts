@@ -7,7 +7,10 @@ import * as LogThrottle from "./LogThrottle.ts"
 const maxMessageLength = 2000
 const maxFrames = 20
 
-/** Each `topic` has its own allowance, so a caller who can choose it escapes the limit. `cause` adds its stack trace. */
+/**
+ * Each `topic` has its own allowance, so a caller who can choose it escapes the limit. `cause` adds its stack
+ * trace.
+ */
 export type BoundedLog = (topic: string, message: string, cause?: unknown) => Effect.Effect<void>
 
 const shorten = (message: string): string => {

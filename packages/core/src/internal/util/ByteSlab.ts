@@ -1,20 +1,21 @@
 /**
- * Allocates small byte arrays as parts of a larger buffer. A separate buffer costs more than everything else that is
- * done with a small message (500 of 900 ns for a put of 256 bytes), and causes most of the garbage collector's work.
+ * Allocates small byte arrays as parts of a larger buffer. A separate buffer costs more than everything else
+ * that is done with a small message (500 of 900 ns for a put of 256 bytes), and causes most of the garbage
+ * collector's work.
  *
- * An allocated part is never reused, but it keeps the whole buffer in memory. Use large buffers for short-lived data,
- * such as commands and replies, and small ones for data that may be kept.
+ * An allocated part is never reused, but it keeps the whole buffer in memory. Use large buffers for
+ * short-lived data, such as commands and replies, and small ones for data that may be kept.
  */
 
 /** Larger arrays than an eighth of the buffer get their own one, because they would waste too much space. */
 const chunksOfSlab = 8
 
 /**
- * Allocates small byte arrays as slices of a larger buffer (64 KiB by default), which in a hot codec is several times faster
- * than `new Uint8Array`. Each slice keeps its whole buffer in memory.
+ * Allocates small byte arrays as slices of a larger buffer (64 KiB by default), which in a hot codec is
+ * several times faster than `new Uint8Array`. Each slice keeps its whole buffer in memory.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export class ByteSlab {
   private readonly slabBytes: number

@@ -5,7 +5,10 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 
-/** Completes when the value meets the condition. No wake-up is lost: a subscription begins with the current value. */
+/**
+ * Completes when the value meets the condition. No wake-up is lost: a subscription begins with the current
+ * value.
+ */
 export const until = <A>(
   ref: SubscriptionRef.SubscriptionRef<A>,
   isMet: (value: A) => boolean

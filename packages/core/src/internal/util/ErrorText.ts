@@ -3,17 +3,21 @@
 /** Control characters, line separators, and the marks that reverse the direction of text. */
 const unprintable = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu
 
-/** Escapes what could forge a line of the log or control a terminal. Use it for all text that others can influence. */
+/**
+ * Escapes what could forge a line of the log or control a terminal. Use it for all text that others can
+ * influence.
+ */
 export const escape = (text: string): string =>
   text.replaceAll(unprintable, (found) =>
     found === "\n" ? "\\n" : `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`
   )
 
 /**
- * The message of anything that was thrown. It is truncated, because it may contain a whole value and is sent to callers.
+ * The message of anything that was thrown. It is truncated, because it may contain a whole value and is sent
+ * to callers.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const messageOf = (thrown: unknown): string =>
   (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 2000)
@@ -25,7 +29,10 @@ export const listFrames = (thrown: unknown): ReadonlyArray<string> => {
   return lines.filter((line) => line.startsWith("    at "))
 }
 
-/** For a caller's mistake, such as bytes that are no request. Its stack trace would show only the library's checks. */
+/**
+ * For a caller's mistake, such as bytes that are no request. Its stack trace would show only the library's
+ * checks.
+ */
 export const withoutStack = <E>(error: E): E => {
   if (error instanceof Error) error.stack = `${error.name}: ${error.message}`
   return error
@@ -45,7 +52,10 @@ export const withSteps = (cause: string, ...steps: ReadonlyArray<string>): strin
 
 export const hasSteps = (message: string): boolean => message.includes(listSteps(""))
 
-/** The steps for a node whose own data is wrong. Raft knows no command line, so the floors above it pass their `how`. */
+/**
+ * The steps for a node whose own data is wrong. Raft knows no command line, so the floors above it pass their
+ * `how`.
+ */
 export const replaceNodeSteps = (how = "as docs/guides/operate/repair.md shows") => [
   "Move the node's directory aside, and restart the node with an empty directory",
   `Unless the autopilot makes it a voter again, do that ${how}`

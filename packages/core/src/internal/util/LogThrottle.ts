@@ -1,9 +1,15 @@
-/** Limits how often a message is logged, because a retrying peer or a port scanner would otherwise fill the disk. */
+/**
+ * Limits how often a message is logged, because a retrying peer or a port scanner would otherwise fill the
+ * disk.
+ */
 
 /** Topics may come from strangers, so all are forgotten when there are this many. */
 const maxTopics = 1024
 
-/** Returns `undefined` if the message is to be omitted, and otherwise how many of its topic were omitted just before it. */
+/**
+ * Returns `undefined` if the message is to be omitted, and otherwise how many of its topic were omitted just
+ * before it.
+ */
 export type LogThrottle = (topic: string, nowMillis: number) => number | undefined
 
 /** Admits `maxMessages` of each topic in an interval, which starts with the first of them. */

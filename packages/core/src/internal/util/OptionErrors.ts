@@ -1,4 +1,7 @@
-/** Turns the issue that a Schema has found in options into a message: the path, what was expected, and the nearest valid name. */
+/**
+ * Turns the issue that a Schema has found in options into a message: the path, what was expected, and the
+ * nearest valid name.
+ */
 import * as Formatter from "effect/Formatter"
 import * as Predicate from "effect/Predicate"
 import * as SchemaAST from "effect/SchemaAST"
@@ -58,7 +61,10 @@ const toPhrase = (message: string): string =>
 const secretNames =
   /^(user|password|authorization|metadata|tls|archive|idempotencyKey|value|command|snapshot)$/
 
-/** Messages end up in logs. So they show no object, no value of an option that may hold a secret, and no credentials in a URL. */
+/**
+ * Messages end up in logs. So they show no object, no value of an option that may hold a secret, and no
+ * credentials in a URL.
+ */
 const show = (value: unknown, path: ReadonlyArray<string>): string => {
   const mayBeSecret = (path.at(-1) ?? "options") === "options" || path.some((name) => secretNames.test(name))
   if (Predicate.isObjectKeyword(value) || (mayBeSecret && Predicate.isNotNullish(value))) return ""

@@ -1,8 +1,9 @@
 /**
  * The Schemas of options objects, and the function that decodes them all (docs/decisions/options.md).
  *
- * An options object has an interface for its docstrings, and a {@link struct} for its ranges and defaults. The compiler keeps the
- * two in step. {@link decode} refuses unknown names at every level, because a typo would silently leave the default.
+ * An options object has an interface for its docstrings, and a {@link struct} for its ranges and defaults. The
+ * compiler keeps the two in step. {@link decode} refuses unknown names at every level, because a typo would
+ * silently leave the default.
  */
 import * as ByteSize from "effect/ByteSize"
 import * as Cause from "effect/Cause"
@@ -20,7 +21,10 @@ import { toInvalidOptions } from "./OptionErrors.ts"
 
 const strict = { onExcessProperty: "error" } as const
 
-/** Options that are left out count as `{}`. `name` begins the path in the error, if the options are part of others. */
+/**
+ * Options that are left out count as `{}`. `name` begins the path in the error, if the options are part of
+ * others.
+ */
 export const decode = <A>(
   schema: Schema.ConstraintDecoder<A>,
   given: unknown,
@@ -30,7 +34,10 @@ export const decode = <A>(
     toInvalidOptions(issue, given, name)
   )
 
-/** {@link decode} for a function that does not return an Effect. A defect, such as a stack overflow, is thrown as it is. */
+/**
+ * {@link decode} for a function that does not return an Effect. A defect, such as a stack overflow, is thrown
+ * as it is.
+ */
 export const decodeOrThrow = <A>(schema: Schema.ConstraintDecoder<A>, given: unknown, name?: string): A => {
   const decoded = decode(schema, given, name)
   if (Exit.isSuccess(decoded)) return decoded.value
@@ -60,8 +67,9 @@ export interface Struct<Fields extends Schema.Struct.Fields> extends Schema.Code
 }
 
 /**
- * The Schema of the interface `Options`. A field such as `timeoutMillis` decodes the option `timeout`, so that the number has its
- * unit in its name. The result lacks the options that are `undefined`, and can therefore be spread over defaults.
+ * The Schema of the interface `Options`. A field such as `timeoutMillis` decodes the option `timeout`, so
+ * that the number has its unit in its name. The result lacks the options that are `undefined`, and can
+ * therefore be spread over defaults.
  */
 export const struct =
   <Options>() =>

@@ -1,6 +1,7 @@
 /**
- * Keeps loops over commands, queries and streams from blocking the event loop. The cost of one item is the state
- * machine's business, so a limit on their number is not a limit on time, and heartbeats would wait for all of them.
+ * Keeps loops over commands, queries and streams from blocking the event loop. The cost of one item is the
+ * state machine's business, so a limit on their number is not a limit on time, and heartbeats would wait for
+ * all of them.
  */
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -11,16 +12,17 @@ import * as Monotonic from "../../Monotonic.ts"
 /**
  * A loop yields after this time. A single item may take longer.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const sliceMillis = 5
 
 /**
- * Subscribers get shorter slices. The network, the web layer and the node can each use one slice per event loop turn for seconds on end, and a heartbeat's round trip takes several turns.
+ * Subscribers get shorter slices. The network, the web layer and the node can each use one slice per event
+ * loop turn for seconds on end, and a heartbeat's round trip takes several turns.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const subscriberSliceMillis = 1
 
@@ -33,8 +35,8 @@ export const begin = (nowMillis: () => number): (() => boolean) => {
 const chunkSize = 64
 
 /**
- * Calls `handle` with the first items at once, and with the others in later turns of the event loop. It is for refusals, each of
- * which runs a caller: thousands of them in one turn would hold up the heartbeats.
+ * Calls `handle` with the first items at once, and with the others in later turns of the event loop. It is
+ * for refusals, each of which runs a caller: thousands of them in one turn would hold up the heartbeats.
  */
 export const inChunks = <A>(
   items: ReadonlyArray<A>,
@@ -63,9 +65,9 @@ export const inChunks = <A>(
 const slowStepMillis = 20
 
 /**
- * What a fiber does between two steps of a snapshot, a digest or a stream: it yields, or after a slow step it sleeps three
- * times as long. While V8 marks a large heap, every step takes many times longer, for seconds. A heartbeat passes several
- * fibers, and would wait for such a step at each of them.
+ * What a fiber does between two steps of a snapshot, a digest or a stream: it yields, or after a slow step it
+ * sleeps three times as long. While V8 marks a large heap, every step takes many times longer, for seconds. A
+ * heartbeat passes several fibers, and would wait for such a step at each of them.
  */
 export const restAfter = (stepMillis: number): Effect.Effect<void> =>
   stepMillis < slowStepMillis ? Effect.yieldNow : Effect.sleep(Math.min(3 * stepMillis, 1000))
@@ -73,27 +75,37 @@ export const restAfter = (stepMillis: number): Effect.Effect<void> =>
 /**
  * Slices that many fibers share, for example thousands of readers that one quorum round has woken.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Shared {
-  /** Runs `work` immediately if the slice has time left, and otherwise after `wait`, which by default is `awaitTurn`. */
+  /**
+   * Runs `work` immediately if the slice has time left, and otherwise after `wait`, which by default is
+   * `awaitTurn`.
+   */
   readonly run: <A, E = never>(work: () => A, wait?: Effect.Effect<void, E>) => Effect.Effect<A, E>
   /** Runs `task` in a slice, in order of arrival. */
   readonly schedule: (task: () => void) => void
-  /** Waits for a slice, in order of arrival. Everything that the fiber then does counts towards it, until its next wait. */
+  /**
+   * Waits for a slice, in order of arrival. Everything that the fiber then does counts towards it, until its
+   * next wait.
+   */
   readonly awaitTurn: Effect.Effect<void>
-  /** The fiber that starts new slices, and lets the waiting fibers continue. After it has ended, nothing waits. */
+  /**
+   * The fiber that starts new slices, and lets the waiting fibers continue. After it has ended, nothing
+   * waits.
+   */
   readonly serve: Effect.Effect<never>
 }
 
 /**
- * Creates time slices that keep many fibers from collectively blocking the event loop. `nowMillis` is a monotonic clock.
- * After a slow piece of work the others wait for the same length of time, up to `maxRestMillis`. A write takes several turns of the event
- * loop, and without that rest each turn would wait for another slow piece.
+ * Creates time slices that keep many fibers from collectively blocking the event loop. `nowMillis` is a
+ * monotonic clock. After a slow piece of work the others wait for the same length of time, up to
+ * `maxRestMillis`. A write takes several turns of the event loop, and without that rest each turn would wait
+ * for another slow piece.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const makeShared = Effect.fnUntraced(function* (
   nowMillis: () => number,
@@ -167,8 +179,8 @@ export const makeShared = Effect.fnUntraced(function* (
 /**
  * Creates shared time slices, and serves them until the Scope closes.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const startShared = Effect.fnUntraced(function* (lengthMillis: number) {
   const clock = yield* Clock.Clock

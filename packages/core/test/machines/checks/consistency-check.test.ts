@@ -1,4 +1,6 @@
-/** Members whose states differ at the same index detect it, and the one that differs from the majority stops. */
+/**
+ * Members whose states differ at the same index detect it, and the one that differs from the majority stops.
+ */
 import * as Build from "@effect-raft/scripted/Build"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"

@@ -215,7 +215,10 @@ describe("a restarted follower that keeps lagging by more than a request timeout
     config: { requestTimeoutMillis: 1000, snapshotEveryEntries: 5 }
   })
 
-  /** Restarts n3 under load. A handler takes no virtual time, so each batch is delayed where it takes the state's lock. */
+  /**
+   * Restarts n3 under load. A handler takes no virtual time, so each batch is delayed where it takes the
+   * state's lock.
+   */
   const restartSlow = Effect.fnUntraced(function* (
     { cluster, deposit, start }: Effect.Success<ReturnType<typeof setUp>>,
     binary: typeof Bank
@@ -364,7 +367,10 @@ test(
     })
 )
 
-/** Deploys edits before their command has ever run, so that they pass the start check. Then it runs, and digests are compared. */
+/**
+ * Deploys edits before their command has ever run, so that they pass the start check. Then it runs, and
+ * digests are compared.
+ */
 const diverge = Effect.fnUntraced(function* (
   bank: Effect.Success<ReturnType<typeof setUp>>,
   edits: ReadonlyArray<readonly [NodeId, typeof Bank]>

@@ -1,4 +1,7 @@
-/** A `Schema.Class` as a payload, and Schemas that compile but cannot work. `@effect-raft/web` has a SQL machine with a contract. */
+/**
+ * A `Schema.Class` as a payload, and Schemas that compile but cannot work. `@effect-raft/web` has a SQL
+ * machine with a contract.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Cron from "effect/Cron"

@@ -1,4 +1,7 @@
-/** Bytes that may be kept for long have their own buffer: a part of a larger one would keep all of it in memory. */
+/**
+ * Bytes that may be kept for long have their own buffer: a part of a larger one would keep all of it in
+ * memory.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../../src/BinaryCodec.ts"

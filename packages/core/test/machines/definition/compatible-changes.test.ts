@@ -1,4 +1,7 @@
-/** Methods that only gain errors and optional fields, with old and new callers and nodes, before and after the switch. */
+/**
+ * Methods that only gain errors and optional fields, with old and new callers and nodes, before and after the
+ * switch.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -1,4 +1,7 @@
-/** A handler may log, although loggers read the clock. Every other reading is reported, with the line that has led to it. */
+/**
+ * A handler may log, although loggers read the clock. Every other reading is reported, with the line that has
+ * led to it.
+ */
 // oxlint-disable no-console -- the console is the subject of these tests
 import { assert, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"

@@ -69,7 +69,10 @@ const contract = { commands: { Put: { payload } }, queries: { Ask: { payload, su
 
 const Api = HttpApi.make("test").add(MachineHttp.group("store", contract))
 
-/** Sends one field as JSON text to the routes and to `JsonCall`, and expects each to refuse it with this problem. */
+/**
+ * Sends one field as JSON text to the routes and to `JsonCall`, and expects each to refuse it with this
+ * problem.
+ */
 const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: string, problem: string) {
   const store = yield* Store
   const methods: object = store

@@ -1,4 +1,7 @@
-/** Versions of a `StateMachine` side by side. replica/machine-version.slow.test.ts has the rules for the switch itself. */
+/**
+ * Versions of a `StateMachine` side by side. replica/machine-version.slow.test.ts has the rules for the
+ * switch itself.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

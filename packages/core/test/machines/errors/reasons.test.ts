@@ -1,4 +1,7 @@
-/** The reasons that a caller sees, in types and in values. `tests/release/errors` has their outcomes and statuses. */
+/**
+ * The reasons that a caller sees, in types and in values. `tests/release/errors` has their outcomes and
+ * statuses.
+ */
 import { assert, it } from "@effect/vitest"
 import { Cause, Effect, Schema } from "effect"
 import { expectTypeOf } from "vitest"

@@ -1,4 +1,7 @@
-/** A large state in nodes and remote clients. Work is counted: each check of a value takes 1/100 ms of the node's clock. */
+/**
+ * A large state in nodes and remote clients. Work is counted: each check of a value takes 1/100 ms of the
+ * node's clock.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import { Clock, Effect, Fiber, HashMap, Layer, Logger, Schema, Stream } from "effect"

@@ -1,4 +1,7 @@
-/** What subscribers of a query's `changes` share. `@effect-raft/sqlite` has the property test, for both kinds of state. */
+/**
+ * What subscribers of a query's `changes` share. `@effect-raft/sqlite` has the property test, for both kinds
+ * of state.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

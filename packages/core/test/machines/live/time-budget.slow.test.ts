@@ -17,7 +17,9 @@ import * as Answers from "../../../src/internal/machines/live/Answers.ts"
 import * as TimeBudget from "../../../src/internal/machines/live/TimeBudget.ts"
 import type { OpenOptions, Transition } from "../../../src/internal/machines/model/QuerySet.ts"
 
-/** What a query costs, and what its `allow` rule does. Queries with the same `id` and costs share their runs. */
+/**
+ * What a query costs, and what its `allow` rule does. Queries with the same `id` and costs share their runs.
+ */
 interface Query {
   readonly id: number
   readonly millis: number
@@ -92,7 +94,9 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
     return { fiber, shown, slowness, states, remove: (id: number) => change({ _tag: "Remove", id }) }
   })
 
-  /** Repeats `step` with pauses of 10 ms. Returns the share of that time that queries and rules have taken. */
+  /**
+   * Repeats `step` with pauses of 10 ms. Returns the share of that time that queries and rules have taken.
+   */
   const repeatFor = Effect.fnUntraced(function* (
     millis: number,
     step: Effect.Effect<unknown, unknown, Scope.Scope>

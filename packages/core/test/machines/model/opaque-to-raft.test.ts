@@ -1,4 +1,7 @@
-/** Raft carries the machines' messages, snapshot sections and identity fields unread, so the machines must validate them. */
+/**
+ * Raft carries the machines' messages, snapshot sections and identity fields unread, so the machines must
+ * validate them.
+ */
 import * as Build from "@effect-raft/scripted/Build"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

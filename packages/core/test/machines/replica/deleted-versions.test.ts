@@ -1,4 +1,7 @@
-/** Binaries without the classes of earlier versions. `@effect-raft/sqlite` has the whole procedure on real files. */
+/**
+ * Binaries without the classes of earlier versions. `@effect-raft/sqlite` has the whole procedure on real
+ * files.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -40,7 +43,10 @@ const V0 = define(name, {
   queries
 })
 
-/** `Set` has a new field. The types in `Get` and `Label` are others, which would read the old bytes without an error. */
+/**
+ * `Set` has a new field. The types in `Get` and `Label` are others, which would read the old bytes without an
+ * error.
+ */
 const changed = {
   Set: {
     payload: { to: Schema.Int, plus: Schema.optionalKey(Schema.Int) },

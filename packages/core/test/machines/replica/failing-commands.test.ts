@@ -1,6 +1,6 @@
 /**
- * An exception in a handler fails the call and does not stop the node: the command is in the log and would stop every
- * start.
+ * An exception in a handler fails the call and does not stop the node: the command is in the log and would
+ * stop every start.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

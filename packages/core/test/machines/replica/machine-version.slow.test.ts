@@ -1,6 +1,6 @@
 /**
- * A rolling upgrade of the state machine: nodes get the new binary one after the other, the group continues with
- * the old version meanwhile, and all copies switch at one index of the log.
+ * A rolling upgrade of the state machine: nodes get the new binary one after the other, the group continues
+ * with the old version meanwhile, and all copies switch at one index of the log.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

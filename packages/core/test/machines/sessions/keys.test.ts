@@ -1,4 +1,7 @@
-/** The limits of idempotency keys, and the digest of a call. `@effect-raft/sqlite` tests clusters of both kinds of machine. */
+/**
+ * The limits of idempotency keys, and the digest of a call. `@effect-raft/sqlite` tests clusters of both
+ * kinds of machine.
+ */
 import { expect, it } from "@effect/vitest"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"

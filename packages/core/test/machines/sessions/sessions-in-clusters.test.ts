@@ -1,6 +1,6 @@
 /**
- * Sessions in clusters (thesis, section 6.3): a repeated command is applied once, also by later leaders, and an expired
- * session fails with a typed error.
+ * Sessions in clusters (thesis, section 6.3): a repeated command is applied once, also by later leaders, and
+ * an expired session fails with a typed error.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -1,6 +1,6 @@
 /**
- * The requirements for the session table (thesis, section 6.3), one by one, and a comparison with a simple model in
- * random runs.
+ * The requirements for the session table (thesis, section 6.3), one by one, and a comparison with a simple
+ * model in random runs.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"

@@ -1,6 +1,6 @@
 /**
- * Every waiting call ends with its value, or with a reason that says whether the command may have taken effect.
- * Interrupted callers leave nothing behind.
+ * Every waiting call ends with its value, or with a reason that says whether the command may have taken
+ * effect. Interrupted callers leave nothing behind.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

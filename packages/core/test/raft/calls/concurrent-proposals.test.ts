@@ -1,4 +1,7 @@
-/** From the log to the state machine and back to the caller: each of many concurrent commands gets its own answer. */
+/**
+ * From the log to the state machine and back to the caller: each of many concurrent commands gets its own
+ * answer.
+ */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

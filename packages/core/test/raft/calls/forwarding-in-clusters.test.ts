@@ -1,6 +1,6 @@
 /**
- * Commands that a node forwards to the leader are answered once and applied at most once, and an unknown outcome is
- * reported as such.
+ * Commands that a node forwards to the leader are answered once and applied at most once, and an unknown
+ * outcome is reported as such.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -137,7 +137,8 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { leader, follower, other } = yield* elect(cluster)
-      // The leader loses its quorum and steps down; the follower receives no heartbeat of its successor in between.
+      // The leader loses its quorum and steps down; the follower receives no heartbeat of its successor in
+      // between.
       cluster.network.cut({ from: other, to: leader })
       cluster.network.cut({ from: follower, to: leader })
       yield* cluster.until("it steps down", () => cluster.leaders().length === 0)

@@ -1,5 +1,6 @@
 /**
- * Limits: a call above a limit fails immediately and without an effect, and calls succeed again when the load is lower.
+ * Limits: a call above a limit fails immediately and without an effect, and calls succeed again when the load
+ * is lower.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -1,6 +1,6 @@
 /**
- * Reads: what they must return, when they are refused, and that they always end (paper, section 8; thesis, section
- * 6.4).
+ * Reads: what they must return, when they are refused, and that they always end (paper, section 8; thesis,
+ * section 6.4).
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

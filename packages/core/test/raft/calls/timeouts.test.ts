@@ -4,7 +4,9 @@ import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
 import { runTimeouts } from "../../../src/internal/raft/calls/PendingCalls.ts"
 
-/** When a call that began at 0 expires with a timeout of a second, if the timer fires `lateMillis` too late. */
+/**
+ * When a call that began at 0 expires with a timeout of a second, if the timer fires `lateMillis` too late.
+ */
 const expiryOf = Effect.fnUntraced(function* ({
   lateMillis = 0,
   pausedMillis = 0

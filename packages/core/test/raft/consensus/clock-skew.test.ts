@@ -1,4 +1,7 @@
-/** A node whose wall clock is far ahead avoids leading. An election timeout is 100 ms, and a heartbeat interval 20 ms. */
+/**
+ * A node whose wall clock is far ahead avoids leading. An election timeout is 100 ms, and a heartbeat
+ * interval 20 ms.
+ */
 import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
 import { candidate, follower, leader, type Subject } from "../../support/consensus/Harness.ts"

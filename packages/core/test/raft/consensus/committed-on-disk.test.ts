@@ -1,6 +1,6 @@
 /**
- * Committed entries stay committed after a restart (paper, section 5.4, Leader Completeness): each write contains the
- * commit index, so a restarted node need not wait for a leader.
+ * Committed entries stay committed after a restart (paper, section 5.4, Leader Completeness): each write
+ * contains the commit index, so a restarted node need not wait for a leader.
  */
 import { describe, expect, it } from "vitest"
 import * as NodeState from "../../../src/internal/raft/consensus/NodeState.ts"

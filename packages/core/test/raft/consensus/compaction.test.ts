@@ -1,6 +1,6 @@
 /**
- * How much of its log a node removes after a snapshot (paper, section 7). The tests of snapshots cover the window for
- * followers that are slightly behind.
+ * How much of its log a node removes after a snapshot (paper, section 7). The tests of snapshots cover the
+ * window for followers that are slightly behind.
  */
 import { describe, expect, it } from "vitest"
 import type { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"
@@ -16,8 +16,8 @@ const at = (index: number, term: number): Build.Place => ({ index, term })
 const noWindow = { snapshotTrailingEntries: 0, snapshotTrailingBytes: 0 }
 
 /**
- * The leader of term 3, with a snapshot at 5, the entries 6 and 7 and its no-op 8. n3 has acknowledged all of them, so
- * they are committed. n2 has only the entries before `firstMissing`.
+ * The leader of term 3, with a snapshot at 5, the entries 6 and 7 and its no-op 8. n3 has acknowledged all of
+ * them, so they are committed. n2 has only the entries before `firstMissing`.
  */
 const leading = (firstMissing = 2): Subject => {
   const node = leader({ term: 3, snapshot: at(5, 1), log: [2, 2], config: noWindow })
@@ -110,8 +110,8 @@ describe("if snapshots are closer together than the length of the largest window
   const snapshots = { previous: Build.snapshot(at(18, 1)), snapshot: Build.snapshot(at(last, 1)) }
 
   /**
-   * The last index that is dropped if the largest window has eight entries and n2 has this progress. n3 has the whole
-   * log.
+   * The last index that is dropped if the largest window has eight entries and n2 has this progress. n3 has
+   * the whole log.
    */
   const dropped = (
     n2: Partial<Progress.Progress>,

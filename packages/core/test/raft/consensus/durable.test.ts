@@ -126,7 +126,9 @@ describe("acknowledgements", () => {
 })
 
 describe("a write whose entries are replaced before it is durable", () => {
-  /** Entries 2 and 3 of term 2 are being written when the leader of term 3 replaces them by one of its own. */
+  /**
+   * Entries 2 and 3 of term 2 are being written when the leader of term 3 replaces them by one of its own.
+   */
   const overtaken = () => {
     const node = followerOf("n2", { term: 2, log: [1] }).withSlowDisk()
     node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 1), entries: [2, 2] }))

@@ -1,6 +1,6 @@
 /**
- * The first election after a node's start: a node asks for votes as soon as a leader, if there were one, would have
- * sent a message (`raft/consensus/FirstElection`).
+ * The first election after a node's start: a node asks for votes as soon as a leader, if there were one,
+ * would have sent a message (`raft/consensus/FirstElection`).
  */
 import { describe, expect, it } from "vitest"
 import type { ClusterId } from "../../../src/internal/raft/model/ClusterIdentity.ts"

@@ -1,4 +1,6 @@
-/** The assertions after each event: every one of them detects its fault, and no message of a peer fails one. */
+/**
+ * The assertions after each event: every one of them detects its fault, and no message of a peer fails one.
+ */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import * as Outsider from "@effect-raft/testing/internal/simulation/Outsider"
 import { describe, expect, it } from "vitest"
@@ -63,8 +65,8 @@ describe("a step is refused", () => {
 })
 
 /**
- * Unlike those of `Outsider`, most of these messages pass the checks and change the log. The node has no disk here, because a disk would
- * refuse some of the writes that forged snapshots cause.
+ * Unlike those of `Outsider`, most of these messages pass the checks and change the log. The node has no disk
+ * here, because a disk would refuse some of the writes that forged snapshots cause.
  */
 describe("members that send plausible but contradictory messages", () => {
   const drawMessage = (rng: Rng, state: NodeState): RaftMessage => {

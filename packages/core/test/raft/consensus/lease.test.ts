@@ -1,6 +1,6 @@
 /**
- * Lease reads (thesis, section 6.4.1). They are safe because followers promise not to vote while the lease may be
- * valid.
+ * Lease reads (thesis, section 6.4.1). They are safe because followers promise not to vote while the lease
+ * may be valid.
  */
 import { describe, expect, it } from "vitest"
 import { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"

@@ -1,6 +1,6 @@
 /**
- * Members that leave, join or move: a leader that removes itself, a removed node, and a joining one (thesis, section
- * 4.2).
+ * Members that leave, join or move: a leader that removes itself, a removed node, and a joining one (thesis,
+ * section 4.2).
  */
 import { describe, expect, it } from "vitest"
 import type { AppendEntries } from "../../../src/internal/raft/model/RaftMessage.ts"

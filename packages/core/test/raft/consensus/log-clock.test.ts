@@ -1,6 +1,6 @@
 /**
- * Time in the log: it is slewed, not stepped, and never goes back. Leases and sessions end by it "in a deterministic way"
- * (thesis, section 6.3), and not because a leader's clock was set.
+ * Time in the log: it is slewed, not stepped, and never goes back. Leases and sessions end by it "in a
+ * deterministic way" (thesis, section 6.3), and not because a leader's clock was set.
  */
 import { describe, expect, it } from "vitest"
 import * as LogEntry from "../../../src/internal/raft/model/LogEntry.ts"

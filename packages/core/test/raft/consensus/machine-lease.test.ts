@@ -4,7 +4,10 @@ import { hasLeaseEnded } from "../../../src/internal/machines/model/ApplyMeta.ts
 
 const lease = { renewedMillis: 5_000, ttlMillis: 10_000 }
 
-/** Whether it has ended so long after the start of a term, before which the group had a leader for `uptimeMillis`. */
+/**
+ * Whether it has ended so long after the start of a term, before which the group had a leader for
+ * `uptimeMillis`.
+ */
 const endedAfter = (uptimeMillis: number) => (millis: number) => {
   const termStartMillis = 3_600_000
   return hasLeaseEnded(lease, {

@@ -1,6 +1,6 @@
 /**
- * Changing the membership: when a change may begin, what it becomes, and when it is refused (paper, section 6;
- * thesis, chapter 4).
+ * Changing the membership: when a change may begin, what it becomes, and when it is refused (paper, section
+ * 6; thesis, chapter 4).
  */
 import { describe, expect, it } from "vitest"
 import type { MembershipChange } from "../../../src/internal/raft/model/Membership.ts"

@@ -1,4 +1,7 @@
-/** A node's own snapshots replace the beginning of its log (paper, section 7), also if the node crashes in between. */
+/**
+ * A node's own snapshots replace the beginning of its log (paper, section 7), also if the node crashes in
+ * between.
+ */
 import { describe, expect, it } from "vitest"
 import * as Compaction from "../../../src/internal/raft/consensus/Compaction.ts"
 import * as RaftLog from "../../../src/internal/raft/consensus/RaftLog.ts"

@@ -1,4 +1,7 @@
-/** A node does not count its own pause. See also check-quorum.test.ts and lease.test.ts. The election timeout is 100 ms. */
+/**
+ * A node does not count its own pause. See also check-quorum.test.ts and lease.test.ts. The election timeout
+ * is 100 ms.
+ */
 import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
 import { candidate, followerOf, leader, preCandidate } from "../../support/consensus/Harness.ts"

@@ -18,7 +18,10 @@ const make = (terms: ReadonlyArray<number>): Pair => ({ log: RaftLog.fromBlocks(
 const termsOf = ({ log }: Pair): Array<number> =>
   Array.from({ length: log.lastIndex }, (_, position) => Number(RaftLog.termAt(log, index(position + 1))))
 
-/** Appends a block of one to five entries; sometimes one with several terms, as a follower reads it from its disk. */
+/**
+ * Appends a block of one to five entries; sometimes one with several terms, as a follower reads it from its
+ * disk.
+ */
 const grow = (rng: Rng, { log, terms }: Pair): Pair => {
   const last = terms[terms.length - 1] ?? 1
   const added = Array.from({ length: 1 + rng.below(5) }, () => last + rng.below(2)).sort((a, b) => a - b)

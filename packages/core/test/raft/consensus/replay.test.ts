@@ -1,4 +1,7 @@
-/** A node that still replays its log avoids leading. An election timeout is 100 ms, and a heartbeat interval 20 ms. */
+/**
+ * A node that still replays its log avoids leading. An election timeout is 100 ms, and a heartbeat interval
+ * 20 ms.
+ */
 import { describe, expect, it } from "vitest"
 import * as Replay from "../../../src/internal/raft/consensus/Replay.ts"
 import * as Build from "../../support/consensus/Build.ts"

@@ -1,5 +1,6 @@
 /**
- * The leader's half of replication: probing, backing off and pipelining (paper, section 5.3; thesis, section 10.2.1).
+ * The leader's half of replication: probing, backing off and pipelining (paper, section 5.3; thesis, section
+ * 10.2.1).
  */
 import { describe, expect, it } from "vitest"
 import type { AppendEntries, RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"

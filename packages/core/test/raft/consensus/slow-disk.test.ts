@@ -1,4 +1,6 @@
-/** Elections with slow disks. A leader's own disk is in check-quorum.test.ts. The election timeout is 100 ms. */
+/**
+ * Elections with slow disks. A leader's own disk is in check-quorum.test.ts. The election timeout is 100 ms.
+ */
 import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
 import { follower, followerOf, type Subject } from "../../support/consensus/Harness.ts"

@@ -1,4 +1,7 @@
-/** The metadata of a snapshot: "the latest configuration in the log as of last included index" (paper, section 7). */
+/**
+ * The metadata of a snapshot: "the latest configuration in the log as of last included index" (paper, section
+ * 7).
+ */
 import { describe, expect, it } from "vitest"
 import * as Configurations from "../../../src/internal/raft/consensus/Configurations.ts"
 import * as Snapshotter from "../../../src/internal/raft/snapshots/Snapshotter.ts"

@@ -24,7 +24,8 @@ const sendAll = (
 }
 
 /**
- * A sender. `onProgress` reports the peer's progress to it, and returns the offsets of the chunks that it then sends.
+ * A sender. `onProgress` reports the peer's progress to it, and returns the offsets of the chunks that it
+ * then sends.
  */
 const sender = ({ sizeBytes } = terms) => {
   let window = SnapshotSender.initial

@@ -1,4 +1,7 @@
-/** A follower that holds too many unapplied entries gets no more. An election timeout is 100 ms, and a heartbeat interval 20 ms. */
+/**
+ * A follower that holds too many unapplied entries gets no more. An election timeout is 100 ms, and a
+ * heartbeat interval 20 ms.
+ */
 import { describe, expect, it } from "vitest"
 import type { RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"
 import * as Build from "../../support/consensus/Build.ts"

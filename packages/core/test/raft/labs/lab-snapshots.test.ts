@@ -1,6 +1,7 @@
 /**
- * Snapshots: scenarios of the 6.5840 labs (part 3D). The service takes a snapshot every ten entries, and Raft keeps no trailing
- * entries, so that a server that misses a few entries needs a snapshot. Commands are about twenty bytes long, as in the labs.
+ * Snapshots: scenarios of the 6.5840 labs (part 3D). The service takes a snapshot every ten entries, and Raft
+ * keeps no trailing entries, so that a server that misses a few entries needs a snapshot. Commands are about
+ * twenty bytes long, as in the labs.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

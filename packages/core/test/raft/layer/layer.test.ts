@@ -1,4 +1,7 @@
-/** `Raft.layer` in layers of one's own, while the `TestClock` stands still, and beside nodes with state machines. */
+/**
+ * `Raft.layer` in layers of one's own, while the `TestClock` stands still, and beside nodes with state
+ * machines.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"

@@ -1,6 +1,6 @@
 /**
- * The stores in memory: both meet the contract of `RaftStorage`, and the simulated disk also crashes, hangs, fails and
- * slows down on request.
+ * The stores in memory: both meet the contract of `RaftStorage`, and the simulated disk also crashes, hangs,
+ * fails and slows down on request.
  */
 import type { LogStore } from "@effect-raft/core/RaftStorage"
 import { emptyState } from "../../../src/internal/raft/ports/RaftStorage.ts"

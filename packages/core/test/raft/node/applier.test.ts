@@ -1,6 +1,6 @@
 /**
- * The applier with entries and snapshots: the entries covered by a snapshot count as applied, calls that wait for them
- * continue, and a call that waits for the reply to one of them ends with an unknown outcome.
+ * The applier with entries and snapshots: the entries covered by a snapshot count as applied, calls that wait
+ * for them continue, and a call that waits for the reply to one of them ends with an unknown outcome.
  */
 import { CommandCost } from "../../../src/internal/raft/calls/CommandCost.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"

@@ -1,6 +1,6 @@
 /**
- * Durable before visible (paper, section 5: "servers respond to RPCs only after updating stable storage"), and what
- * continues while a disk hangs.
+ * Durable before visible (paper, section 5: "servers respond to RPCs only after updating stable storage"),
+ * and what continues while a disk hangs.
  */
 import { storeOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"

@@ -1,6 +1,6 @@
 /**
- * Durable before visible, as a property: a node sends only what its disk would still contain after a crash at that
- * moment (paper, section 5: "servers respond to RPCs only after updating stable storage").
+ * Durable before visible, as a property: a node sends only what its disk would still contain after a crash at
+ * that moment (paper, section 5: "servers respond to RPCs only after updating stable storage").
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -31,7 +31,8 @@ const brokenPromise = (disk: RecoveredState, to: NodeId, message: RaftMessage): 
   if (isMatch && message.matchIndex > lastIndex) {
     return `entries to ${message.matchIndex}; the disk has ${lastIndex}`
   }
-  // A pre-vote names a term that no node has reached. The others only ask the leader of their term, or do not concern consensus.
+  // A pre-vote names a term that no node has reached. The others only ask the leader of their term, or do not
+  // concern consensus.
   const { _tag } = message
   if (["PreVote", "ReadIndex", "ApplicationMessage"].includes(_tag) || _tag.startsWith("Forward"))
     return undefined

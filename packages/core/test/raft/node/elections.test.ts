@@ -1,4 +1,6 @@
-/** Elections with network faults: nodes that return with a high term, and links that work in one direction. */
+/**
+ * Elections with network faults: nodes that return with a high term, and links that work in one direction.
+ */
 import { storeOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

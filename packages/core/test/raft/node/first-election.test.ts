@@ -17,7 +17,8 @@ import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 const config = { heartbeatIntervalMillis: 50, electionTimeoutMillis: 2_000 }
 
 /**
- * Enough for a heartbeat interval, the others' turns, an election and a first commit, but not for an election timeout.
+ * Enough for a heartbeat interval, the others' turns, an election and a first commit, but not for an election
+ * timeout.
  */
 const within = "150 millis"
 

@@ -1,4 +1,7 @@
-/** A follower whose state machine is held up keeps a bounded number of entries, says why, and catches up afterwards. */
+/**
+ * A follower whose state machine is held up keeps a bounded number of entries, says why, and catches up
+ * afterwards.
+ */
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import { assert, it } from "@effect/vitest"
@@ -15,7 +18,10 @@ const [n1, n2, n3] = [NodeId.make("n1"), NodeId.make("n2"), NodeId.make("n3")] a
 const limitBytes = 5_000
 const text = "x".repeat(1_000)
 
-/** n2 leads. n1 has restarted and cannot read its snapshot until `release`, while four times the limit is committed. */
+/**
+ * n2 leads. n1 has restarted and cannot read its snapshot until `release`, while four times the limit is
+ * committed.
+ */
 const withFullFollower = Effect.fnUntraced(function* (snapshotTrailingEntries: number) {
   const disk = MemoryDisk.make()
   const mayRead = Latch.makeUnsafe(true)
@@ -41,7 +47,8 @@ const withFullFollower = Effect.fnUntraced(function* (snapshotTrailingEntries: n
   const unappliedBytes = () => Unapplied.bytes(cluster.state(n1), cluster.appliedIndex(n1))
   for (let i = 0; i < 20; i++) {
     yield* cluster.at(n2).Append({ text })
-    // One command for each heartbeat, because the follower also takes all that the leader sends before it hears that it is full.
+    // One command for each heartbeat, because the follower also takes all that the leader sends before it
+    // hears that it is full.
     yield* cluster.advance("100 millis")
     assert.isBelow(unappliedBytes(), limitBytes + 3 * text.length)
   }

@@ -1,7 +1,7 @@
 /**
- * Nodes with different settings, as during a rolling upgrade. PreVote and CheckQuorum are settings of a node: some
- * nodes protect their leader, others vote immediately. When an isolated node returns, with any term, the cluster
- * continues within seconds with all nodes.
+ * Nodes with different settings, as during a rolling upgrade. PreVote and CheckQuorum are settings of a node:
+ * some nodes protect their leader, others vote immediately. When an isolated node returns, with any term, the
+ * cluster continues within seconds with all nodes.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -38,11 +38,15 @@ it.effect("a defect in the fiber of a request stops the node", () =>
   }).pipe(Effect.provide(Logger.layer([])))
 )
 
-/** Runs a cluster in which the first fiber with the name `victim` dies. Returns all names, and why nodes have stopped. */
+/**
+ * Runs a cluster in which the first fiber with the name `victim` dies. Returns all names, and why nodes have
+ * stopped.
+ */
 const runWithDefectIn = (victim: string | undefined) => {
   const names = new Set<string>()
   const reasons: Array<Stop> = []
-  // The runtime asks the scheduler before each step of a fiber, and takes an exception for a defect of that fiber.
+  // The runtime asks the scheduler before each step of a fiber, and takes an exception for a defect of that
+  // fiber.
   class Saboteur extends Scheduler.MixedScheduler {
     override shouldYield(fiber: Parameters<Scheduler.Scheduler["shouldYield"]>[0]): boolean {
       const { fiber: name, nodeId } = fiber.getRef(References.CurrentLogAnnotations)

@@ -1,6 +1,6 @@
 /**
- * Nodes that start with wrong members, without their data, or with those of another cluster: no second cluster is
- * created, and no acknowledged data is lost.
+ * Nodes that start with wrong members, without their data, or with those of another cluster: no second
+ * cluster is created, and no acknowledged data is lost.
  */
 import { assert } from "@effect/vitest"
 import * as Context from "effect/Context"

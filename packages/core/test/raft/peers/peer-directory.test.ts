@@ -1,6 +1,6 @@
 /**
- * The peers of a node: the members of the last configuration in its log, and previous members that may become members
- * again.
+ * The peers of a node: the members of the last configuration in its log, and previous members that may become
+ * members again.
  */
 import { storeOf } from "@effect-raft/scripted/Build"
 import { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"

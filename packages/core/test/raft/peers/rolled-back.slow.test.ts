@@ -1,6 +1,7 @@
 /**
- * A volume is rolled back while a second node is down, so the cluster loses a write that only its previous leader still has. The
- * nodes are composed by hand, because a test cluster would fail at the broken invariant.
+ * A volume is rolled back while a second node is down, so the cluster loses a write that only its previous
+ * leader still has. The nodes are composed by hand, because a test cluster would fail at the broken
+ * invariant.
  */
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import { assert, it } from "@effect/vitest"

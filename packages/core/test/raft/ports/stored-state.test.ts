@@ -6,7 +6,10 @@ import type { EntryBlock } from "../../../src/internal/raft/model/LogEntry.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { index } from "../../support/consensus/Harness.ts"
 
-/** More than a function takes arguments: a client that writes one small command after the other makes a block of each. */
+/**
+ * More than a function takes arguments: a client that writes one small command after the other makes a block
+ * of each.
+ */
 const blockCount = 200_000
 
 const written = (): RaftStorage.StoredState => {

@@ -1,4 +1,7 @@
-/** The idle signal of a node: once, a second after the last entry was applied, and not while it writes a snapshot. */
+/**
+ * The idle signal of a node: once, a second after the last entry was applied, and not while it writes a
+ * snapshot.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"

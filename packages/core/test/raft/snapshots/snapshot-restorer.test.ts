@@ -1,6 +1,6 @@
 /**
- * A machine restores a snapshot from the leader's chunks if all of them have arrived, and otherwise from the disk;
- * never before the snapshot is on the disk.
+ * A machine restores a snapshot from the leader's chunks if all of them have arrived, and otherwise from the
+ * disk; never before the snapshot is on the disk.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"

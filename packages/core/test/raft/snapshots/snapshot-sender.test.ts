@@ -1,5 +1,6 @@
 /**
- * The fiber that sends snapshots to a peer, when the peer needs the next snapshot before the current one is finished.
+ * The fiber that sends snapshots to a peer, when the peer needs the next snapshot before the current one is
+ * finished.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -57,8 +58,8 @@ it.effect(
       yield* settle
       assert.deepStrictEqual(sent, ["n2 n1-5"])
 
-      // n2 has installed the snapshot. While its file is being closed, the connection breaks and the log is compacted
-      // again.
+      // n2 has installed the snapshot. While its file is being closed, the connection breaks and the log is
+      // compacted again.
       node.receives("n2", Build.installReply({ term: 3, snapshotId: "n1-5", match: 5 }))
       senders.onTurn()
       yield* settle
@@ -125,7 +126,10 @@ it.effect("a peer that reports more bytes than the snapshot has receives the sna
   })
 )
 
-/** Sends copies of a state on disk to n2, and counts those that were made and that exist. The first `failing` ones fail. */
+/**
+ * Sends copies of a state on disk to n2, and counts those that were made and that exist. The first `failing`
+ * ones fail.
+ */
 const sendCopies = Effect.fnUntraced(function* (node: ReturnType<typeof makeLeader>, failing = 0) {
   const copies = { made: 0, existing: 0 }
   const full = new StorageError({

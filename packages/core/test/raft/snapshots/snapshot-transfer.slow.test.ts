@@ -1,6 +1,6 @@
 /**
- * Sending snapshots to a follower: in limited chunks, without delaying other nodes, also if a node crashes; an older
- * snapshot removes no newer data.
+ * Sending snapshots to a follower: in limited chunks, without delaying other nodes, also if a node crashes;
+ * an older snapshot removes no newer data.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

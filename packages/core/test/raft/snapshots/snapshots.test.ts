@@ -1,6 +1,6 @@
 /**
- * A node's own snapshots in clusters: their contents are there after a restart, a failed or hanging disk does not stop
- * other nodes, and no waiting call is lost when a snapshot replaces the log.
+ * A node's own snapshots in clusters: their contents are there after a restart, a failed or hanging disk does
+ * not stop other nodes, and no waiting call is lost when a snapshot replaces the log.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

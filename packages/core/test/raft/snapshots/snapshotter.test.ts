@@ -1,6 +1,6 @@
 /**
- * When a node takes a snapshot: early if the state is small, later if it is large, always before the log reaches its
- * limit, and earlier if there are no writes.
+ * When a node takes a snapshot: early if the state is small, later if it is large, always before the log
+ * reaches its limit, and earlier if there are no writes.
  */
 import * as NodeV8 from "node:v8"
 import * as NodeVm from "node:vm"

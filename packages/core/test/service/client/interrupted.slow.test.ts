@@ -1,6 +1,6 @@
 /**
- * Interrupted callers leave nothing behind. After thousands of interrupted proposals and reads, at the nodes and
- * through remote clients, all slots are free and no new fiber runs.
+ * Interrupted callers leave nothing behind. After thousands of interrupted proposals and reads, at the nodes
+ * and through remote clients, all slots are free and no new fiber runs.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -75,8 +75,8 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       yield* cluster.at(leader).Append({ text: "first" })
       const fibersBefore = alive()
-      // A slot is free as soon as its caller was interrupted; the slot of a forwarded command at the leader when the
-      // command is applied.
+      // A slot is free as soon as its caller was interrupted; the slot of a forwarded command at the leader
+      // when the command is applied.
       const isFree = Effect.map(waiting(cluster), (counts) => {
         assert.deepStrictEqual(
           counts.map(({ forwarded, reads }) => ({ forwarded, reads })),

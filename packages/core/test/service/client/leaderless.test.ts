@@ -1,6 +1,6 @@
 /**
- * Without a leader, requests wait at the node for the next leader, at most for an election timeout, so that clients are
- * served again as early as possible.
+ * Without a leader, requests wait at the node for the next leader, at most for an election timeout, so that
+ * clients are served again as early as possible.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

@@ -20,8 +20,8 @@ clientTest(
       const session = yield* cluster.drive(openSession(client.channel))
       for (let i = 0; i < 20; i++) {
         const call = yield* Effect.forkChild(session.append(`${i}`), { startImmediately: true })
-        // The connection breaks at each stage: before the request arrives, before the answer is sent, and before it
-        // arrives.
+        // The connection breaks at each stage: before the request arrives, before the answer is sent, and
+        // before it arrives.
         for (let turn = 0; turn < i; turn++) yield* Effect.yieldNow
         remote.clientNetwork.cut(addressOf(only))
         assert.strictEqual(yield* cluster.drive(Fiber.join(call)), i + 1)

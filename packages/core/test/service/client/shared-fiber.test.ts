@@ -1,4 +1,7 @@
-/** The commands of one frame share a fiber at the leader. Each keeps its own outcome, and the log keeps their order. */
+/**
+ * The commands of one frame share a fiber at the leader. Each keeps its own outcome, and the log keeps their
+ * order.
+ */
 import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import { assert } from "@effect/vitest"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"

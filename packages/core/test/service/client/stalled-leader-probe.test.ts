@@ -1,6 +1,6 @@
 /**
- * A node that accepts requests and does not answer: its clients learn from the other nodes which one is the leader, and
- * connect to it.
+ * A node that accepts requests and does not answer: its clients learn from the other nodes which one is the
+ * leader, and connect to it.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"

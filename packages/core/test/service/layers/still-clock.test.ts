@@ -1,6 +1,6 @@
 /**
- * Nodes and clients that are composed by hand, as in the README, while the `TestClock` stands still. A wait for a timer never ends
- * here, so each test has a short timeout of its own.
+ * Nodes and clients that are composed by hand, as in the README, while the `TestClock` stands still. A wait
+ * for a timer never ends here, so each test has a short timeout of its own.
  */
 import { assert, describe, it } from "@effect/vitest"
 import { Context, Deferred, Effect, Exit, Fiber, Layer, Logger, Schema, Scope, Stream } from "effect"

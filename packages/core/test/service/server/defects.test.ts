@@ -1,4 +1,7 @@
-/** A defect in a background fiber of a client or a session is logged, and reaches the callers that depend on it. */
+/**
+ * A defect in a background fiber of a client or a session is logged, and reaches the callers that depend on
+ * it.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"

@@ -1,9 +1,9 @@
 /**
- * One node under test. `follower({ term: 3, log: [1, 1, 2] })` receives an event, and the test checks the messages that
- * it sends (`sent`), its writes and its state.
+ * One node under test. `follower({ term: 3, log: [1, 1, 2] })` receives an event, and the test checks the
+ * messages that it sends (`sent`), its writes and its state.
  *
- * The node is `n1`; its peers are `n2`, `n3` and so on. Its disk is fast unless the test slows it down. A leader is
- * created by an election, so that no test starts in a state that the rules cannot reach.
+ * The node is `n1`; its peers are `n2`, `n3` and so on. Its disk is fast unless the test slows it down. A
+ * leader is created by an election, so that no test starts in a state that the rules cannot reach.
  */
 import type { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"
 import type { Action } from "../../../src/internal/raft/consensus/Action.ts"
@@ -46,7 +46,9 @@ export class Subject {
   /** How far its wall clock is ahead of its monotonic one. */
   private wallOffsetMillis = 0
   jitter = 0
-  /** Messages that the node has sent since the last event, except a leader's appends: see {@link replicatesTo}. */
+  /**
+   * Messages that the node has sent since the last event, except a leader's appends: see {@link replicatesTo}.
+   */
   sent: Array<readonly [to: string, message: RaftMessage]> = []
   actions: Array<Action> = []
   /** The last entry that its state machine has applied; by default all that are committed. */
@@ -214,8 +216,8 @@ export class Subject {
   }
 
   /**
-   * The membership as this node knows it: "n1 n2 | n3" are the voters and the learners, with the outgoing voters before
-   * "->".
+   * The membership as this node knows it: "n1 n2 | n3" are the voters and the learners, with the outgoing
+   * voters before "->".
    */
   get members(): string {
     const { membership } = this.state

@@ -1,6 +1,7 @@
 /**
- * Plans for leases: wall clocks are wrong and jump, monotonic clocks run up to 1 % fast or slow, leaders change, nodes
- * restart, and snapshots are frequent. The faults end before the clients do, so that there is time for leases to end.
+ * Plans for leases: wall clocks are wrong and jump, monotonic clocks run up to 1 % fast or slow, leaders
+ * change, nodes restart, and snapshots are frequent. The faults end before the clients do, so that there is
+ * time for leases to end.
  */
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"

@@ -4,7 +4,9 @@ import * as LeasePlan from "./LeasePlan.ts"
 import * as LeaseWorkload from "./LeaseWorkload.ts"
 import { Leases } from "./Leases.ts"
 
-/** Returns the leases that ended. Throws if one ended early or never, or if another property does not hold. */
+/**
+ * Returns the leases that ended. Throws if one ended early or never, or if another property does not hold.
+ */
 export const run = (seeds: {
   readonly first: number
   readonly last: number

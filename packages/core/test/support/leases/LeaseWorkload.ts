@@ -1,6 +1,7 @@
 /**
- * Clients that acquire, renew, release and abandon leases, and the promises of `hasLeaseEnded`, checked by the times at
- * which the clients sent their commands and received the answers. These are true times: only the nodes' clocks are wrong.
+ * Clients that acquire, renew, release and abandon leases, and the promises of `hasLeaseEnded`, checked by
+ * the times at which the clients sent their commands and received the answers. These are true times: only the
+ * nodes' clocks are wrong.
  */
 import {
   type Call,

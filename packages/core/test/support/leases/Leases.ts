@@ -1,4 +1,7 @@
-/** A state machine with leases: clients acquire, renew and release resources, and a lease ends without a renewal. */
+/**
+ * A state machine with leases: clients acquire, renew and release resources, and a lease ends without a
+ * renewal.
+ */
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
@@ -14,7 +17,10 @@ type Lease = typeof Lease.Type
 
 export type State = Readonly<Record<string, Lease>>
 
-/** Replaces the lease of a resource, which `change` sees only if it has not ended. Replies with the holder after that. */
+/**
+ * Replaces the lease of a resource, which `change` sees only if it has not ended. Replies with the holder
+ * after that.
+ */
 const update = (
   leases: State,
   resource: string,

@@ -4,21 +4,26 @@ import * as Data from "effect/Data"
 /**
  * A gRPC status other than OK.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class EtcdError extends Data.TaggedError("EtcdError")<{
   /** The gRPC status code, such as 14 for Unavailable. */
   readonly code: number
   readonly message: string
 }> {
-  /** Identifies a few errors that the code alone does not distinguish. `NotConnected` means that the call was not sent. */
+  /**
+   * Identifies a few errors that the code alone does not distinguish. `NotConnected` means that the call was
+   * not sent.
+   */
   get kind(): (typeof kinds)[number][0] | undefined {
     return kinds.find(([, text]) => this.message.startsWith(text))?.[0]
   }
 }
 
-/** etcd and grpc-js tell these apart only by the message of the status, which etcd's own client compares too. */
+/**
+ * etcd and grpc-js tell these apart only by the message of the status, which etcd's own client compares too.
+ */
 const kinds = [
   ["Compacted", "etcdserver: mvcc: required revision has been compacted"],
   ["EmptyUser", "etcdserver: user name is empty"],

@@ -1,4 +1,7 @@
-/** Decoding blocks the node for some microseconds per field, and a field can be two bytes. So those of a request are counted first. */
+/**
+ * Decoding blocks the node for some microseconds per field, and a field can be two bytes. So those of a
+ * request are counted first.
+ */
 import type { MessageDescriptor } from "effect/protobuf/ProtobufDescriptor"
 
 /** More than a transaction with the most operations has. */

@@ -1,4 +1,7 @@
-/** The JSON form of messages, as etcd's gateway has it: bytes in base64, 64-bit numbers as strings, and no zero values. */
+/**
+ * The JSON form of messages, as etcd's gateway has it: bytes in base64, 64-bit numbers as strings, and no
+ * zero values.
+ */
 import * as Predicate from "effect/Predicate"
 import type { MessageDescriptor, ValueType } from "effect/protobuf/ProtobufDescriptor"
 import type { Codec } from "./Table.ts"
@@ -36,7 +39,9 @@ const messageFrom = (descriptor: MessageDescriptor, json: unknown): Fields => {
   return message
 }
 
-/** Both alphabets, with or without padding. `Buffer` would skip other characters, and so write another key. */
+/**
+ * Both alphabets, with or without padding. `Buffer` would skip other characters, and so write another key.
+ */
 const isBase64 = (text: string): boolean => {
   const digits = text.replace(/={1,2}$/, "")
   return !/[^\w+/-]/.test(digits) && digits.length % 4 !== 1

@@ -1,4 +1,7 @@
-/** The messages of etcd's services KV, Watch and Lease. The names are those of its API, because the JSON gateway shows them. */
+/**
+ * The messages of etcd's services KV, Watch and Lease. The names are those of its API, because the JSON
+ * gateway shows them.
+ */
 import {
   bool,
   bytes,

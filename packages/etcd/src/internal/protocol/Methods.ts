@@ -112,8 +112,9 @@ export const names = Object.keys(methods) as ReadonlyArray<Name>
 export const any = (name: Name): Method.Any => methods[name]
 
 /**
- * The port's queue for a call; `undefined` if it starts at once even in a load spike. Streams renew leases and carry watches,
- * `Lock` and `Campaign` wait for other clients, and the other such calls let operators see and repair the cluster.
+ * The port's queue for a call; `undefined` if it starts at once even in a load spike. Streams renew leases
+ * and carry watches, `Lock` and `Campaign` wait for other clients, and the other such calls let operators see
+ * and repair the cluster.
  */
 export const queueOf = (name: Name): "reads" | "writes" | undefined => {
   const { kind, role, service } = methods[name]

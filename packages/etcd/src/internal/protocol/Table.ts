@@ -44,7 +44,10 @@ export const list = <A>(item: Type<A>): Type<ReadonlyArray<NonNullable<A>>> => (
   parts: [item]
 })
 
-/** The values are numbered from 0. Each enum is in a message of its own, because two have values with the same names. */
+/**
+ * The values are numbered from 0. Each enum is in a message of its own, because two have values with the same
+ * names.
+ */
 export const enumeration = (name: string, values: ReadonlyArray<string>): Type<number> => ({
   field: { type: 14, type_name: `.${name}Of.${name}` },
   definition: {

@@ -1,4 +1,7 @@
-/** One port for gRPC and JSON: identifies the client of each connection, and tells HTTP/2 from HTTP/1 by the first bytes. */
+/**
+ * One port for gRPC and JSON: identifies the client of each connection, and tells HTTP/2 from HTTP/1 by the
+ * first bytes.
+ */
 import type { Listener } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import type * as Net from "node:net"
@@ -6,7 +9,10 @@ import * as EtcdError from "../protocol/EtcdError.ts"
 import type { Peer } from "./Handlers.ts"
 import * as Memory from "./Memory.ts"
 
-/** The time for the TLS handshake, and for the first bytes. Some clients open connections before they need them. */
+/**
+ * The time for the TLS handshake, and for the first bytes. Some clients open connections before they need
+ * them.
+ */
 export const handshakeTimeoutMillis = 60_000
 
 /** A client that offers both is not a gRPC client, and the gateway speaks only HTTP/1. */
@@ -29,7 +35,8 @@ export const serve = (
         yield* listener.warn(`Refused an etcd client at ${address}: ${authorizationError}`)
       const protocol = yield* detectProtocol(socket)
       if (protocol === undefined) return
-      // Only strangers are evicted: gRPC cannot tell a client that a call which crosses the closing had no effect.
+      // Only strangers are evicted: gRPC cannot tell a client that a call which crosses the closing had no
+      // effect.
       slot.isIdle = () => authorizationError !== undefined
       const identity =
         authorizationError !== undefined

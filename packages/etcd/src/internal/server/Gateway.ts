@@ -1,4 +1,6 @@
-/** etcd's JSON gateway below `/v3/`, and its pages `/version`, `/health`, `/livez`, `/readyz` and `/metrics`. */
+/**
+ * etcd's JSON gateway below `/v3/`, and its pages `/version`, `/health`, `/livez`, `/readyz` and `/metrics`.
+ */
 import { BoundedLog } from "@effect-raft/core/unstable"
 import { makeHttpServer, type PortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
@@ -81,7 +83,10 @@ const parseAll = (codec: Codec<object>, text: string) =>
 const encoder = new TextEncoder()
 const lineOf = (json: object) => encoder.encode(`${JSON.stringify(json)}\n`)
 
-/** As bytes, because an unsent string stays in memory next to the socket's copy of it, and only one would be counted. */
+/**
+ * As bytes, because an unsent string stays in memory next to the socket's copy of it, and only one would be
+ * counted.
+ */
 const toResponse = (json: object) =>
   HttpServerResponse.uint8Array(Buffer.from(JSON.stringify(json)), { contentType: "application/json" })
 
@@ -217,7 +222,8 @@ export const make = Effect.fnUntraced(function* ({ metrics, probes, queues, rout
     )
   })
 
-  // In the server's own scope, calls would be interrupted before the orderly shutdown, because they were added later.
+  // In the server's own scope, calls would be interrupted before the orderly shutdown, because they were
+  // added later.
   const handler = yield* NodeHttpServer.makeHandler(app, { scope: yield* Scope.fork(yield* Effect.scope) })
   const warn = BoundedLog.make("Warn", 1)
   const { server } = yield* makeHttpServer({

@@ -1,4 +1,7 @@
-/** Serves the routes by gRPC, on connections that a listener has accepted. HTTP/2 is Node's; this file sets its limits. */
+/**
+ * Serves the routes by gRPC, on connections that a listener has accepted. HTTP/2 is Node's; this file sets
+ * its limits.
+ */
 import type { PortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
@@ -18,13 +21,15 @@ const clientLimits: Limits = {
   maxHeaderListPairs: 64,
   // The accounts limit the memory, for all connections together.
   maxSessionMemory: maxUint32,
-  // Clients reset a stream for each canceled call, and Go's also for each `KeepAliveOnce`. A reset interrupts its call, so it
-  // costs no more than a call that the client could make anyway.
+  // Clients reset a stream for each canceled call, and Go's also for each `KeepAliveOnce`. A reset interrupts
+  // its call, so it costs no more than a call that the client could make anyway.
   streamResetBurst: maxUint32,
   streamResetRate: maxUint32
 }
 
-/** A client without a valid certificate can only check the health. Node's guard against rapid resets stays on. */
+/**
+ * A client without a valid certificate can only check the health. Node's guard against rapid resets stays on.
+ */
 const strangerLimits: Limits = {
   settings: { maxConcurrentStreams: 8, maxHeaderListSize: 4096 },
   maxHeaderListPairs: 32,
@@ -37,8 +42,8 @@ const pingIntervalMillis = 60_000
 const pingTimeoutMillis = 20_000
 
 /**
- * Returns a function that serves a connection until it ends or the scope closes. When `stopping` opens, clients get a GOAWAY,
- * and each connection ends after its open calls.
+ * Returns a function that serves a connection until it ends or the scope closes. When `stopping` opens,
+ * clients get a GOAWAY, and each connection ends after its open calls.
  */
 export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQueues, stopping: Latch.Latch) {
   const run = yield* FiberSet.makeRuntime()
@@ -51,7 +56,8 @@ export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQue
       // A client's resets and protocol errors are not the node's errors. "close" follows, and ends the call.
       stream.on("error", ignore)
       const headerBytes = countHeaderBytes(headers)
-      // Node enforces the limit only after the client has acknowledged it, and compressed headers can grow a thousandfold.
+      // Node enforces the limit only after the client has acknowledged it, and compressed headers can grow a
+      // thousandfold.
       if (headerBytes > limits.settings.maxHeaderListSize) session.destroy()
       else serveCall(stream, headers, headerBytes, peer)
     })

@@ -1,4 +1,7 @@
-/** One gRPC call on one HTTP/2 stream: its headers, its deadline, its messages and its status. Each call is a fiber. */
+/**
+ * One gRPC call on one HTTP/2 stream: its headers, its deadline, its messages and its status. Each call is a
+ * fiber.
+ */
 import type { EndRequest, PortQueues, RequestQueue } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -139,7 +142,9 @@ export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQue
 
 const unitMillis: Record<string, number> = { H: 3_600_000, M: 60_000, S: 1000, m: 1, u: 1e-3, n: 1e-6 }
 
-/** Milliseconds; `undefined` if the header is invalid. gRPC allows eight digits, but some clients send more. */
+/**
+ * Milliseconds; `undefined` if the header is invalid. gRPC allows eight digits, but some clients send more.
+ */
 const parseTimeout = (header: string | undefined): number | undefined => {
   if (header === undefined) return Infinity
   const match = /^(\d{1,19})([HMSmun])$/.exec(header)
@@ -247,7 +252,10 @@ const write = (stream: ServerHttp2Stream, bytes: Uint8Array, onSent?: () => void
   stream.write(bytes, onSent)
 }
 
-/** Sends the status, unless the call has one. Without a message before it, it is in the headers ("Trailers-Only"). */
+/**
+ * Sends the status, unless the call has one. Without a message before it, it is in the headers
+ * ("Trailers-Only").
+ */
 const end = (stream: ServerHttp2Stream, error: EtcdError.EtcdError | undefined): void => {
   if (!isWritable(stream)) return
   const trailers = error === undefined ? succeeded : toTrailers(error)

@@ -45,7 +45,10 @@ export const makePrefix = (length: number): Buffer => {
   return prefix
 }
 
-/** Collects messages from chunks. It copies them, because a chunk keeps the whole read buffer of its socket alive. */
+/**
+ * Collects messages from chunks. It copies them, because a chunk keeps the whole read buffer of its socket
+ * alive.
+ */
 class Parser {
   private readonly account: Account
   private readonly maxBytes: number
@@ -63,7 +66,9 @@ class Parser {
     return this.received > 0
   }
 
-  /** Adds each message to the account as soon as its length is known. After an error the parser is unusable. */
+  /**
+   * Adds each message to the account as soon as its length is known. After an error the parser is unusable.
+   */
   push(chunk: Buffer, onMessage: (message: Buffer) => void): EtcdError.EtcdError | undefined {
     for (let offset = 0; offset < chunk.length;) {
       if (this.message === undefined) {
@@ -98,8 +103,9 @@ const tooLarge = (bytes: number): EtcdError.EtcdError =>
     : EtcdError.requestTooLarge
 
 /**
- * Reads a request that has one message, which stays in the account. The result waits for its end. The reading begins at once,
- * because Node would otherwise buffer the bytes of a call that has not started, where no account counts them.
+ * Reads a request that has one message, which stays in the account. The result waits for its end. The reading
+ * begins at once, because Node would otherwise buffer the bytes of a call that has not started, where no
+ * account counts them.
  */
 export const readOne = (
   source: Readable,

@@ -47,7 +47,10 @@ export type Handlers<Names extends Name = Name> = { readonly [N in Names]: Handl
 export type Route =
   | { readonly unary: (request: object, call: Call) => Effect.Effect<object, EtcdError> }
   | {
-      /** `send` runs in the fiber of the handler. Whatever it emits passes a queue, which costs more than a small response. */
+      /**
+       * `send` runs in the fiber of the handler. Whatever it emits passes a queue, which costs more than a
+       * small response.
+       */
       readonly stream: <A>(
         requests: Stream.Stream<object, EtcdError>,
         call: Call,
@@ -57,7 +60,9 @@ export type Route =
 
 export type Routes = Readonly<Record<Name, Route>>
 
-/** etcd's limit: 1.5 MiB for a command, and room for its framing. A larger command is refused by the store. */
+/**
+ * etcd's limit: 1.5 MiB for a command, and room for its framing. A larger command is refused by the store.
+ */
 export const maxRequestBytes = 2 * 1024 * 1024
 
 /** The header by which a node marks a call that it forwards. */

@@ -1,4 +1,7 @@
-/** Splits the response to a large range into chunks, because encoding blocks the node for about a millisecond per megabyte. */
+/**
+ * Splits the response to a large range into chunks, because encoding blocks the node for about a millisecond
+ * per megabyte.
+ */
 import type { KeyValue, RangeResponse } from "../protocol/KvMessages.ts"
 
 /** What an entry takes in memory besides its key and value. */

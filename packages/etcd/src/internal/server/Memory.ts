@@ -1,6 +1,7 @@
 /**
- * Counts the memory of each call in the listener's budget. Watches and large reads wait long before its limit, because
- * their data is safe in the store. At the limit, the connection that holds the most is closed.
+ * Counts the memory of each call in the listener's budget. Watches and large reads wait long before its
+ * limit, because their data is safe in the store. At the limit, the connection that holds the most is
+ * closed.
  */
 import type { MemoryBudget, Share } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"

@@ -1,4 +1,7 @@
-/** The text of `/metrics` on the etcd port: the metrics of the process, and those that alerts for etcd use, under etcd's names. */
+/**
+ * The text of `/metrics` on the etcd port: the metrics of the process, and those that alerts for etcd use,
+ * under etcd's names.
+ */
 import { RaftMetrics } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"

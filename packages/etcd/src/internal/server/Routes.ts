@@ -1,4 +1,7 @@
-/** What holds for every call, in gRPC and in JSON: the role, the bounds, the leader, the shutdown and the metrics. */
+/**
+ * What holds for every call, in gRPC and in JSON: the role, the bounds, the leader, the shutdown and the
+ * metrics.
+ */
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { Forbidden } from "@effect-raft/core/RaftError"
 import { ErrorText } from "@effect-raft/core/unstable"

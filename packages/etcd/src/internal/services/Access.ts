@@ -16,8 +16,8 @@ export interface Access {
     use: (kv: Kv["Service"]) => Effect.Effect<A, KvError | EtcdError>
   ) => Effect.Effect<A, EtcdError>
   /**
-   * `withKv` for the requests of a stream, whose token must be valid only when it opens. They still fail once the user is deleted
-   * or has another password.
+   * `withKv` for the requests of a stream, whose token must be valid only when it opens. They still fail once
+   * the user is deleted or has another password.
    */
   readonly openStream: (
     call: Call

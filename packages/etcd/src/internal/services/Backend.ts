@@ -1,4 +1,7 @@
-/** What the services need of their node: the header of a response, whether there is a leader, and the store's errors in etcd's words. */
+/**
+ * What the services need of their node: the header of a response, whether there is a leader, and the store's
+ * errors in etcd's words.
+ */
 import { isServing, RaftNode } from "@effect-raft/core/RaftNode"
 import { type AnyRaftError, type AnyReason, specificOf } from "@effect-raft/core/RaftError"
 import type { KvError } from "@effect-raft/kv/KvError"
@@ -17,7 +20,10 @@ export type Backend = Effect.Success<typeof make>
 /** etcd's ids are 64 bits. */
 export const idOf = (name: string): bigint => createHash("sha256").update(name).digest().readBigUInt64BE()
 
-/** If watches were refused during each election, Kubernetes would list all objects again. etcd waits three election timeouts. */
+/**
+ * If watches were refused during each election, Kubernetes would list all objects again. etcd waits three
+ * election timeouts.
+ */
 const minCutOffMillis = 3000
 const checkMillis = 500
 
@@ -76,13 +82,16 @@ export const make = Effect.gen(function* () {
       usage,
       ({ bytes, quotaBytes }) => bytes > quotaBytes - Math.min(largestBytes, quotaBytes / 10)
     ),
-    /** For changes of the members and the leader. As in etcd it has no revision, so no read can fail after the change. */
+    /**
+     * For changes of the members and the leader. As in etcd it has no revision, so no read can fail after the
+     * change.
+     */
     clusterHeader: (): ResponseHeader => ({ ...header(0), revision: 0 }),
     /** With the revision that this node has applied. */
     localHeader,
     /**
-     * For the response to a command. As in etcd, the node that answers has applied it, so that the client's next serializable read or
-     * watch sees it. A failure here must not say that the command had no effect.
+     * For the response to a command. As in etcd, the node that answers has applied it, so that the client's
+     * next serializable read or watch sees it. A failure here must not say that the command had no effect.
      */
     headerAfter: (revision?: number): Effect.Effect<ResponseHeader, EtcdError.EtcdError> =>
       Effect.mapError(

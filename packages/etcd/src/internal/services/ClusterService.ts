@@ -117,7 +117,10 @@ export const make = (
   }
 }
 
-/** etcd learns the name of a member when that starts. Here the name is its identity, so it must be known before. */
+/**
+ * etcd learns the name of a member when that starts. Here the name is its identity, so it must be known
+ * before.
+ */
 const needsName = EtcdError.own(
   "InvalidArgument",
   "expected the id of the new node in its peer URL, such as http://n4@10.0.0.4:7001"

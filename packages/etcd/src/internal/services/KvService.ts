@@ -44,9 +44,15 @@ const countMaxEntries = ({ _tag, value }: NonNullable<M.RequestOp["request"]>): 
   }
 }
 
-/** A transaction that may return more entries than this is large. Those of Kubernetes and of locks return fewer. */
+/**
+ * A transaction that may return more entries than this is large. Those of Kubernetes and of locks return
+ * fewer.
+ */
 const maxSmallEntries = 8
-/** A result has up to 12 MiB, and encoding it for the reply and for the socket allocates about nine times that. */
+/**
+ * A result has up to 12 MiB, and encoding it for the reply and for the socket allocates about nine times
+ * that.
+ */
 const largeTxnBytes = 128 * 1024 * 1024
 
 /** Counts a result while its call waits for the read of its header. */
@@ -62,12 +68,20 @@ const keeping = <A, E>({ account }: Call, bytes: number, wait: Effect.Effect<A, 
 export const make = (backend: Backend, access: Access, maxHeldBytes: number) => {
   const { header, headerAfter, localHeader } = backend
   const read = Ranges.make(maxHeldBytes)
-  /** A transaction is encoded at once. And it keeps its results while it reads more, so it must not make memory scarce. */
+  /**
+   * A transaction is encoded at once. And it keeps its results while it reads more, so it must not make
+   * memory scarce.
+   */
   const maxPastBytes = maxHeldBytes / 4
-  /** The size of a result is known only when it exists, and transactions that run together get theirs at once. */
+  /**
+   * The size of a result is known only when it exists, and transactions that run together get theirs at once.
+   */
   const largeTxns = Semaphore.makeUnsafe(Math.ceil(maxHeldBytes / largeTxnBytes))
 
-  /** No result of a command may depend on the history, which differs between nodes. The past does not change, so it is read before. */
+  /**
+   * No result of a command may depend on the history, which differs between nodes. The past does not change,
+   * so it is read before.
+   */
   const readPast = Effect.fnUntraced(function* (
     kv: Kv["Service"],
     ranges: ReadonlyArray<M.RangeRequest>,

@@ -1,6 +1,7 @@
 /**
- * Lock and Election, for clients that leave the recipe to the server. The caller brings a lease and renews it. Its key is
- * `name/LEASE`, as with `Lock` and etcd's Go client, and the oldest key below the name has the lock.
+ * Lock and Election, for clients that leave the recipe to the server. The caller brings a lease and renews
+ * it. Its key is `name/LEASE`, as with `Lock` and etcd's Go client, and the oldest key below the name has the
+ * lock.
  */
 import * as Key from "@effect-raft/kv/Key"
 import type { Entry, Kv } from "@effect-raft/kv/Kv"
@@ -30,11 +31,17 @@ const below = (name: string) => ({ prefix: `${name}/` })
 const isOverloaded = (error: KvError | EtcdError.EtcdError): boolean =>
   error._tag === "KvError" && error.reason._tag === "Overloaded"
 
-/** For the steps after the caller's key is written. A load spike must neither cost the caller its place, nor leave its key behind. */
+/**
+ * For the steps after the caller's key is written. A load spike must neither cost the caller its place, nor
+ * leave its key behind.
+ */
 const retryOverloaded = <A>(step: Effect.Effect<A, KvError | EtcdError.EtcdError>) =>
   Effect.retry(step, { while: isOverloaded, schedule: Schedule.jittered(Schedule.spaced("250 millis")) })
 
-/** Waits until the key is the oldest one below the name. Each waiter watches only its predecessor, and its own key. */
+/**
+ * Waits until the key is the oldest one below the name. Each waiter watches only its predecessor, and its own
+ * key.
+ */
 const awaitTurn = Effect.fnUntraced(function* (kv: Store, name: string, own: Entry) {
   const older = {
     sortBy: "createRevision",
@@ -108,7 +115,10 @@ export const acquire = Effect.fnUntraced(function* (
   }).pipe(Effect.onError(() => leave))
 })
 
-/** After a retry, the first call may still be about to delete the key, at another node. With a new revision it cannot. */
+/**
+ * After a retry, the first call may still be about to delete the key, at another node. With a new revision it
+ * cannot.
+ */
 const takeOver = (kv: Store, { createRevision, key }: Entry) =>
   kv
     .txn({

@@ -9,7 +9,10 @@ import type { Call, Handlers } from "../server/Handlers.ts"
 import type { Access } from "./Access.ts"
 import { type Backend, idOf, ofRaft } from "./Backend.ts"
 
-/** The release of etcd whose behaviour is tested. Kubernetes asks for the progress of watches only from 3.5.13 on. */
+/**
+ * The release of etcd whose behaviour is tested. Kubernetes asks for the progress of watches only from 3.5.13
+ * on.
+ */
 export const version = "3.5.30"
 
 const [activate, noSpace] = [1, 1]

@@ -1,4 +1,7 @@
-/** Watch: many watches on one stream. One fiber handles the requests and the changes, so no response overtakes another. */
+/**
+ * Watch: many watches on one stream. One fiber handles the requests and the changes, so no response overtakes
+ * another.
+ */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Arr from "effect/Array"
 import * as Clock from "effect/Clock"
@@ -51,7 +54,8 @@ export const make = (
           while (true) {
             yield* awake.await
             yield* account.awaitCapacity
-            // The latch opens in the middle of a command. After this turn, the changes of a whole batch go into one response.
+            // The latch opens in the middle of a command. After this turn, the changes of a whole batch go
+            // into one response.
             yield* Effect.yieldNow
             yield* awake.close
             const received = yield* Queue.clear(inbox)

@@ -1,5 +1,6 @@
 /**
- * The watches of one stream. Nothing is queued: while the client does not read, its watches stay behind in the node's history.
+ * The watches of one stream. Nothing is queued: while the client does not read, its watches stay behind in
+ * the node's history.
  *
  * All methods run inside a read of the node, and return the responses to send, in order.
  */
@@ -30,12 +31,18 @@ interface Watcher {
 
 /** The most watches of a node. */
 const maxWatches = 100_000
-/** The size of the events after which a response is complete, and the work after which other fibers get their turn. */
+/**
+ * The size of the events after which a response is complete, and the work after which other fibers get their
+ * turn.
+ */
 const batchBytes = 512 * 1024
 const eventBytes = 128
 /** A client that asks for fragments gets none above this, unless one event is larger. */
 const fragmentBytes = 1536 * 1024
-/** A client with `progress_notify` is told of progress early if it is this many revisions behind, or the history is about to pass it. */
+/**
+ * A client with `progress_notify` is told of progress early if it is this many revisions behind, or the
+ * history is about to pass it.
+ */
 const farBehind = 1024
 
 /** The id of responses that belong to no single watch. */
@@ -53,7 +60,9 @@ export interface Options {
 export class Watchers {
   private readonly options: Options
   private readonly all = new Map<bigint, Watcher>()
-  /** The watchers that may have something to send. All others have sent all changes up to the node's revision. */
+  /**
+   * The watchers that may have something to send. All others have sent all changes up to the node's revision.
+   */
   private readonly ready = new Set<Watcher>()
   private nextId = 0n
   private wantsProgress = false
@@ -87,7 +96,8 @@ export class Watchers {
       const [watcher] = this.ready
       this.ready.delete(watcher!)
       bytes += eventBytes + this.deliverOne(state, watcher!, responses)
-      // Bytes do not limit the time: a watch that resumes without history searches its whole range, and sends nothing.
+      // Bytes do not limit the time: a watch that resumes without history searches its whole range, and sends
+      // nothing.
       if (this.options.nowMillis() >= endMillis) break
     }
     if (this.ready.size > 0) this.options.wake()
@@ -197,7 +207,10 @@ export class Watchers {
     return bytes
   }
 
-  /** A client resumes after the revision of a notice, so only a watch that has sent all changes up to it gets one. */
+  /**
+   * A client resumes after the revision of a notice, so only a watch that has sent all changes up to it gets
+   * one.
+   */
   private reportProgress({ revision }: KvState, responses: Array<Response>): void {
     const header = this.options.header(revision)
     const isCurrent = (watcher: Watcher) => !this.ready.has(watcher) && watcher.known <= header.revision
@@ -209,7 +222,8 @@ export class Watchers {
       }
       this.isTickDue = false
     }
-    // The request waits for watches that are catching up. As in etcd, it is dropped if one begins in the future.
+    // The request waits for watches that are catching up. As in etcd, it is dropped if one begins in the
+    // future.
     if (!this.wantsProgress || this.ready.size > 0) return
     this.wantsProgress = false
     if (this.all.size > 0 && Array.from(this.all.values()).every(isCurrent))

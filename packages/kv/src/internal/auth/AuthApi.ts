@@ -12,16 +12,16 @@ import type { AuthError } from "./AuthError.ts"
 /**
  * A password. Only its scrypt hash is stored.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Password = string | Redacted.Redacted
 
 /**
  * What a role allows for the keys of a range.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Permission {
   readonly range: Bounds
@@ -29,10 +29,11 @@ export interface Permission {
 }
 
 /**
- * The credentials that a client presented. A token takes precedence over a password, and a password over a certificate.
+ * The credentials that a client presented. A token takes precedence over a password, and a password over a
+ * certificate.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Credentials {
   readonly token?: string | undefined
@@ -88,23 +89,31 @@ export interface AuthApi {
     readonly revokePermission: (name: string, range: KeyRange) => Result
   }
 
-  /** Checks a password, and returns a token. A node accepts it for an hour after it was issued, or last used there. */
+  /**
+   * Checks a password, and returns a token. A node accepts it for an hour after it was issued, or last used
+   * there.
+   */
   readonly authenticate: (
     name: string,
     password: Password,
     options?: Pick<Credentials, "address">
   ) => Answer<string>
-  /** Identifies a client. Fails if a token or password is wrong; while authentication is disabled they are ignored. */
+  /**
+   * Identifies a client. Fails if a token or password is wrong; while authentication is disabled they are
+   * ignored.
+   */
   readonly identify: (credentials: Credentials) => Effect.Effect<Caller, KvError<ReadReason>>
-  /** The store on behalf of a caller. Each call fails unless the caller's roles allow it when it takes effect. */
+  /**
+   * The store on behalf of a caller. Each call fails unless the caller's roles allow it when it takes effect.
+   */
   readonly kvFor: (caller: Caller) => Store
   /** Fails unless the caller may do everything. Linearizable. */
   readonly requireRoot: (caller: Caller) => Effect.Effect<void, KvError<ReadReason>>
   /** Fails unless the caller is a user, or authentication is disabled, as far as this node knows. */
   readonly requireUser: (caller: Caller) => Effect.Effect<void, KvError<ReadReason>>
   /**
-   * Why the caller may not read the range in this state; call it inside `RaftNode.read`. A cursor of `LocalWatch.open` becomes
-   * ready when permissions change.
+   * Why the caller may not read the range in this state; call it inside `RaftNode.read`. A cursor of
+   * `LocalWatch.open` becomes ready when permissions change.
    */
   readonly checkRead: (state: KvState, caller: Caller, range: KeyRange) => KvError<Denied> | undefined
 }

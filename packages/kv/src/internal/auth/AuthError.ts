@@ -3,8 +3,8 @@ import * as Schema from "effect/Schema"
 /**
  * A request about users, roles or permissions was refused. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class AuthError extends Schema.TaggedError<AuthError>()("AuthError", {
   reason: Schema.Literals([

@@ -44,7 +44,10 @@ export const role = {
     store.auth.roles.get(name)?.permissions ?? null
 }
 
-/** Opens a cursor that is also asked for an item when permissions change, so that a forbidden one ends at once. */
+/**
+ * Opens a cursor that is also asked for an item when permissions change, so that a forbidden one ends at
+ * once.
+ */
 export const woken = <A>(
   state: KvState,
   cursor: { next(): A; close(): void },

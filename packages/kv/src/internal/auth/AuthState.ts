@@ -1,4 +1,7 @@
-/** The users, roles and permissions of the store. They change rarely, so each change makes a new immutable value. */
+/**
+ * The users, roles and permissions of the store. They change rarely, so each change makes a new immutable
+ * value.
+ */
 import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import * as Schema from "effect/Schema"
 import { Range } from "../machine/RangeRequest.ts"

@@ -1,6 +1,7 @@
 /**
- * The ids that the store gives to callers. A certificate's is its common name. After a login it is the name, U+0000 and the
- * epoch of the password that was checked, so that a change of the password ends the caller's access.
+ * The ids that the store gives to callers. A certificate's is its common name. After a login it is the name,
+ * U+0000 and the epoch of the password that was checked, so that a change of the password ends the caller's
+ * access.
  */
 import type { User } from "./AuthState.ts"
 

@@ -1,6 +1,7 @@
 /**
- * Runs effects one at a time, in round-robin order between their sources. A source is a path, such as an address and a user name:
- * addresses take turns, and so do the names of one address. So a source that keeps the queue full delays mostly itself.
+ * Runs effects one at a time, in round-robin order between their sources. A source is a path, such as an
+ * address and a user name: addresses take turns, and so do the names of one address. So a source that keeps
+ * the queue full delays mostly itself.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

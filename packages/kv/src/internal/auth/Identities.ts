@@ -1,6 +1,6 @@
 /**
- * Checks passwords and tokens on a node. What this node's state accepts is enough, because each call checks the caller's
- * epoch again. What it refuses is confirmed with the leader, because the node may be behind.
+ * Checks passwords and tokens on a node. What this node's state accepts is enough, because each call checks
+ * the caller's epoch again. What it refuses is confirmed with the leader, because the node may be behind.
  */
 import type { Caller } from "@effect-raft/core/Caller"
 import type { MachineNode } from "@effect-raft/core/RaftNode"
@@ -50,7 +50,10 @@ export const make = (
       )
     }
 
-  /** The new expiry of tokens that were used at this node, earliest first. Clients of etcd rely on it, and log in only once. */
+  /**
+   * The new expiry of tokens that were used at this node, earliest first. Clients of etcd rely on it, and log
+   * in only once.
+   */
   const extended = new Map<string, number>()
   const extend = (token: string, nowMillis: number): void => {
     extended.delete(token)

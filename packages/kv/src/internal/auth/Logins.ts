@@ -1,4 +1,7 @@
-/** Identifies clients by the value of an `Authorization` header, which HTTP requests and native handshakes both carry. */
+/**
+ * Identifies clients by the value of an `Authorization` header, which HTTP requests and native handshakes
+ * both carry.
+ */
 import type { Caller } from "@effect-raft/core/Caller"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
@@ -14,8 +17,8 @@ export const parseAuthorization = (authorization: string): Credentials => {
 }
 
 /**
- * Lets native clients log in at this node. A client with wrong credentials is connected too, so that its calls fail at once
- * with `AccessDenied`, and it does not try them on every node.
+ * Lets native clients log in at this node. A client with wrong credentials is connected too, so that its
+ * calls fail at once with `AccessDenied`, and it does not try them on every node.
  */
 export const accept = Effect.fnUntraced(function* ({ identify }: Pick<AuthApi, "identify">) {
   const raft = yield* RaftNode

@@ -1,7 +1,9 @@
 /**
- * Who may use which method of the store while authentication is enabled. `KvMachine` names the rule of each method.
+ * Who may use which method of the store while authentication is enabled. `KvMachine` names the rule of each
+ * method.
  *
- * Whatever shows something about a key needs the permission to read it: a condition, a comparison, a previous value.
+ * Whatever shows something about a key needs the permission to read it: a condition, a comparison, a previous
+ * value.
  */
 import type { Caller } from "@effect-raft/core/Caller"
 import { AccessDenied } from "@effect-raft/core/RaftError"
@@ -86,7 +88,10 @@ class Checks {
     return undefined
   }
 
-  /** Revoking a lease deletes its keys. Otherwise a user could add a key that keeps the owner from revoking it. */
+  /**
+   * Revoking a lease deletes its keys. Otherwise a user could add a key that keeps the owner from revoking
+   * it.
+   */
   mayChangeLease(id: LeaseId): string | undefined {
     if (this.writableLeases.has(id)) return undefined
     const problem = this.mayWriteAny() ?? this.mayUseLease("write", id)

@@ -59,8 +59,8 @@ export const verify = (
 export const newSecret = (): Uint8Array => new Uint8Array(Crypto.randomBytes(secretBytes))
 
 /**
- * `NAME.EXPIRY.SIGNATURE`. Every node can check it without a log entry. The signature covers the password's salted hash, so
- * the token ends with the password.
+ * `NAME.EXPIRY.SIGNATURE`. Every node can check it without a log entry. The signature covers the password's
+ * salted hash, so the token ends with the password.
  */
 export const tokenOf = (secret: Uint8Array, { name, password }: User, expiresMillis: number): string => {
   const claims = `${Buffer.from(name).toString("base64url")}.${expiresMillis}`

@@ -1,6 +1,6 @@
 /**
- * The errors of the store's routes: JSON with a name in `error` and a sentence in `message`. `outcome` says whether a failed write may have taken
- * effect: `none` or `unknown`.
+ * The errors of the store's routes: JSON with a name in `error` and a sentence in `message`. `outcome` says
+ * whether a failed write may have taken effect: `none` or `unknown`.
  */
 
 import {

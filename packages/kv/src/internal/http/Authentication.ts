@@ -1,4 +1,7 @@
-/** Finds the user in the header `Authorization`: `Basic` with a password, or a token, with or without `Bearer`. */
+/**
+ * Finds the user in the header `Authorization`: `Basic` with a password, or a token, with or without
+ * `Bearer`.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import type { AccessDenied } from "@effect-raft/core/RaftError"
 import type { Consistency } from "@effect-raft/core/StateMachine"
@@ -18,7 +21,10 @@ export const layer = Layer.effectDiscard(
     const auth = yield* Auth
     const node = yield* KvMachine.Node
     const server = yield* NodeHttp.Server
-    /** A password is checked once for each connection. A cache for all of them would let an attacker guess faster. */
+    /**
+     * A password is checked once for each connection. A cache for all of them would let an attacker guess
+     * faster.
+     */
     const checked = new WeakMap<object, { readonly authorization: string; readonly caller: Caller.Caller }>()
 
     const isCurrent = ({ id }: Caller.Caller) => {

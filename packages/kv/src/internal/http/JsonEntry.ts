@@ -24,8 +24,8 @@ export const JsonEntry = Schema.Struct({
 /**
  * An entry as JSON.
  *
- * @category json
  * @since 0.1.0
+ * @category json
  */
 export type JsonEntry = typeof JsonEntry.Type
 
@@ -34,8 +34,8 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 /**
  * Decodes bytes as text. Returns `undefined` if they are not UTF-8.
  *
- * @category json
  * @since 0.1.0
+ * @category json
  */
 export const decodeText = (value: Uint8Array): string | undefined => {
   try {
@@ -54,8 +54,8 @@ const valueOf = (value: Uint8Array, values: Values) => {
 /**
  * An entry as JSON, with its value as `text` or `base64`.
  *
- * @category json
  * @since 0.1.0
+ * @category json
  */
 export const of = ({ key, lease, value, ...numbers }: Entry, values: Values): JsonEntry => ({
   key,
@@ -67,8 +67,8 @@ export const of = ({ key, lease, value, ...numbers }: Entry, values: Values): Js
 /**
  * A change as JSON: `{ "put": entry }` or `{ "delete": { "key": key } }`.
  *
- * @category json
  * @since 0.1.0
+ * @category json
  */
 export const ofChange = (change: Change, values: Values) =>
   change._tag === "Put" ? { put: of(change.entry, values) } : { delete: { key: change.key } }

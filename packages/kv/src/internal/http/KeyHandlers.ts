@@ -1,5 +1,6 @@
 /**
- * The handlers of `/kv/{key}`. Bodies are read as bytes, whatever their content type is, up to the largest value allowed.
+ * The handlers of `/kv/{key}`. Bodies are read as bytes, whatever their content type is, up to the largest
+ * value allowed.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as ByteSize from "effect/ByteSize"

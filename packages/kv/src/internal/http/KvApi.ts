@@ -128,8 +128,8 @@ class KeysGroup extends HttpApiGroup.make("keys")
 /**
  * The routes of the store: `/kv/{key}`, `/kv` and `/history`.
  *
- * @category api
  * @since 0.1.0
+ * @category api
  */
 export class KvApi extends HttpApi.make("effect-raft-kv")
   .add(KeysGroup, RangeGroup)

@@ -1,6 +1,7 @@
 /**
- * The metrics of the key-value store: number, results and duration of operations over HTTP, and the size of the store. Every
- * series has the node's name, because a process can have several nodes. `RaftMetrics` has those of the node.
+ * The metrics of the key-value store: number, results and duration of operations over HTTP, and the size of
+ * the store. Every series has the node's name, because a process can have several nodes. `RaftMetrics` has
+ * those of the node.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
@@ -27,7 +28,10 @@ const operationSeconds = Metric.histogram("kv_operation_duration_seconds", {
   boundaries: boundsSeconds
 })
 
-/** Counts and times the operations of one kind on one node. Call it once, because building a series takes long. */
+/**
+ * Counts and times the operations of one kind on one node. Call it once, because building a series takes
+ * long.
+ */
 export const track = (node: string, operation: Operation) => {
   const attributes = { node, operation }
   const seconds = Metric.withAttributes(operationSeconds, attributes)

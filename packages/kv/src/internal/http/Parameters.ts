@@ -46,7 +46,10 @@ export const keyOf = (text: string, { keys }: Form): string =>
 
 export type Form = { readonly keys?: "json" }
 
-/** Bounds as parameters of a URL. The end of a prefix can be bytes that are not UTF-8, even if all keys are text. */
+/**
+ * Bounds as parameters of a URL. The end of a prefix can be bytes that are not UTF-8, even if all keys are
+ * text.
+ */
 export const ofBounds = (bounds: { readonly from: string; readonly to?: string }): typeof bounds & Form => {
   const { from, to } = bounds
   if (from.isWellFormed() && to?.isWellFormed() !== false) return bounds

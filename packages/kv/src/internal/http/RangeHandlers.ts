@@ -99,9 +99,11 @@ const noMemory = Effect.fail(
 const maxChanges = 8
 
 /**
- * Reads the last changes of one key from the node's history. Only they show when a key was deleted, and what it was before.
+ * Reads the last changes of one key from the node's history. Only they show when a key was deleted, and what
+ * it was before.
  *
- * The changes after the revision `after`, as far as the history reaches, oldest first. `revision` is that of the state.
+ * The changes after the revision `after`, as far as the history reaches, oldest first. `revision` is that of
+ * the state.
  */
 const readHistory = Effect.fnUntraced(function* (
   node: (typeof KvMachine.Node)["Service"],

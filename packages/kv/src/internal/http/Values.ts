@@ -43,7 +43,10 @@ const read = <A>(
     Failures.ofRead
   )
 
-/** Copies a value of about this size from the current state, which is at least as recent as that of the read before. */
+/**
+ * Copies a value of about this size from the current state, which is at least as recent as that of the read
+ * before.
+ */
 const getLarge = Effect.fnUntraced(function* (node: Node, key: string, bytes: number) {
   const reserve = yield* NodeHttp.ReserveBytes
   if (!(yield* reserve(bytes)))

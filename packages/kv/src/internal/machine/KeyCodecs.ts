@@ -3,13 +3,13 @@
  *
  * A put, little-endian:
  *
- * | offset | bytes | what |
- * | --- | --- | --- |
- * | 0 | 1 | condition: 0 none, 1 if absent, 2 if match; 4 more if it names a lease |
- * | 1 | 2 | length of the key in bytes |
- * | 3 | 8 | the revision to match (float64); 0 without such a condition |
- * | 11 | 0 or 8 | the lease (int64) |
- * | … | … | the key, and then the value |
+ * | offset | bytes  | what                                                                   |
+ * | ------ | ------ | ---------------------------------------------------------------------- |
+ * | 0      | 1      | condition: 0 none, 1 if absent, 2 if match; 4 more if it names a lease |
+ * | 1      | 2      | length of the key in bytes                                             |
+ * | 3      | 8      | the revision to match (float64); 0 without such a condition            |
+ * | 11     | 0 or 8 | the lease (int64)                                                      |
+ * | …      | …      | the key, and then the value                                            |
  *
  * Its reply is a float64. A get is the key, and its answer a record (`RecordFormat`), or empty.
  */

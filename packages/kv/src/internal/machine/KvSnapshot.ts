@@ -1,23 +1,24 @@
 /**
  * Encodes and restores snapshots. The format, little-endian:
  *
- * | bytes | what |
- * | --- | --- |
- * | 8 | the number of keys (float64) |
- * | 8 | the revision of the state (float64) |
- * | 4 | the size of the preamble: from the quota to the leases |
- * | 4 | the number of the format |
- * | 8 | the quota (float64) |
- * | 8 | the compacted revision (float64) |
- * | 4 | the size of the users and roles |
- * | 4 | the size of the deletions |
- * | … | the users and roles (`AuthState`) |
- * | … | the summary of deletions (`Deletions.encode`) |
- * | … | the leases (`Leases.encode`) |
- * | … | the records (`RecordFormat`) in the order of their hashes |
- * | … | the keys in their own order, each after its length (`KeyOrder.packed`) |
+ * | bytes | what                                                                   |
+ * | ----- | ---------------------------------------------------------------------- |
+ * | 8     | the number of keys (float64)                                           |
+ * | 8     | the revision of the state (float64)                                    |
+ * | 4     | the size of the preamble: from the quota to the leases                 |
+ * | 4     | the number of the format                                               |
+ * | 8     | the quota (float64)                                                    |
+ * | 8     | the compacted revision (float64)                                       |
+ * | 4     | the size of the users and roles                                        |
+ * | 4     | the size of the deletions                                              |
+ * | …     | the users and roles (`AuthState`)                                      |
+ * | …     | the summary of deletions (`Deletions.encode`)                          |
+ * | …     | the leases (`Leases.encode`)                                           |
+ * | …     | the records (`RecordFormat`) in the order of their hashes              |
+ * | …     | the keys in their own order, each after its length (`KeyOrder.packed`) |
  *
- * So a node that restores a snapshot appends everything to its indexes. The bytes can be divided anywhere, and storage and network do so.
+ * So a node that restores a snapshot appends everything to its indexes. The bytes can be divided anywhere,
+ * and storage and network do so.
  */
 import { digestOf } from "@effect-raft/core/StateMachine"
 import { constTrue } from "effect/Function"
@@ -69,8 +70,8 @@ const maxKeysAtOnce = 2048
 const maxBytesAtOnce = 1024 * 1024
 
 /**
- * The chunks of a small state, encoded at once; `undefined` for a larger one. This needs no fork, after which writes would copy buckets
- * and pages could not be reused.
+ * The chunks of a small state, encoded at once; `undefined` for a larger one. This needs no fork, after which
+ * writes would copy buckets and pages could not be reused.
  */
 export const encodeSmall = (records: Records, preamble: Uint8Array): ReadonlyArray<Uint8Array> | undefined =>
   records.size <= maxKeysAtOnce && records.index.byteLength <= maxBytesAtOnce
@@ -112,7 +113,8 @@ function* partsOf({ index, keys, revision, size }: Records, preamble: Uint8Array
 }
 
 /**
- * The digest of a state. It does not depend on the order of the records, which differs between nodes after a restore.
+ * The digest of a state. It does not depend on the order of the records, which differs between nodes after a
+ * restore.
  */
 export const digest = (
   table: HashIndex,
@@ -140,8 +142,8 @@ export const digest = (
 }
 
 /**
- * Restores a state chunk by chunk. Records stay in the chunks, except those in two chunks. Throws a `SchemaError` if the chunks are not a
- * snapshot.
+ * Restores a state chunk by chunk. Records stay in the chunks, except those in two chunks. Throws a
+ * `SchemaError` if the chunks are not a snapshot.
  */
 export class Decoder {
   private readonly store = new KvStore()

@@ -9,10 +9,11 @@ import * as RangeRead from "./RangeRead.ts"
 import type * as RangeRequest from "./RangeRequest.ts"
 
 /**
- * The state of the store, as `RaftNode.read` passes it. You may keep the values that `get` returns, but must not modify them.
+ * The state of the store, as `RaftNode.read` passes it. You may keep the values that `get` returns, but must
+ * not modify them.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export class KvState {
   /** @internal Not replicated: this node's watches, with its history. They outlive a restore. */
@@ -48,7 +49,9 @@ export class KvState {
     return this.store.current.get(key)
   }
 
-  /** @internal Calls `listener` when users or roles may have changed, until the returned function is called. */
+  /**
+   * @internal Calls `listener` when users or roles may have changed, until the returned function is called.
+   */
   onAuthChange(listener: () => void): () => void {
     this.authListeners.add(listener)
     return () => void this.authListeners.delete(listener)
@@ -59,7 +62,9 @@ export class KvState {
     for (const listener of this.authListeners) listener()
   }
 
-  /** The total size of all records, the quota, the number of leases, and the number of watches on this node. */
+  /**
+   * The total size of all records, the quota, the number of leases, and the number of watches on this node.
+   */
   usage(): Record<"bytes" | "quotaBytes" | "leases" | "watches", number> {
     const { current, leases, quotaBytes } = this.store
     return { bytes: current.index.byteLength, quotaBytes, leases: leases.size, watches: this.watches.size }

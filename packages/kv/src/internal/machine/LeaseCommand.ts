@@ -1,4 +1,7 @@
-/** The commands for leases. They are commands also where they only read, because leases expire by the time of the log. */
+/**
+ * The commands for leases. They are commands also where they only read, because leases expire by the time of
+ * the log.
+ */
 import {
   type ApplyMeta,
   type CommandMeta,
@@ -28,9 +31,9 @@ type Meta = CommandMeta<{ readonly _tag: "LeaseExpire" }>
 const minDelayMillis = 20
 
 /**
- * While there are leases, `LeaseExpire` runs when the next one is due, and at least once a second. A term counts only up to its
- * last entry, so otherwise the time of an idle cluster would be lost with each election. And a lease that is granted meanwhile
- * is not due before the next run.
+ * While there are leases, `LeaseExpire` runs when the next one is due, and at least once a second. A term
+ * counts only up to its last entry, so otherwise the time of an idle cluster would be lost with each
+ * election. And a lease that is granted meanwhile is not due before the next run.
  */
 const scheduleExpiry = (meta: Meta, remainingMillis: number): void => {
   // With 0, more leases have expired than one command removes.

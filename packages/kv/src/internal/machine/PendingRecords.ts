@@ -1,4 +1,7 @@
-/** The records as they would be after the writes of a transaction so far. The store is not changed before `commit`. */
+/**
+ * The records as they would be after the writes of a transaction so far. The store is not changed before
+ * `commit`.
+ */
 import type { Entry } from "../store/Entry.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as KeyText from "../store/KeyText.ts"

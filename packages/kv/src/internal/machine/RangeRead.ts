@@ -98,7 +98,10 @@ export const keysOf = (
   return isReversed ? records.keys.withinReversed(range) : records.keys.within(range)
 }
 
-/** The keys that pass the filters, in the requested order. Equal entries stay in the order of their keys, as in etcd. */
+/**
+ * The keys that pass the filters, in the requested order. Equal entries stay in the order of their keys, as
+ * in etcd.
+ */
 const select = (
   records: ReadableRecords,
   request: RangeRequest.RangeRequest,

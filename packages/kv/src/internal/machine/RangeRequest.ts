@@ -4,14 +4,21 @@ import { Bound, type Entry } from "../store/Entry.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
 
-/** The most entries of a page, and the most bytes of their records. One entry is always there, however large. */
+/**
+ * The most entries of a page, and the most bytes of their records. One entry is always there, however large.
+ */
 export const maxPageEntries = 10_000
 export const maxPageBytes = 4 * 1024 * 1024
 
-/** The most bytes of records in an answer that cannot be cut short. A remote client accepts answers of 16 MiB. */
+/**
+ * The most bytes of records in an answer that cannot be cut short. A remote client accepts answers of 16 MiB.
+ */
 export const maxResultBytes = 12 * 1024 * 1024
 
-/** The most keys that one request sorts, filters or returns. In a large store each blocks the event loop for about 4 µs. */
+/**
+ * The most keys that one request sorts, filters or returns. In a large store each blocks the event loop for
+ * about 4 µs.
+ */
 export const maxScannedKeys = 20_000
 
 export const sortFields = ["key", "version", "createRevision", "revision", "value"] as const

@@ -1,4 +1,7 @@
-/** How a transaction is applied: first its path is found, then its limits are checked and its results computed, and only then is anything written. */
+/**
+ * How a transaction is applied: first its path is found, then its limits are checked and its results
+ * computed, and only then is anything written.
+ */
 import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
@@ -53,7 +56,10 @@ export const apply = (
 }
 
 class Decisions {
-  /** The number of keys that were compared. With too many, which would delay all other commands, the decisions are not used. */
+  /**
+   * The number of keys that were compared. With too many, which would delay all other commands, the decisions
+   * are not used.
+   */
   compared = 0
   private readonly records: Records
 

@@ -1,6 +1,7 @@
 /**
- * Codecs for transactions and ranges: every write of Kubernetes is a transaction, and every read of an etcd client a range. Those derived
- * from the Schemas take many times as long. The order of each list of names is part of the format.
+ * Codecs for transactions and ranges: every write of Kubernetes is a transaction, and every read of an etcd
+ * client a range. Those derived from the Schemas take many times as long. The order of each list of names is
+ * part of the format.
  */
 import { isStateRevision } from "../store/Entry.ts"
 import { reject } from "../store/Invalid.ts"

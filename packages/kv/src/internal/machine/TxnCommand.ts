@@ -1,8 +1,9 @@
 /**
  * Transactions: comparisons, and operations for both results. The rules are those of etcd.
  *
- * All comparisons, also those of nested transactions, are decided on the state before the first operation. So a transaction takes one path
- * through its operations, which is known before anything is changed. No key is written twice on a path.
+ * All comparisons, also those of nested transactions, are decided on the state before the first operation. So
+ * a transaction takes one path through its operations, which is known before anything is changed. No key is
+ * written twice on a path.
  */
 import * as Schema from "effect/Schema"
 import { Key } from "../store/Entry.ts"
@@ -19,9 +20,15 @@ import {
 } from "./RangeRequest.ts"
 import * as LeaseId from "../store/LeaseId.ts"
 
-/** The most comparisons, and the most operations of a branch. As in etcd, a nested transaction has what its parent leaves. */
+/**
+ * The most comparisons, and the most operations of a branch. As in etcd, a nested transaction has what its
+ * parent leaves.
+ */
 const maxOperations = 128
-/** The most comparisons and operations of a transaction with all nested ones. etcd's rule alone allows hundreds of thousands. */
+/**
+ * The most comparisons and operations of a transaction with all nested ones. etcd's rule alone allows
+ * hundreds of thousands.
+ */
 const maxTotal = 1024
 /** How deep transactions can be nested. */
 export const maxDepth = 8
@@ -31,7 +38,10 @@ export const maxRemovedKeys = 20_000
 export const relations = ["=", "!=", "<", ">"] as const
 const Relation = Schema.Literals(relations)
 
-/** Holds if it holds for each key of the range. A missing key has 0 in all numbers; a comparison of its value fails. */
+/**
+ * Holds if it holds for each key of the range. A missing key has 0 in all numbers; a comparison of its value
+ * fails.
+ */
 export const Comparison = Schema.Union([
   Schema.Struct({
     range: Range,
@@ -54,7 +64,10 @@ export const PutOperation = Schema.TaggedStruct("Put", {
   key: Key,
   /** `null` keeps the value; then the key must exist. */
   value: Schema.NullOr(Schema.Uint8Array),
-  /** The lease that the key belongs to from now on; `null` for none. "keep" does not change it; then the key must exist. */
+  /**
+   * The lease that the key belongs to from now on; `null` for none. "keep" does not change it; then the key
+   * must exist.
+   */
   lease: Schema.Union([Schema.NullOr(Schema.BigInt), Schema.Literal("keep")]),
   /** Whether the result has the previous entry. */
   previous: Schema.Boolean
@@ -100,7 +113,10 @@ export const TxnCommand = Schema.Struct({
   else: Schema.Array(Operation)
 })
 
-/** What the operations of a transaction returned, in their order. `revision` is that of the state after one. Entries are records. */
+/**
+ * What the operations of a transaction returned, in their order. `revision` is that of the state after one.
+ * Entries are records.
+ */
 export type Result =
   | { readonly _tag: "Put"; readonly revision: number; readonly previous: Uint8Array }
   | {
@@ -215,7 +231,10 @@ interface Writes {
 
 const noWrites = (): Writes => ({ puts: new Set(), deletions: new Set() })
 
-/** A key that a path through `operations` writes twice. Adds all writes to `writes`, which has those of the operations before. */
+/**
+ * A key that a path through `operations` writes twice. Adds all writes to `writes`, which has those of the
+ * operations before.
+ */
 const writtenTwice = (operations: ReadonlyArray<Operation>, writes: Writes): string | undefined => {
   for (const operation of operations) {
     const key = addWrites(operation, writes)

@@ -1,13 +1,13 @@
 /**
  * A summary of all deletions so far, of bounded size and part of the replicated state.
  *
- * A record has the revision of its last write, but a deleted key leaves nothing behind. With this summary the state alone
- * can prove that a range has not changed since a revision, so a quiet watch can resume long after the history has passed
- * it, also at a node that has restarted.
+ * A record has the revision of its last write, but a deleted key leaves nothing behind. With this summary the
+ * state alone can prove that a range has not changed since a revision, so a quiet watch can resume long after
+ * the history has passed it, also at a node that has restarted.
  *
- * The summary is conservative. It keeps the last deletion for each of some prefixes, and when there are too many,
- * neighbours are replaced by their common prefix. The most similar ones go first, so a busy directory does not cover a
- * quiet one beside it.
+ * The summary is conservative. It keeps the last deletion for each of some prefixes, and when there are too
+ * many, neighbours are replaced by their common prefix. The most similar ones go first, so a busy directory
+ * does not cover a quiet one beside it.
  */
 import { reject } from "./Invalid.ts"
 import type { Bounds } from "./KeyRange.ts"
@@ -24,7 +24,8 @@ export class Deletions {
   private revisions = new Map<string, number>()
 
   add(key: string, revision: number): void {
-    // A character has at least one byte. One more, so that a surrogate pair that is cut in half is beyond the prefix.
+    // A character has at least one byte. One more, so that a surrogate pair that is cut in half is beyond the
+    // prefix.
     const prefix = KeyText.toLatin1(key.slice(0, maxPrefixBytes + 1)).slice(0, maxPrefixBytes)
     this.revisions.set(prefix, revision)
     if (this.revisions.size > maxPrefixes) this.mergeNeighbours()

@@ -19,7 +19,10 @@ const asBytes = SchemaTransformation.transform({ decode: KeyText.fromBytes, enco
 
 const ValidKey = Schema.String.check(Schema.makeFilter((key: string) => KvKey.validate(key)))
 
-/** A key in a command, a query or a reply. It is encoded as bytes, because the encoding of strings replaces escapes. */
+/**
+ * A key in a command, a query or a reply. It is encoded as bytes, because the encoding of strings replaces
+ * escapes.
+ */
 export const Key = Schema.Uint8Array.pipe(Schema.decodeTo(ValidKey, asBytes))
 
 /** As `Key`, for the bound of a range. */

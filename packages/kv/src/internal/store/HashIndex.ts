@@ -1,8 +1,9 @@
 /**
  * An index of keys by extendible hashing.
  *
- * A bucket has the keys of a range of hashes, as one array of integers with hash, page and offset of each key. So there is no object for a
- * key. The keys are sorted by hash and then by key, so equal states have the same order.
+ * A bucket has the keys of a range of hashes, as one array of integers with hash, page and offset of each
+ * key. So there is no object for a key. The keys are sorted by hash and then by key, so equal states have the
+ * same order.
  */
 import { hashBits, type KeyProbe } from "./KvKey.ts"
 import type { Page } from "./Page.ts"
@@ -132,14 +133,14 @@ export class Bucket {
 }
 
 /**
- * The directory is doubled only if buckets then have this many keys on average. Otherwise the full bucket grows, because keys can be chosen
- * so that their hashes start with the same bits.
+ * The directory is doubled only if buckets then have this many keys on average. Otherwise the full bucket
+ * grows, because keys can be chosen so that their hashes start with the same bits.
  */
 const minMeanBucketSize = 32
 
 /**
- * The position of each key's record. `fork` copies it for a snapshot at once: it shares all buckets, and the next write to a shared bucket
- * copies that one. A full bucket is split in two, so no write takes long.
+ * The position of each key's record. `fork` copies it for a snapshot at once: it shares all buckets, and the
+ * next write to a shared bucket copies that one. A full bucket is split in two, so no write takes long.
  */
 export class HashIndex {
   /** The number of keys. */

@@ -1,20 +1,27 @@
 /**
  * The recent changes of a node, for watches and for reads at an older revision.
  *
- * Each change is stored with the new record and the one that it replaced, so it needs nothing else of the store. The changes are in pages. At
- * the limit the oldest page is reused. The journal is neither replicated nor part of snapshots.
+ * Each change is stored with the new record and the one that it replaced, so it needs nothing else of the
+ * store. The changes are in pages. At the limit the oldest page is reused. The journal is neither replicated
+ * nor part of snapshots.
  */
 import { bisect, type ByteRange, type Change, JournalPage } from "./JournalPage.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 
-/** Pages are allocated as they are needed. A small journal has smaller ones, and a large change has one of its own. */
+/**
+ * Pages are allocated as they are needed. A small journal has smaller ones, and a large change has one of its
+ * own.
+ */
 const maxPageBytes = 64 * 1024
 const minPages = 128
 
 /** In more changes of a complete page than this, a key is found faster by sorting them once. */
 const maxCompared = 8
 
-/** The replaced records of one revision take at most this part of the limit, so that they do not push out its own changes. */
+/**
+ * The replaced records of one revision take at most this part of the limit, so that they do not push out its
+ * own changes.
+ */
 const previousPart = 1 / 2
 
 export class Journal {
@@ -30,13 +37,18 @@ export class Journal {
   /** The last revision with a change whose previous record is missing. */
   private incomplete = 0
   private revision: number
-  /** The first revision, and the index after which the log has continued there. No write has a revision between them. */
+  /**
+   * The first revision, and the index after which the log has continued there. No write has a revision
+   * between them.
+   */
   private readonly beginning: number
   private readonly beginningIndex: number
   /** The size of the previous records of this revision. */
   private previousBytes = 0
 
-  /** Begins after `revision`, the last one of a state that was restored from a snapshot at `index` of the log. */
+  /**
+   * Begins after `revision`, the last one of a state that was restored from a snapshot at `index` of the log.
+   */
   constructor(maxBytes: number, revision: number, index: number = revision) {
     this.maxBytes = maxBytes
     this.beginning = revision
@@ -61,14 +73,17 @@ export class Journal {
   }
 
   /**
-   * After the restore of a backup, clients can know revisions of the lost cluster. There were other changes before them, and none of this
-   * cluster has such a revision (`storage-file/admin/Restore`).
+   * After the restore of a backup, clients can know revisions of the lost cluster. There were other changes
+   * before them, and none of this cluster has such a revision (`storage-file/admin/Restore`).
    */
   isLost(revision: number): boolean {
     return revision > this.beginning && revision < this.beginningIndex
   }
 
-  /** Adds a change of a key: its record, `undefined` if it was deleted, and the one before, `undefined` if the key is new. */
+  /**
+   * Adds a change of a key: its record, `undefined` if it was deleted, and the one before, `undefined` if the
+   * key is new.
+   */
   add(revision: number, record: Uint8Array | undefined, previous: Uint8Array | undefined): void {
     if (revision > this.revision) {
       this.revision = revision
@@ -154,7 +169,10 @@ export class Journal {
     return to
   }
 
-  /** The numbers of all changes in the range after a revision. It sorts no pages, which would take too long for one turn. */
+  /**
+   * The numbers of all changes in the range after a revision. It sorts no pages, which would take too long
+   * for one turn.
+   */
   findAll(range: ByteRange, revision: number): ReadonlyArray<number> {
     const found: Array<number> = []
     for (let number = this.after(revision); number < this.end;) {

@@ -89,7 +89,10 @@ export class JournalPage {
     return to
   }
 
-  /** As `find`, for a complete page, which is sorted once. After the loss of a node, many watches search the same pages. */
+  /**
+   * As `find`, for a complete page, which is sorted once. After the loss of a node, many watches search the
+   * same pages.
+   */
   findSorted({ from: start, to: end }: ByteRange, from: number, to: number): number {
     const sorted = (this.sorted ??= this.sort())
     let found = to

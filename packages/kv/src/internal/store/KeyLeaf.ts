@@ -1,6 +1,6 @@
 /**
- * A leaf of the `KeyOrder`. It is a slotted page: the bytes of its keys, and their offsets in the order of the keys. So there is no object for
- * a key.
+ * A leaf of the `KeyOrder`. It is a slotted page: the bytes of its keys, and their offsets in the order of
+ * the keys. So there is no object for a key.
  */
 import * as KeyText from "./KeyText.ts"
 import type { KeyProbe } from "./KvKey.ts"

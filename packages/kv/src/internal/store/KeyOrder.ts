@@ -1,7 +1,8 @@
 /**
  * All keys in the order of their bytes, for ranges. It changes only when a key is created or deleted.
  *
- * The keys are in leaves, as in a B+ tree. `fork` shares them, and the next change of a shared leaf copies it.
+ * The keys are in leaves, as in a B+ tree. `fork` shares them, and the next change of a shared leaf copies
+ * it.
  */
 import { reject } from "./Invalid.ts"
 import { isComplete, KeyLeaf, lengthAt } from "./KeyLeaf.ts"
@@ -90,8 +91,8 @@ export class KeyOrder {
   }
 
   /**
-   * Adds the complete keys of `packed` from `start`, which must be after all others, and returns their end. Throws a `SchemaError` if a key is
-   * larger than a leaf.
+   * Adds the complete keys of `packed` from `start`, which must be after all others, and returns their end.
+   * Throws a `SchemaError` if a key is larger than a leaf.
    */
   addPacked(bytes: Uint8Array, start: number): number {
     let end = start

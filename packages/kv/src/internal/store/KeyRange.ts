@@ -3,15 +3,18 @@ import * as KeyText from "./KeyText.ts"
 import * as KvKey from "./KvKey.ts"
 
 /**
- * One key, all keys with a prefix, or all keys from `from` up to but excluding `to`. Without `from` it begins at the first key, and without `to` it ends
- * after the last.
+ * One key, all keys with a prefix, or all keys from `from` up to but excluding `to`. Without `from` it begins
+ * at the first key, and without `to` it ends after the last.
  */
 export type KeyRange =
   | string
   | { readonly prefix: string }
   | { readonly from?: string | undefined; readonly to?: string | null | undefined }
 
-/** The keys from `from` up to but excluding `to`, or through the last key if `to` is `null`. The bounds need not be valid keys. */
+/**
+ * The keys from `from` up to but excluding `to`, or through the last key if `to` is `null`. The bounds need
+ * not be valid keys.
+ */
 export interface Bounds {
   readonly from: string
   readonly to: string | null

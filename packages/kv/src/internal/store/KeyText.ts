@@ -1,6 +1,7 @@
 /**
- * Keys and bounds are any bytes, and strings in the API. Valid UTF-8 is the ordinary text. Any other byte is *escaped* as
- * one of the lone surrogates U+DC80 to U+DCFF, which no text contains (Python's `surrogateescape`, PEP 383).
+ * Keys and bounds are any bytes, and strings in the API. Valid UTF-8 is the ordinary text. Any other byte is
+ * _escaped_ as one of the lone surrogates U+DC80 to U+DCFF, which no text contains (Python's
+ * `surrogateescape`, PEP 383).
  */
 
 import { Buffer, isUtf8 } from "node:buffer"
@@ -13,7 +14,10 @@ const escapeOffset = 0xdc00
 
 const isEscape = (code: number): boolean => code >>> 7 === (escapeOffset + 0x80) >>> 7
 
-/** Keys and bounds of up to this many characters are converted in reused buffers, because allocating one takes longer. */
+/**
+ * Keys and bounds of up to this many characters are converted in reused buffers, because allocating one takes
+ * longer.
+ */
 const maxReusedLength = 8192
 const reusedUnits = new Uint16Array(maxReusedLength)
 const reusedBytes = new Uint8Array(3 * maxReusedLength)
@@ -98,7 +102,10 @@ const unescaped = (text: string): typeof last => {
   return (last = { text, bytes: written, isCanonical })
 }
 
-/** Why `fromBytes` never returns this string; `undefined` if it does. Otherwise two strings could name one key. */
+/**
+ * Why `fromBytes` never returns this string; `undefined` if it does. Otherwise two strings could name one
+ * key.
+ */
 export const validate = (text: string): string | undefined =>
   text.isWellFormed() || unescaped(text).isCanonical
     ? undefined

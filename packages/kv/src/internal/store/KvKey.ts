@@ -6,8 +6,8 @@ import * as KeyText from "./KeyText.ts"
 export const maxKeyBytes = 4096
 
 /**
- * The size of the buffer for `encode`. It is larger than a key, because Node can omit a last character that fits exactly
- * (https://github.com/nodejs/node/issues/65994).
+ * The size of the buffer for `encode`. It is larger than a key, because Node can omit a last character that
+ * fits exactly (https://github.com/nodejs/node/issues/65994).
  */
 const capacityBytes = maxKeyBytes + 4
 
@@ -15,8 +15,8 @@ const encoder = new TextEncoder()
 const scratch = new Uint8Array(capacityBytes)
 
 /**
- * Encodes a valid key, and returns its size in bytes. Without `bytes`, the key is stored until `place` copies it, because the caller needs
- * the size to allocate a buffer.
+ * Encodes a valid key, and returns its size in bytes. Without `bytes`, the key is stored until `place` copies
+ * it, because the caller needs the size to allocate a buffer.
  */
 export const encode = (key: string, bytes: Uint8Array = scratch): number => {
   if (writePlain(key, bytes)) return key.length
@@ -68,8 +68,8 @@ export const fromBytes = (bytes: Uint8Array, start: number, end: number): string
 }
 
 /**
- * How many keys this one counts as in the limits of a request and of a lease: one for each 512 characters or part of
- * them. The work for a key grows with its length, most of all if it is not UTF-8.
+ * How many keys this one counts as in the limits of a request and of a lease: one for each 512 characters or
+ * part of them. The work for a key grows with its length, most of all if it is not UTF-8.
  */
 export const weigh = (key: string): number => Math.ceil(key.length / 512)
 

@@ -1,5 +1,6 @@
 /**
- * The state of the key-value machine: the newest record of each key (`RecordHeap`), the order of the keys (`KeyOrder`), and the leases.
+ * The state of the key-value machine: the newest record of each key (`RecordHeap`), the order of the keys
+ * (`KeyOrder`), and the leases.
  */
 import * as Schema from "effect/Schema"
 import { Deletions } from "./Deletions.ts"
@@ -25,8 +26,8 @@ export const maxQuotaBytes = 2 * 1024 ** 3
 export const QuotaBytes = Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxQuotaBytes }))
 
 /**
- * A restore or a recovery skips more revisions than this. Clients may know writes of the lost cluster in between, of
- * which the state shows nothing.
+ * A restore or a recovery skips more revisions than this. Clients may know writes of the lost cluster in
+ * between, of which the state shows nothing.
  */
 const restoreGap = 1_000_000
 
@@ -48,7 +49,10 @@ export class KvStore {
     this.quotaBytes = quotaBytes
   }
 
-  /** Whether the records stay within the quota after these writes, or at least do not grow. A `null` value keeps the current one. */
+  /**
+   * Whether the records stay within the quota after these writes, or at least do not grow. A `null` value
+   * keeps the current one.
+   */
   hasCapacityFor(
     writes: ReadonlyArray<{ readonly key: string; readonly value: Uint8Array | null }>
   ): boolean {
@@ -126,8 +130,9 @@ export class KvStore {
   }
 
   /**
-   * Adds the complete records from `start`, at most `maxRecords`, and returns their end. Their keys are not added to `current.keys`. The bytes
-   * must not change after that, and the leases must be there. Throws a `SchemaError` if a record is invalid.
+   * Adds the complete records from `start`, at most `maxRecords`, and returns their end. Their keys are not
+   * added to `current.keys`. The bytes must not change after that, and the leases must be there. Throws a
+   * `SchemaError` if a record is invalid.
    */
   addRecords(bytes: Uint8Array, start: number, maxRecords: number): number {
     return this.heap.addChunk(bytes, start, maxRecords, (key, lease) => this.leases.restoreKey(key, lease))

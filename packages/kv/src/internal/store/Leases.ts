@@ -1,8 +1,9 @@
 /**
  * The leases of the store, and the keys that belong to them.
  *
- * A lease is granted for a time, and its keys are deleted when it was not renewed for so long. A key belongs to the lease that its last write
- * named, if any. A lease that has ended stays until the command `LeaseExpire` removes it, so a renewal that comes before is in time.
+ * A lease is granted for a time, and its keys are deleted when it was not renewed for so long. A key belongs
+ * to the lease that its last write named, if any. A lease that has ended stays until the command
+ * `LeaseExpire` removes it, so a renewal that comes before is in time.
  */
 import { hasLeaseEnded, leaseRemainingMillis, type LeaseTime } from "@effect-raft/core/StateMachine"
 import { reject } from "./Invalid.ts"
@@ -16,7 +17,10 @@ export const maxTtlMillis = 9_000_000_000_000
 /** The largest number of leases. */
 export const maxLeases = 100_000
 
-/** The largest number of keys of a lease, and of keys that one command deletes because their leases have expired. See `weigh`. */
+/**
+ * The largest number of keys of a lease, and of keys that one command deletes because their leases have
+ * expired. See `weigh`.
+ */
 export const maxLeaseKeys = 20_000
 
 const firstGeneratedId = 0x7e00_0000_0000_0000n
@@ -41,7 +45,10 @@ interface MutableLease extends Lease {
   weight: number
 }
 
-/** The size of a lease in a snapshot: id (int64), duration and time of the last renewal (float64). Its keys are in their records. */
+/**
+ * The size of a lease in a snapshot: id (int64), duration and time of the last renewal (float64). Its keys
+ * are in their records.
+ */
 const leaseBytes = 24
 
 export class Leases {
@@ -64,8 +71,9 @@ export class Leases {
   }
 
   /**
-   * An unused id for the lease that the log entry `index` grants. Its low 53 bits are the index, so no id is generated twice. Its high bits
-   * keep it away from the small numbers that clients choose, and change if a client has chosen this id all the same.
+   * An unused id for the lease that the log entry `index` grants. Its low 53 bits are the index, so no id is
+   * generated twice. Its high bits keep it away from the small numbers that clients choose, and change if a
+   * client has chosen this id all the same.
    */
   generateId(index: number): LeaseId | undefined {
     for (let id = firstGeneratedId + BigInt(index); id > 0n; id -= 1n << 53n)
@@ -90,8 +98,8 @@ export class Leases {
   }
 
   /**
-   * Why these keys cannot belong to these leases; `undefined` if they can. Each key is there once. With a key that leaves a full lease at the
-   * same time, there is still no room for another one.
+   * Why these keys cannot belong to these leases; `undefined` if they can. Each key is there once. With a key
+   * that leaves a full lease at the same time, there is still no room for another one.
    */
   checkKeys(
     keys: Iterable<{ readonly key: string; readonly lease: LeaseId | null }>

@@ -27,7 +27,10 @@ export class Page {
     this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   }
 
-  /** A page of existing records from `start`, up to the offset given to `endAt`. Others may use the buffer too. */
+  /**
+   * A page of existing records from `start`, up to the offset given to `endAt`. Others may use the buffer
+   * too.
+   */
   static borrowed(bytes: Uint8Array, start: number): Page {
     const page = new Page(bytes)
     page.isPinned = true

@@ -1,6 +1,6 @@
 /**
- * The records of a range at an older revision, for reads before the next write. They are the current ones, except for keys that have changed since:
- * the journal has their previous records.
+ * The records of a range at an older revision, for reads before the next write. They are the current ones,
+ * except for keys that have changed since: the journal has their previous records.
  */
 import type { Entry } from "./Entry.ts"
 import type { Journal } from "./Journal.ts"
@@ -29,8 +29,8 @@ export class PastRecords implements ReadableRecords {
   private readonly missing: ReadonlyArray<string>
 
   /**
-   * The records at `revision`, which must not be before `journal.oldestState`. If the range has had too many changes since, it returns the
-   * first revision that can be read instead.
+   * The records at `revision`, which must not be before `journal.oldestState`. If the range has had too many
+   * changes since, it returns the first revision that can be read instead.
    */
   static at(current: Records, journal: Journal, range: Bounds, revision: number): PastRecords | number {
     const changes = journal.findAll(new ByteRange(range), revision)
@@ -67,7 +67,9 @@ export class PastRecords implements ReadableRecords {
     return !this.previous.has(key) || this.previous.get(key) !== undefined
   }
 
-  /** Merges the current keys that existed with those that are missing now. Both are in the order of `sign`. */
+  /**
+   * Merges the current keys that existed with those that are missing now. Both are in the order of `sign`.
+   */
   private *merge(
     range: Bounds,
     current: Iterable<string>,

@@ -2,7 +2,8 @@
 import type { Entry } from "./Entry.ts"
 import * as KvKey from "./KvKey.ts"
 
-// These eight bytes are reused, because creating a `DataView` for a small message takes longer than reading it.
+// These eight bytes are reused, because creating a `DataView` for a small message takes longer than reading
+// it.
 const scratch = new Uint8Array(8)
 const scratchView = new DataView(scratch.buffer)
 
@@ -16,7 +17,8 @@ export const write = (bytes: Uint8Array, at: number, value: number): void => {
   for (let i = 0; i < 8; i++) bytes[at + i] = scratch[i]!
 }
 
-// A record is an `Entry` as bytes, which are the same in memory and in a snapshot. Little-endian; numbers of 8 bytes are float64:
+// A record is an `Entry` as bytes, which are the same in memory and in a snapshot. Little-endian; numbers of
+// 8 bytes are float64:
 //
 // | offset | bytes | what |
 // | --- | --- | --- |

@@ -1,12 +1,14 @@
 /**
- * The newest record of each key, in shared pages (docs/decisions/key-value-store.md). `HashIndex` finds a key's record.
+ * The newest record of each key, in shared pages (docs/decisions/key-value-store.md). `HashIndex` finds a
+ * key's record.
  *
- * It works like a copying garbage collector. New records go to the newest page of the nursery. Many values are overwritten soon, so a page
- * is checked only after a few later ones are full: if less than half of it is used, its records move to another page. The same happens
- * whenever a later page gets less than half used. So pages take at most about twice the size of their records.
+ * It works like a copying garbage collector. New records go to the newest page of the nursery. Many values
+ * are overwritten soon, so a page is checked only after a few later ones are full: if less than half of it is
+ * used, its records move to another page. The same happens whenever a later page gets less than half used. So
+ * pages take at most about twice the size of their records.
  *
- * An empty page is reused, unless a fork for a snapshot, or a caller that has read a value, may still use its bytes. The chunks of a
- * restored snapshot become pages without a copy.
+ * An empty page is reused, unless a fork for a snapshot, or a caller that has read a value, may still use its
+ * bytes. The chunks of a restored snapshot become pages without a copy.
  */
 import { HashIndex, type Position } from "./HashIndex.ts"
 import { reject } from "./Invalid.ts"
@@ -26,7 +28,8 @@ const nurseryPages = 8
 const maxFreePages = 32
 
 /**
- * Called with each change. `record` is `undefined` if the key was deleted, and `previous` if it is new. They are views, for use during the call.
+ * Called with each change. `record` is `undefined` if the key was deleted, and `previous` if it is new. They
+ * are views, for use during the call.
  */
 export type OnChange = (
   key: string,
@@ -57,7 +60,10 @@ export class RecordHeap {
   private readonly epochs = new WeakMap<HashIndex, number>()
   /** The epochs of forks that have not ended. */
   private readonly liveEpochs = new Set<number>()
-  /** The largest in `liveEpochs`; 0 if there is none. No fork contains records of pages that were started after it. */
+  /**
+   * The largest in `liveEpochs`; 0 if there is none. No fork contains records of pages that were started
+   * after it.
+   */
   private newestEpoch = 0
   /** The page for records that have to move. */
   private toSpace = this.emptyPage()
@@ -115,8 +121,8 @@ export class RecordHeap {
   }
 
   /**
-   * Adds the complete records from `start`, at most `maxRecords`, without a copy. Returns their end. The bytes must not change after that.
-   * Throws a `SchemaError` if a key is invalid or exists.
+   * Adds the complete records from `start`, at most `maxRecords`, without a copy. Returns their end. The
+   * bytes must not change after that. Throws a `SchemaError` if a key is invalid or exists.
    */
   addChunk(bytes: Uint8Array, start: number, maxRecords: number, onLeased: OnLeased): number {
     const page = Page.borrowed(bytes, start)
@@ -128,8 +134,9 @@ export class RecordHeap {
   }
 
   /**
-   * Finds, checks and indexes the records in one loop. If its callers had loops over the records too, V8 would compile this code into each of
-   * them. That cost a node with 100,000 keys about 7 % of the CPU time of its start.
+   * Finds, checks and indexes the records in one loop. If its callers had loops over the records too, V8
+   * would compile this code into each of them. That cost a node with 100,000 keys about 7 % of the CPU time
+   * of its start.
    */
   private indexRecords(page: Page, start: number, maxRecords: number, onLeased: OnLeased): number {
     const { bytes, view } = page

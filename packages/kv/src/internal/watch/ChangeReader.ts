@@ -1,8 +1,9 @@
 /**
  * Reads the changes of a range from the journal, for one watch.
  *
- * It remembers the last few changes that concern it, so that it need not search for them. If there are more before it is read, it searches the
- * journal later, a part at a time. So a slow client costs as little memory as a fast one.
+ * It remembers the last few changes that concern it, so that it need not search for them. If there are more
+ * before it is read, it searches the journal later, a part at a time. So a slow client costs as little memory
+ * as a fast one.
  */
 import type { Journal } from "../store/Journal.ts"
 import { ByteRange, type Change } from "../store/JournalPage.ts"
@@ -17,7 +18,9 @@ const maxSearched = 1024
 /** A larger revision is read in parts, so that an item of the stream stays small. */
 const maxPartBytes = 1024 * 1024
 
-/** There is no change now; it continues searching with the next call; or changes are missing in the journal. */
+/**
+ * There is no change now; it continues searching with the next call; or changes are missing in the journal.
+ */
 export type NoChanges = "None" | "Searching" | "Compacted"
 
 /** The changes of a revision in the range. With `hasMore`, the next read continues the revision. */

@@ -1,8 +1,8 @@
 /**
  * The entries of a range at one revision, in items of limited size.
  *
- * Most ranges need one item, which is read from the current records. A larger range takes a fork of them, as a snapshot does. Without a fork,
- * the records come from the journal while it has them.
+ * Most ranges need one item, which is read from the current records. A larger range takes a fork of them, as
+ * a snapshot does. Without a fork, the records come from the journal while it has them.
  */
 import { Overloaded } from "@effect-raft/core/RaftError"
 import type { Bounds } from "../store/KeyRange.ts"
@@ -44,7 +44,10 @@ export class Listing {
     this.revision = revision
   }
 
-  /** The next item; `undefined` if the node does not have the records any more. Throws `Overloaded` if there are too many forks. */
+  /**
+   * The next item; `undefined` if the node does not have the records any more. Throws `Overloaded` if there
+   * are too many forks.
+   */
   next(): Uint8Array | undefined {
     const records = this.fork ?? this.node.recordsAt(this.range, this.revision)
     if (typeof records === "number") return undefined
@@ -83,7 +86,10 @@ export class Listing {
     }
   }
 
-  /** Another quarter of the history was written. A fork takes more and more memory, so it ends if it is not read. */
+  /**
+   * Another quarter of the history was written. A fork takes more and more memory, so it ends if it is not
+   * read.
+   */
   onQuarter(): void {
     this.unread += 1
     if (this.unread > maxUnread) this.close()

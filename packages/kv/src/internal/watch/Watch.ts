@@ -1,5 +1,6 @@
 /**
- * A watch of a client, as its node serves it: entries, if they are requested or changes are missing, and then changes.
+ * A watch of a client, as its node serves it: entries, if they are requested or changes are missing, and then
+ * changes.
  *
  * It has no queue. An item is made when the client can receive it.
  */
@@ -14,7 +15,9 @@ import * as WatchCodec from "./WatchCodec.ts"
 export interface WatchedNode extends ListedNode {
   readonly journal: Journal
   readonly oldestState: number
-  /** The revision up to which the state shows that a range has not changed after `revision`, or `undefined`. */
+  /**
+   * The revision up to which the state shows that a range has not changed after `revision`, or `undefined`.
+   */
   readonly unchangedUpTo: (range: Bounds, revision: number) => number | undefined
   /** Calls `onReady` when the node has applied the revision after which the watch begins. */
   readonly awaitBeginning: (watch: Watch) => void
@@ -29,7 +32,10 @@ export class Watch implements Cursor<Uint8Array> {
   private listing: Listing | undefined
   /** Whether entries come next. */
   private needsEntries: boolean
-  /** Whether the client learns of progress if there is no change: at the beginning, and when the node asks again. */
+  /**
+   * Whether the client learns of progress if there is no change: at the beginning, and when the node asks
+   * again.
+   */
   private reportsProgress = true
   /** Whether it begins before the compacted revision. A later compaction does not end it. */
   private isTooOld: boolean
@@ -143,7 +149,10 @@ export class Watch implements Cursor<Uint8Array> {
     this.onReady()
   }
 
-  /** Another quarter of the history was written, which began at the revision `recent`. A client that is behind that gets a progress notice. */
+  /**
+   * Another quarter of the history was written, which began at the revision `recent`. A client that is behind
+   * that gets a progress notice.
+   */
   onQuarter(recent: number): void {
     this.listing?.onQuarter()
     this.notifyIfBefore(recent)

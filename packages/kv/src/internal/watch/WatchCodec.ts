@@ -3,7 +3,8 @@
  *
  * An item has one byte for its kind, a revision (float64) and records (`RecordFormat`):
  *
- * - 0, changes: their revision. For each change, the new record, a byte that is 1 if the previous record follows, and that record.
+ * - 0, changes: their revision. For each change, the new record, a byte that is 1 if the previous record
+ *   follows, and that record.
  * - 1, entries: the state's revision, and records in key order. More items with entries follow.
  * - 2, last entries: like 1, but no more entries follow.
  * - 3, compacted: the first revision after which the node has all changes, and no records.
@@ -95,7 +96,10 @@ export const encodeCompacted = (oldest: number): Uint8Array => itemOf(kinds.comp
 /** Whether an item says that the node lacks the requested history. */
 export const isCompacted = (bytes: Uint8Array): boolean => bytes[0] === kinds.compacted
 
-/** A decoder for the items of one subscription. It joins the parts of a revision, and returns `undefined` until it has all. */
+/**
+ * A decoder for the items of one subscription. It joins the parts of a revision, and returns `undefined`
+ * until it has all.
+ */
 export const decoder = (): ((bytes: Uint8Array) => Item | undefined) => {
   let parts: Array<ReadonlyArray<Change>> = []
   return (bytes) => {

@@ -1,6 +1,6 @@
 /**
- * Finds the watches of a key. Those of one key or of a prefix, which most are, are found by a hash, however many there are. Those of other ranges
- * are compared one by one.
+ * Finds the watches of a key. Those of one key or of a prefix, which most are, are found by a hash, however
+ * many there are. Those of other ranges are compared one by one.
  */
 import type { Bounds } from "../store/KeyRange.ts"
 import * as KeyRange from "../store/KeyRange.ts"

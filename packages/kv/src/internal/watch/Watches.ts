@@ -17,12 +17,16 @@ import type { WatchRequest } from "./WatchCodec.ts"
 import { WatchIndex } from "./WatchIndex.ts"
 
 /**
- * The keys of one revision whose watches are looked up. With more, the cost would be their number times that of the
- * watches, all within one command. So the watches search the rest themselves, in their own time slices.
+ * The keys of one revision whose watches are looked up. With more, the cost would be their number times that
+ * of the watches, all within one command. So the watches search the rest themselves, in their own time
+ * slices.
  */
 const maxLookups = 128
 
-/** A snapshot follows each 2 MiB of log, so notices for more watches than this would cost more than the writes. */
+/**
+ * A snapshot follows each 2 MiB of log, so notices for more watches than this would cost more than the
+ * writes.
+ */
 const maxNotifiedOfSnapshot = 2048
 
 export class Watches implements WatchedNode {
@@ -59,7 +63,10 @@ export class Watches implements WatchedNode {
     return watch
   }
 
-  /** The records of a range at a revision, for reads before the next write; else the first revision at which the node has them. */
+  /**
+   * The records of a range at a revision, for reads before the next write; else the first revision at which
+   * the node has them.
+   */
   recordsAt(range: Bounds, revision: number): ReadableRecords | number {
     const { journal, oldestState, store } = this
     if (revision === store.current.revision) return store.current
@@ -69,8 +76,8 @@ export class Watches implements WatchedNode {
   }
 
   /**
-   * The revision up to which a range has not changed after `revision`: the current one, or the oldest one in the history.
-   * `undefined` if it may have changed before that, or has too many keys to look at.
+   * The revision up to which a range has not changed after `revision`: the current one, or the oldest one in
+   * the history. `undefined` if it may have changed before that, or has too many keys to look at.
    */
   unchangedUpTo(range: Bounds, revision: number): number | undefined {
     const { journal, oldestState, store } = this
@@ -90,7 +97,10 @@ export class Watches implements WatchedNode {
     this.waiting.delete(watch)
   }
 
-  /** After a restart, the history begins at the last snapshot. A client that knows its revision can always resume then. */
+  /**
+   * After a restart, the history begins at the last snapshot. A client that knows its revision can always
+   * resume then.
+   */
   snapshotTaken(): void {
     if (this.watches.size > maxNotifiedOfSnapshot) return
     for (const watch of this.watches) watch.notifyIfBefore(this.store.current.revision)
@@ -118,7 +128,8 @@ export class Watches implements WatchedNode {
       else if (changes === maxLookups + 1) for (const watch of this.watches) watch.search(revision)
       if (this.waiting.size > 0) this.wake(revision)
       if (journal.writtenBytes - quarter.writtenBytes < this.historyBytes / 4) return
-      // So every client knows a revision in the newer half of the history, from which it can resume at any node.
+      // So every client knows a revision in the newer half of the history, from which it can resume at any
+      // node.
       for (const watch of this.watches) watch.onQuarter(quarter.revision)
       quarter = { writtenBytes: journal.writtenBytes, revision }
     }

@@ -1,5 +1,6 @@
 /**
- * The declaration of the admin API. The routes, their rules, the OpenAPI document and the client are made from it.
+ * The declaration of the admin API. The routes, their rules, the OpenAPI document and the client are made
+ * from it.
  */
 import { MembershipChange } from "@effect-raft/core/Membership"
 import * as RaftNode from "@effect-raft/core/RaftNode"
@@ -17,16 +18,16 @@ import { Access, CrossSite, Role } from "../http/Rules.ts"
 /**
  * One member of the cluster.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Member = Schema.Struct({
   id: Schema.String,
   /** The member's peer address. */
   address: Schema.String,
   /**
-   * A voter counts toward the majority; a learner does not. While one set of voters replaces another, "joining" members are voters only in the new
-   * set, and "leaving" members only in the old one.
+   * A voter counts toward the majority; a learner does not. While one set of voters replaces another,
+   * "joining" members are voters only in the new set, and "leaving" members only in the old one.
    */
   membership: Schema.Literals(["voter", "learner", "joining", "leaving"]),
   /** The URL of its HTTP API, if known. */
@@ -35,7 +36,10 @@ export const Member = Schema.Struct({
   clients: Schema.NullOr(Schema.String),
   /** Why the member and this node refuse each other, if they do. */
   refusal: Schema.NullOr(Schema.String),
-  /** Reported by the leader for a voter that is running with a different directory than the one that holds its vote. It does not count toward any majority. */
+  /**
+   * Reported by the leader for a voter that is running with a different directory than the one that holds its
+   * vote. It does not count toward any majority.
+   */
   hasWrongStore: Schema.optionalKey(Schema.Literal(true)),
   /** Reported by the leader for a learner: roughly how many bytes it needs to catch up. */
   missingBytes: Schema.optionalKey(Schema.Natural)
@@ -45,14 +49,17 @@ export type Member = typeof Member.Type
 /**
  * The status of a node.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Status = Schema.Struct({
   clusterName: Schema.String,
   /** The cluster's random id; `null` while the node does not belong to a cluster. */
   clusterId: Schema.NullOr(Schema.String),
-  /** Why the node is not creating a cluster although all bootstrap members are empty, such as an archive with a history. */
+  /**
+   * Why the node is not creating a cluster although all bootstrap members are empty, such as an archive with
+   * a history.
+   */
   creationObstacle: Schema.NullOr(Schema.String),
   groupId: Schema.String,
   nodeId: Schema.String,
@@ -66,8 +73,8 @@ export const Status = Schema.Struct({
   lastIndex: Schema.Natural,
   health: RaftNode.Health,
   /**
-   * The state machines, each with its version and its schedule; empty for a service on `Raft`. The `key` and `lastError` of its
-   * items, and the `error` of a failed upgrade, are always `null` here.
+   * The state machines, each with its version and its schedule; empty for a service on `Raft`. The `key` and
+   * `lastError` of its items, and the `error` of a failed upgrade, are always `null` here.
    */
   machines: Schema.Array(RaftNode.MachineStatus),
   /** The releases of this node and of the members that are connected to it. */
@@ -77,7 +84,10 @@ export const Status = Schema.Struct({
   /** Present if the node runs with the autopilot. */
   autopilot: Schema.optionalKey(Autopilot.Status),
   members: Schema.Array(Member),
-  /** On the leader: whether each other member is reachable, and its replication progress. Empty on all other nodes. */
+  /**
+   * On the leader: whether each other member is reachable, and its replication progress. Empty on all other
+   * nodes.
+   */
   peers: RaftNode.RaftStatus.fields.peers
 }).annotate({ identifier: "Status" })
 export type Status = typeof Status.Type
@@ -266,8 +276,8 @@ const cancelScheduled = HttpApiEndpoint.post("cancelScheduled", "/schedule/cance
 /**
  * A call to a command or query of any state machine.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Call = Schema.Struct({
   name: Schema.String.annotate({ description: "The command or query" }),
@@ -279,10 +289,11 @@ export const Call = Schema.Struct({
 export type Call = typeof Call.Type
 
 /**
- * The result of a {@link Call}. `value` is the success value, `null` if the method has none, or the error that it declares.
+ * The result of a {@link Call}. `value` is the success value, `null` if the method has none, or the error that
+ * it declares.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Answer = Schema.Struct({ isError: Schema.Boolean, value: Schema.Json })
 export type Answer = typeof Answer.Type
@@ -303,14 +314,14 @@ const follow = HttpApiEndpoint.post("follow", "/call/changes", {
 )
 
 /**
- * `GET /status`, `/health`, `/livez`, `/readyz`, `/ok-to-stop`, `/metrics` and `/backup`. The others need the role `operator`, and only the
- * leader accepts them: `GET /machines`; `POST /membership`, `/leadership`, `/machines/remove`,
- * `/machines/retry-migration` and `/schedule/{cancel,retry,pause,resume}`. Any node accepts an operator's
- * `GET /schedule` and `/schedule/item`, and `POST /call` and `/call/changes`. A node without state machines refuses
- * `/backup`, `/machines`, `/schedule` and `/call` with 409.
+ * `GET /status`, `/health`, `/livez`, `/readyz`, `/ok-to-stop`, `/metrics` and `/backup`. The others need the
+ * role `operator`, and only the leader accepts them: `GET /machines`; `POST /membership`, `/leadership`,
+ * `/machines/remove`, `/machines/retry-migration` and `/schedule/{cancel,retry,pause,resume}`. Any node
+ * accepts an operator's `GET /schedule` and `/schedule/item`, and `POST /call` and `/call/changes`. A node
+ * without state machines refuses `/backup`, `/machines`, `/schedule` and `/call` with 409.
  *
- * @category api
  * @since 0.1.0
+ * @category api
  */
 export const api = HttpApi.make("effect-raft-admin").add(
   HttpApiGroup.make("node").add(status, health, livez, readyz, okToStop, metrics, backup),

@@ -1,8 +1,8 @@
 /**
  * Backups of a running node, one at a time.
  *
- * During a backup, the state machine keeps the previous state, or a copy on disk. So a backup ends if its client reads nothing for
- * {@link stallTimeoutMillis}, and its stream then fails.
+ * During a backup, the state machine keeps the previous state, or a copy on disk. So a backup ends if its
+ * client reads nothing for {@link stallTimeoutMillis}, and its stream then fails.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
@@ -21,7 +21,8 @@ import { backupContentType } from "./Api.ts"
 
 export interface Backups {
   /**
-   * A response with a backup of the current state. It ends with the request's Scope, also if the body is never read.
+   * A response with a backup of the current state. It ends with the request's Scope, also if the body is
+   * never read.
    */
   readonly take: Effect.Effect<
     HttpServerResponse.HttpServerResponse,

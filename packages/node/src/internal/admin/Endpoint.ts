@@ -1,6 +1,6 @@
 /**
- * A typed client for an `HttpApi` on one node, whose errors say whether a request may have taken effect. `Admin` is built
- * on it.
+ * A typed client for an `HttpApi` on one node, whose errors say whether a request may have taken effect.
+ * `Admin` is built on it.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { OptionSchema } from "@effect-raft/core/unstable"
@@ -29,8 +29,9 @@ export class RequestFailed extends Data.TaggedError("RequestFailed")<{
   readonly url: string
   readonly detail: string
   /**
-   * `NotSent`: there was no connection, or the preflight failed. `Refused`: the answer was 4xx, so the request had no effect. The node would refuse it again;
-   * another one may not, for example because it allows another host name. `NoAnswer`: the request may have taken effect.
+   * `NotSent`: there was no connection, or the preflight failed. `Refused`: the answer was 4xx, so the
+   * request had no effect. The node would refuse it again; another one may not, for example because it allows
+   * another host name. `NoAnswer`: the request may have taken effect.
    */
   readonly kind: "NotSent" | "Refused" | "NoAnswer"
   /** The HTTP status, if there was a response. */
@@ -51,7 +52,10 @@ export type Client<Api extends HttpApi.Constraint> = HttpApiClient.ForApi<Api>
 export interface Endpoint<Api extends HttpApi.Constraint> {
   /** Without credentials, for messages. */
   readonly url: string
-  /** Calls the API. The timeout includes a {@link preflight}, unless that is turned off or the node has answered within the last second. */
+  /**
+   * Calls the API. The timeout includes a {@link preflight}, unless that is turned off or the node has
+   * answered within the last second.
+   */
   readonly request: <A, E>(
     call: (client: Client<Api>) => Effect.Effect<A, E | Undeclared>,
     timeout: Duration.Input,
@@ -60,11 +64,14 @@ export interface Endpoint<Api extends HttpApi.Constraint> {
 }
 
 /**
- * The header with the id of a cluster. Every response has it, and a request with the id of another cluster gets 421.
+ * The header with the id of a cluster. Every response has it, and a request with the id of another cluster
+ * gets 421.
  */
 export const clusterHeader = "raft-cluster-id"
 
-/** The cluster of a client, shared by its endpoints. Without an id, the first response that has one sets it. */
+/**
+ * The cluster of a client, shared by its endpoints. Without an id, the first response that has one sets it.
+ */
 export interface Pin {
   clusterId: string | undefined
 }
@@ -83,9 +90,10 @@ export const pinned = (client: HttpClient.HttpClient, pin: Pin): HttpClient.Http
 /**
  * Finds out whether the node at `url` (without a trailing slash) answers, with any status.
  *
- * An `HttpClient` does not tell whether a request that timed out was still connecting, and a pooled connection does not
- * notice that its machine is off. Either way, the outcome of a write would be unknown. A preflight changes nothing, so it
- * can have a short timeout, and after its failure the write was certainly not sent.
+ * An `HttpClient` does not tell whether a request that timed out was still connecting, and a pooled
+ * connection does not notice that its machine is off. Either way, the outcome of a write would be unknown. A
+ * preflight changes nothing, so it can have a short timeout, and after its failure the write was certainly
+ * not sent.
  */
 export const preflight = (client: HttpClient.HttpClient, url: string): Effect.Effect<void, HttpClientError> =>
   // The connection returns to the pool when the body is read.
@@ -97,8 +105,8 @@ const firstPreflightMillis = 1_000
 const requestOptions = Schema.Struct({ preflight: OptionSchema.flag(true) })
 
 /**
- * The API at `text`: an HTTP URL, which may have a path (of a proxy) and credentials (for Basic authentication). With a
- * `pin`, nodes of other clusters refuse its requests.
+ * The API at `text`: an HTTP URL, which may have a path (of a proxy) and credentials (for Basic
+ * authentication). With a `pin`, nodes of other clusters refuse its requests.
  */
 export const make = Effect.fnUntraced(function* <Id extends string, Groups extends HttpApiGroup.Constraint>(
   definition: HttpApi.HttpApi<Id, Groups>,

@@ -224,7 +224,10 @@ const toCallFailure = (error: RaftError) => {
     : ApiError.toFailure(error)
 }
 
-/** A failure of the first answer gets a status. A later one ends the events, and the client finds it when it asks again. */
+/**
+ * A failure of the first answer gets a status. A later one ends the events, and the client finds it when it
+ * asks again.
+ */
 const follow = Effect.fnUntraced(function* (node: MachinesNode, call: Api.Call) {
   const pull = yield* Stream.toPull(JsonCall.follow(node["~machines"], call))
   const first = yield* Pull.catchDone(pull, () => Effect.succeed([]))

@@ -4,8 +4,8 @@ import type { MachineStatus, ScheduledItem } from "@effect-raft/core/RaftNode"
 const redactItem = (item: ScheduledItem | null) => item && { ...item, key: null, lastError: null }
 
 /**
- * The status of a state machine without the keys and last errors of its scheduled items and the error of a failed
- * upgrade or migration, which may contain the application's data.
+ * The status of a state machine without the keys and last errors of its scheduled items and the error of a
+ * failed upgrade or migration, which may contain the application's data.
  */
 export const redactMachine = ({ schedule, ...machine }: MachineStatus): MachineStatus => ({
   ...machine,

@@ -7,7 +7,8 @@ import type { Member } from "./Api.ts"
 import type { Administration } from "@effect-raft/core/RaftNode"
 
 /**
- * The members according to the status of a node, whose own URL is `url`. The other members' URLs come from their `http` attribute.
+ * The members according to the status of a node, whose own URL is `url`. The other members' URLs come from
+ * their `http` attribute.
  */
 export const toMembers = (
   node: Administration,

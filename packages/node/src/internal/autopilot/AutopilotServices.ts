@@ -9,28 +9,29 @@ import * as Schema from "effect/Schema"
 /**
  * A {@link MemberSource} could not be read. Until it recovers, the autopilot does not add or remove members.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class SourceUnavailable extends Schema.TaggedError<SourceUnavailable>()("SourceUnavailable", {
   message: Schema.String
 }) {}
 
 /**
- * Says which nodes the cluster is meant to have. **All nodes must read the same source**, rather than their own copies of a list:
- * during a rollout, two leaders with different lists would undo each other's work.
+ * Says which nodes the cluster is meant to have. **All nodes must read the same source**, rather than their
+ * own copies of a list: during a rollout, two leaders with different lists would undo each other's work.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class MemberSource extends Context.Service<
   MemberSource,
   {
     /**
-     * The declared members by node id, each with the address at which its peers reach it. Every node runs it once every two election
-     * timeouts, and gives up after five seconds. If the result is empty, the cluster is assumed to be shutting down, and keeps its members.
-     * A member that is left out is removed once the answers have agreed for ten election timeouts, or when it announces that it is stopping.
-     * An address is used only to add a member.
+     * The declared members by node id, each with the address at which its peers reach it. Every node runs it
+     * once every two election timeouts, and gives up after five seconds. If the result is empty, the cluster
+     * is assumed to be shutting down, and keeps its members. A member that is left out is removed once the
+     * answers have agreed for ten election timeouts, or when it announces that it is stopping. An address is
+     * used only to add a member.
      */
     readonly read: Effect.Effect<Readonly<Record<string, string>>, SourceUnavailable>
   }
@@ -39,18 +40,19 @@ export class MemberSource extends Context.Service<
 /**
  * What the autopilot does in addition to rebuilding a voter that comes back with a different directory.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
   /**
-   * Declares the members, such as `Autopilot.layerKubernetes`. If the layer fails, startup fails with `InvalidOptions` and its message.
-   * Default: none, and an operator adds and removes members.
+   * Declares the members, such as `Autopilot.layerKubernetes`. If the layer fails, startup fails with
+   * `InvalidOptions` and its message. Default: none, and an operator adds and removes members.
    */
   readonly source?: Layer.Layer<MemberSource, unknown> | undefined
   /**
-   * How long after the signal a node may delay its shutdown while the majority needs it. Make it about 30 seconds shorter than the
-   * time after which the process is killed. Default: none, and a node stops immediately.
+   * How long after the signal a node may delay its shutdown while the majority needs it. Make it about 30
+   * seconds shorter than the time after which the process is killed. Default: none, and a node stops
+   * immediately.
    */
   readonly maxStopDelay?: Duration.Input | undefined
 }
@@ -68,15 +70,18 @@ export const optionsSchema = OptionSchema.struct<Options>()({
 /**
  * The StatefulSet whose pods are the members. It is in this pod's namespace, and its ordinals start at 0.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface KubernetesOptions {
   /** The name of the StatefulSet. */
   readonly statefulSet: string
   /** The port on which each pod listens for its peers. */
   readonly port: number
-  /** The headless Service that gives the pods their names, so that a peer is at `POD.SERVICE:PORT`. Default: the name of the StatefulSet. */
+  /**
+   * The headless Service that gives the pods their names, so that a peer is at `POD.SERVICE:PORT`. Default:
+   * the name of the StatefulSet.
+   */
   readonly service?: string | undefined
 }
 
@@ -95,15 +100,21 @@ export const kubernetesSchema = OptionSchema.struct<KubernetesOptions>()({
 /**
  * What the autopilot of a node is doing.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Status = Schema.Struct({
-  /** What the autopilot is doing or waiting for, as a phrase; `null` if there is nothing to do. Only the leader changes the members. */
+  /**
+   * What the autopilot is doing or waiting for, as a phrase; `null` if there is nothing to do. Only the
+   * leader changes the members.
+   */
   activity: Schema.NullOr(Schema.String),
   /** The ids in the source's last answer; `null` without a source, or while the source is unavailable. */
   declared: Schema.NullOr(Schema.Array(Schema.String)),
-  /** Whether a defect has stopped part of the autopilot; `activity` then describes the defect. The node keeps serving, but no longer follows its source. */
+  /**
+   * Whether a defect has stopped part of the autopilot; `activity` then describes the defect. The node keeps
+   * serving, but no longer follows its source.
+   */
   hasDefect: Schema.Boolean,
   /** Whether the node was asked to stop. It is then no longer ready. */
   isStopping: Schema.Boolean
@@ -113,31 +124,33 @@ export type Status = typeof Status.Type
 /**
  * Whether a node can stop now, and why or why not.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const StopVerdict = Schema.Struct({ isOk: Schema.Boolean, reason: Schema.String })
 export type StopVerdict = typeof StopVerdict.Type
 
 /**
- * The autopilot of the node in this process. `NodeRaft.launch` and the admin API use it if it is present. The type of `NodeRaft.layer` does not
- * promise it, because that depends on an option, so get it with `Effect.serviceOption(Autopilot)`.
+ * The autopilot of the node in this process. `NodeRaft.launch` and the admin API use it if it is present. The
+ * type of `NodeRaft.layer` does not promise it, because that depends on an option, so get it with
+ * `Effect.serviceOption(Autopilot)`.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class Autopilot extends Context.Service<
   Autopilot,
   {
     readonly status: Effect.Effect<Status>
     /**
-     * Asks the other members whether they would remain a working majority without this node. It reserves nothing, so two nodes can
-     * both be told that they can stop. It takes at most an election timeout.
+     * Asks the other members whether they would remain a working majority without this node. It reserves
+     * nothing, so two nodes can both be told that they can stop. It takes at most an election timeout.
      */
     readonly okToStop: Effect.Effect<StopVerdict>
     /**
-     * Announces that this node will stop, runs `drain`, hands over leadership, and waits until the cluster can do without the
-     * node, or until `maxStopDelay` has passed. Close the node afterwards. `NodeRaft.launch` calls it when it is interrupted.
+     * Announces that this node will stop, runs `drain`, hands over leadership, and waits until the cluster
+     * can do without the node, or until `maxStopDelay` has passed. Close the node afterwards.
+     * `NodeRaft.launch` calls it when it is interrupted.
      */
     readonly prepareStop: (drain?: Effect.Effect<void>) => Effect.Effect<void>
   }

@@ -1,4 +1,7 @@
-/** Asks the other members whether this node can stop, and answers their questions. The rules are in `StopRules.ts`. */
+/**
+ * Asks the other members whether this node can stop, and answers their questions. The rules are in
+ * `StopRules.ts`.
+ */
 import type { Administration } from "@effect-raft/core/RaftNode"
 import { isServing } from "@effect-raft/core/RaftNode"
 import * as Duration from "effect/Duration"
@@ -109,7 +112,8 @@ export const make = Effect.fnUntraced(function* (
           `This node is stopping because maxStopDelay has elapsed, although ${waitingFor ?? "it has not heard from its peers"}`
         )
       )
-      // The source may have changed just before the signal. A node that has failed is of no use to a majority.
+      // The source may have changed just before the signal. A node that has failed is of no use to a
+      // majority.
       yield* Effect.raceAllFirst([Effect.andThen(source.refresh, wait), giveUp, Effect.ignore(node.failure)])
       yield* Fiber.interrupt(deadline)
     },

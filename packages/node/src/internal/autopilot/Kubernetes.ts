@@ -1,4 +1,7 @@
-/** Reads the number of a StatefulSet's replicas from the API server of Kubernetes, as a pod does with its service account. */
+/**
+ * Reads the number of a StatefulSet's replicas from the API server of Kubernetes, as a pod does with its
+ * service account.
+ */
 import * as Fs from "node:fs/promises"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { OptionSchema } from "@effect-raft/core/unstable"
@@ -22,7 +25,9 @@ export const AccountDirectory = Context.Reference("@effect-raft/node/AccountDire
   defaultValue: () => "/var/run/secrets/kubernetes.io/serviceaccount"
 })
 
-/** The API server leaves out a count of 0. The limit keeps a typo from filling the membership with learners. */
+/**
+ * The API server leaves out a count of 0. The limit keeps a typo from filling the membership with learners.
+ */
 const Scale = Schema.Struct({
   spec: Schema.Struct({
     replicas: Schema.optionalKey(Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 50 })))

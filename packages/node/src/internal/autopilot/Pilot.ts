@@ -1,4 +1,7 @@
-/** Starts the fibers of a node's autopilot: one reads the source, one changes the members, and one answers nodes that want to stop. */
+/**
+ * Starts the fibers of a node's autopilot: one reads the source, one changes the members, and one answers
+ * nodes that want to stop.
+ */
 import type { Administration } from "@effect-raft/core/RaftNode"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { messageOf } from "@effect-raft/core/RaftError"
@@ -38,7 +41,8 @@ export const start = Effect.fnUntraced(function* (node: Administration, options:
       ? Source.none
       : yield* Source.make(yield* buildSource(options.source), timeoutMillis, metrics)
   let defect: string | undefined
-  // After a defect the answer may be stale, and the veto must not keep an operator from doing the autopilot's work.
+  // After a defect the answer may be stale, and the veto must not keep an operator from doing the autopilot's
+  // work.
   const source = { ...reader, declared: () => (defect === undefined ? reader.declared() : undefined) }
   const reconciler = yield* Reconciler.make(node, source, metrics)
   const stop = yield* DelayedStop.make(node, source, maxStopDelayMillis)

@@ -10,7 +10,10 @@ import type { Source } from "./Source.ts"
 import * as Steps from "./Steps.ts"
 import type { AnyStatus } from "../AnyNode.ts"
 
-/** In election timeouts: the wait before a step is repeated for one node, which doubles up to the second limit. */
+/**
+ * In election timeouts: the wait before a step is repeated for one node, which doubles up to the second
+ * limit.
+ */
 const firstBackoff = 10
 const maxBackoff = 600
 
@@ -28,8 +31,8 @@ export const make = Effect.fnUntraced(function* (
   const clock = yield* Clock.Clock
   const timeoutMillis = Duration.toMillis(node.config.electionTimeout)
   /**
-   * Only this leader remembers them. A node that loses its directory at every start must not keep the members changing, and writes
-   * wait during each attempt at a transfer.
+   * Only this leader remembers them. A node that loses its directory at every start must not keep the members
+   * changing, and writes wait during each attempt at a transfer.
    */
   const backoffs = new Map<string, { readonly untilMillis: number; readonly lengthMillis: number }>()
   const keyOf = ({ kind, nodeId }: Steps.Step) => `${kind} ${nodeId}`

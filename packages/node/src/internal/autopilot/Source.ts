@@ -1,4 +1,7 @@
-/** Keeps the last answer of a node's `MemberSource`, and the evidence that it is right. `Steps.toFollow` weighs that evidence. */
+/**
+ * Keeps the last answer of a node's `MemberSource`, and the evidence that it is right. `Steps.toFollow`
+ * weighs that evidence.
+ */
 import { NodeId } from "@effect-raft/core/Identity"
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as Cause from "effect/Cause"
@@ -33,7 +36,10 @@ const readTimeout = "5 seconds"
 /** In election timeouts: for how long the answers must name the same members before they are settled. */
 const settlingTime = 10
 
-/** In election timeouts. A stopping node repeats its announcement more often, and one that has restarted must not count as stopping. */
+/**
+ * In election timeouts. A stopping node repeats its announcement more often, and one that has restarted must
+ * not count as stopping.
+ */
 const announcementLifetime = 2
 
 const decodeAddresses = Schema.decodeUnknownEffect(Schema.Record(Schema.String, Schema.String))
@@ -48,7 +54,10 @@ export const make = Effect.fnUntraced(function* (
   /** When each member has last announced its stop. */
   const announcements = new Map<string, number>()
   let members: ReadonlyMap<string, string> | undefined
-  /** The arrival of the first answer that named these members. A failed read or a different answer starts the wait again. */
+  /**
+   * The arrival of the first answer that named these members. A failed read or a different answer starts the
+   * wait again.
+   */
   let sameSinceMillis = 0
   let isSettled = false
   let problem: string | undefined
@@ -64,13 +73,15 @@ export const make = Effect.fnUntraced(function* (
 
   const refresh = Effect.gen(function* () {
     const askedMillis = Monotonic.millisOf(clock)
-    // A defect of a user's source is reported like a failure, so that it does not end the repairs that need no source.
+    // A defect of a user's source is reported like a failure, so that it does not end the repairs that need
+    // no source.
     const exit = yield* Effect.exit(readValid)
     const previous = { members, problem }
     // An old answer is not used: it may have changed meanwhile, and another leader may know that.
     members = Exit.isSuccess(exit) ? new Map(exit.value) : undefined
     if (!haveSameIds(members, previous.members)) sameSinceMillis = Monotonic.millisOf(clock)
-    // Only an answer settles, and only as of its question, so that the time for which a source hangs is not taken for agreement.
+    // Only an answer settles, and only as of its question, so that the time for which a source hangs is not
+    // taken for agreement.
     isSettled = askedMillis - sameSinceMillis >= settlingTime * timeoutMillis
     problem = Exit.isSuccess(exit) ? undefined : Cause.prettyErrors(exit.cause)[0]?.message
     yield* metrics.setDeclared(members?.size)

@@ -1,6 +1,7 @@
 /**
- * The rules by which a leader makes the members match the declared ones. They are pure. Each step is one that an operator could take,
- * and the core decides whether it is safe now (thesis, chapter 4), so a wrong step can cost availability, but no data.
+ * The rules by which a leader makes the members match the declared ones. They are pure. Each step is one that
+ * an operator could take, and the core decides whether it is safe now (thesis, chapter 4), so a wrong step
+ * can cost availability, but no data.
  */
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import { Membership, Quorum } from "@effect-raft/core/unstable"
@@ -29,7 +30,10 @@ export type Step =
     }
   | { readonly kind: "handOver"; readonly nodeId: string }
 
-/** The steps that are due, the most urgent first. The leader takes the first that the core accepts, and then looks again. */
+/**
+ * The steps that are due, the most urgent first. The leader takes the first that the core accepts, and then
+ * looks again.
+ */
 export const findSteps = (view: View, given: Declared): ReadonlyArray<Step> => {
   const declared = toFollow(view, given)
   const rebuilds = findRebuilds(view).filter(({ nodeId }) => declared?.has(nodeId) ?? true)
@@ -39,12 +43,15 @@ export const findSteps = (view: View, given: Declared): ReadonlyArray<Step> => {
 }
 
 /**
- * The nodes that count as declared, with their addresses. Every rule asks this function, so that they all agree.
+ * The nodes that count as declared, with their addresses. Every rule asks this function, so that they all
+ * agree.
  *
- * An answer that names none of the voters is not followed. A count of 0 means that the cluster is being stopped, and a list of strangers
- * most likely comes from a wrong name. Following either would take the cluster apart.
+ * An answer that names none of the voters is not followed. A count of 0 means that the cluster is being
+ * stopped, and a list of strangers most likely comes from a wrong name. Following either would take the
+ * cluster apart.
  *
- * One answer may be incomplete, so a member that it leaves out still counts until the answer has settled, or the member announces its stop.
+ * One answer may be incomplete, so a member that it leaves out still counts until the answer has settled, or
+ * the member announces its stop.
  */
 export const toFollow = (
   { membership }: Pick<View, "membership">,
@@ -57,7 +64,10 @@ export const toFollow = (
   return new Map([...kept.map(({ address, id }) => [id, address] as const), ...members])
 }
 
-/** Silence removes nobody: only a different store that answers shows that the voter's own is gone. A store that is not known yet shows nothing. */
+/**
+ * Silence removes nobody: only a different store that answers shows that the voter's own is gone. A store
+ * that is not known yet shows nothing.
+ */
 const findRebuilds = ({ membership, peers }: View): ReadonlyArray<Step> =>
   peers.flatMap(({ isReachable, nodeId, storeId: current }) => {
     const storeId = Membership.findVoter(membership, nodeId)?.storeId
@@ -102,7 +112,10 @@ export const describe = ({ kind, nodeId }: Step): string =>
     handOver: `transfer leadership to ${nodeId}, because this node is not declared`
   })[kind]
 
-/** Why an operator's change is refused: the autopilot would undo it. A demotion stands, because the autopilot promotes nobody. */
+/**
+ * Why an operator's change is refused: the autopilot would undo it. A demotion stands, because the autopilot
+ * promotes nobody.
+ */
 export const veto = (
   view: Pick<View, "membership">,
   given: Declared,

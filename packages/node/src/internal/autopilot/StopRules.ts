@@ -1,9 +1,10 @@
 /**
  * The rules by which a node decides that the cluster can do without it. They are pure.
  *
- * Two nodes that are stopped together must not each count on the other. So their notices are ordered as in Ricart and Agrawala's mutual
- * exclusion (1981): a notice has a ticket above all that its node has seen, and ties go by the node id. A node counts only on voters that
- * have seen its notice and have no earlier one. Then the last in that order that goes leaves a majority of which nobody has gone.
+ * Two nodes that are stopped together must not each count on the other. So their notices are ordered as in
+ * Ricart and Agrawala's mutual exclusion (1981): a notice has a ticket above all that its node has seen, and
+ * ties go by the node id. A node counts only on voters that have seen its notice and have no earlier one.
+ * Then the last in that order that goes leaves a majority of which nobody has gone.
  */
 import { StoreId } from "@effect-raft/core/Identity"
 import { Membership, Quorum } from "@effect-raft/core/unstable"
@@ -63,7 +64,10 @@ export const decide = (situation: Situation): StopVerdict => {
     : judge(situation)
 }
 
-/** Whether the voters that stay are a majority of every voting set, have caught up, and are connected to each other. */
+/**
+ * Whether the voters that stay are a majority of every voting set, have caught up, and are connected to each
+ * other.
+ */
 export const judge = (situation: Situation): StopVerdict => {
   if (!isVoter(situation)) return ok("it does not count toward a majority")
   const { answers, status } = situation
@@ -72,7 +76,10 @@ export const judge = (situation: Situation): StopVerdict => {
   const stores = new Map(Array.from(answers, ([id, { storeId }]) => [id, storeId]))
   const isMajority = (ids: ReadonlyArray<string>) =>
     Quorum.isQuorum({ membership: status.membership, stores }, (id) => ids.includes(id))
-  /** Whether some of the `candidates` make `chosen` a majority in which each is connected to each, as an election may need. */
+  /**
+   * Whether some of the `candidates` make `chosen` a majority in which each is connected to each, as an
+   * election may need.
+   */
   const canComplete = (chosen: ReadonlyArray<string>, candidates: ReadonlyArray<string>): boolean =>
     isMajority(chosen) ||
     (isMajority([...chosen, ...candidates]) &&
@@ -91,7 +98,10 @@ export const judge = (situation: Situation): StopVerdict => {
   }
 }
 
-/** The voter that should lead instead of this node: one that stays for good, and reaches all that answer this node. */
+/**
+ * The voter that should lead instead of this node: one that stays for good, and reaches all that answer this
+ * node.
+ */
 export const findSuccessor = (situation: Situation): string | undefined => {
   const { answers, declared, status } = situation
   return Membership.sortedVoterIds(status.membership).find(

@@ -1,6 +1,6 @@
 /**
- * The errors of the HTTP API: JSON with a name in `error` and a sentence in `message`. `outcome` says whether a failed write may have taken
- * effect: `none` or `unknown`.
+ * The errors of the HTTP API: JSON with a name in `error` and a sentence in `message`. `outcome` says whether
+ * a failed write may have taken effect: `none` or `unknown`.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
 import { type AccessDenied, type AnyRaftError, specificOf } from "@effect-raft/core/RaftError"
@@ -13,8 +13,8 @@ import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 /**
  * The schema of an error response with this status: `{ error: name, message, ...fields }`.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export const apiError = <const Name extends string, Fields extends Schema.Struct.Fields>(
   status: number,
@@ -29,8 +29,8 @@ export const apiError = <const Name extends string, Fields extends Schema.Struct
 /**
  * 400: part of the request is invalid.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export const BadRequest = apiError(400, "BadRequest", "The request is invalid; nothing was done.", {
   in: Schema.Literals(["path", "query", "headers", "body"])
@@ -39,8 +39,8 @@ export const BadRequest = apiError(400, "BadRequest", "The request is invalid; n
 /**
  * 403: the client's certificate does not allow the request.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export const Forbidden = apiError(
   403,
@@ -70,16 +70,16 @@ const PermissionDenied = apiError(403, "PermissionDenied", "The user may not do 
 /**
  * The body of a 401 or 403 from the state machine's `allow`. {@link RefuseBadRequests} declares it.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type Denial = typeof Unauthenticated.Type | typeof PermissionDenied.Type
 
 /**
  * The response to a call that the state machine's `allow` has refused.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export const toDenial = ({ detail, kind }: AccessDenied): Denial => ({
   error: kind,
@@ -104,8 +104,8 @@ const retryAfterSeconds = "1"
 /**
  * 503: the request had no effect. It has the header `Retry-After`.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export const Unavailable = UnavailableBody.pipe(
   HttpApiSchema.encodeToWithHeaders(
@@ -120,8 +120,8 @@ export const Unavailable = UnavailableBody.pipe(
 /**
  * 504: the write may have taken effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export const OutcomeUnknown = apiError(
   504,
@@ -134,17 +134,20 @@ export const OutcomeUnknown = apiError(
   }
 )
 
-/** 500: the request was valid and had no effect, but would fail again, for example because a handler has thrown. */
+/**
+ * 500: the request was valid and had no effect, but would fail again, for example because a handler has
+ * thrown.
+ */
 const CallFailed = apiError(500, "CallFailed", "The request had no effect, and a retry would fail too.", {
   outcome: Schema.tag("none")
 })
 
 /**
- * The middleware that responds with `BadRequest` if a request does not match the schemas of its endpoint. It also declares
- * the {@link Denial} and the 500 `CallFailed` that any endpoint can return.
+ * The middleware that responds with `BadRequest` if a request does not match the schemas of its endpoint. It
+ * also declares the {@link Denial} and the 500 `CallFailed` that any endpoint can return.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class RefuseBadRequests extends HttpApiMiddleware.Service<RefuseBadRequests>()(
   "@effect-raft/node/NodeHttp/RefuseBadRequests",
@@ -165,11 +168,11 @@ export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(Refu
 )
 
 /**
- * The response to a failed call: 504 if it may have taken effect, 401 or 403 if the caller may not make it, 503 if
- * it `isRetryable`, 400 if the request is wrong, and otherwise 500.
+ * The response to a failed call: 504 if it may have taken effect, 401 or 403 if the caller may not make it,
+ * 503 if it `isRetryable`, 400 if the request is wrong, and otherwise 500.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export const toFailure = (
   error: AnyRaftError

@@ -1,5 +1,6 @@
 /**
- * Finds out who sends a request, and lets the state machine's `allow.operate` decide about the routes that need it.
+ * Finds out who sends a request, and lets the state machine's `allow.operate` decide about the routes that
+ * need it.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import type * as CertificateRole from "@effect-raft/core/CertificateRole"
@@ -84,7 +85,8 @@ export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admi
           const { body, status } = response
           if (status === 401) return HttpServerResponse.setHeaders(response, challenge)
           if (body._tag !== "Stream") return response
-          // Also before the first chunk, because a backup has a later state than the one that has admitted the caller.
+          // Also before the first chunk, because a backup has a later state than the one that has admitted
+          // the caller.
           const chunks =
             access === "admin" ? Stream.takeWhileEffect(body.stream, () => isAuthorized(caller)) : body.stream
           const stream = Stream.provideService(chunks, Caller.Current, caller)

@@ -3,10 +3,10 @@
  *
  * Pages of other sites can make a browser send requests to a node:
  *
- * - A page can send a POST. So a request that changes something must not come from a page of another site, and a POST must have a content type
- *   that such a page cannot set.
- * - A page can let its own host name point to the node's address (DNS rebinding), so that the browser takes the node for the same site. So
- *   the host of a request must be one of the node's names or an IP address.
+ * - A page can send a POST. So a request that changes something must not come from a page of another site, and
+ *   a POST must have a content type that such a page cannot set.
+ * - A page can let its own host name point to the node's address (DNS rebinding), so that the browser takes the
+ *   node for the same site. So the host of a request must be one of the node's names or an IP address.
  *
  * Clients such as `curl` send neither `Origin` nor `Sec-Fetch-Site` and are accepted.
  */
@@ -32,7 +32,10 @@ const refusal = (status: 403 | 415, error: string, message: string) => ({
   body: { error, message, outcome: "none" }
 })
 
-/** The refusal of a request; `undefined` if it is accepted. `ownNames` are the host names of the node, in lower case. */
+/**
+ * The refusal of a request; `undefined` if it is accepted. `ownNames` are the host names of the node, in
+ * lower case.
+ */
 export const checkRequest = (
   headers: Headers,
   { contentTypes, crossSite }: Rules.Rules,
@@ -76,7 +79,10 @@ const isOwnHost = (host: string, ownNames: ReadonlyArray<string>): boolean => {
 const isIpAddress = (name: string): boolean =>
   Result.isSuccess(NetAddress.ipFromString(name.replace(/^\[(.*)\]$/, "$1")))
 
-/** Browsers send `Sec-Fetch-Site` only with HTTPS or to this machine. Otherwise `Origin` is compared with `Host`. */
+/**
+ * Browsers send `Sec-Fetch-Site` only with HTTPS or to this machine. Otherwise `Origin` is compared with
+ * `Host`.
+ */
 const isCrossSite = ({ host, origin, "sec-fetch-site": site }: Headers): boolean => {
   if (site !== undefined) return site !== "same-origin" && site !== "none"
   return origin !== undefined && !(URL.canParse(origin) && new URL(origin).host === host?.toLowerCase())
@@ -114,7 +120,8 @@ export const make = ({ admit, isStarting, ownNames, roleOf, table }: Options) =>
     if (forbidden !== undefined) return Effect.succeed(forbidden)
     if (path === undefined) return Effect.succeed(notUtf8("path", raw))
     const query = url.slice(raw.length)
-    // Otherwise each invalid byte would become U+FFFD, which is after almost all keys: `GET /kv?to=%E9` would list them.
+    // Otherwise each invalid byte would become U+FFFD, which is after almost all keys: `GET /kv?to=%E9` would
+    // list them.
     if (RouteTable.decode(query) === undefined) return Effect.succeed(notUtf8("query", query))
     if (found === undefined) return Effect.succeed(notRouted(method, raw, table.methodsAt(path)))
     const handle = admit(request, found, withBodyLimit(found.handle))

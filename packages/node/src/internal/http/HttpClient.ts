@@ -12,8 +12,8 @@ import type { HttpClient } from "effect/http/HttpClient"
 import type { TLSSocket } from "node:tls"
 
 /**
- * Shares DNS lookups with the TCP transports. Otherwise the requests to one host whose name servers do not answer would
- * use up the threads for lookups, and the process could not connect to any other name.
+ * Shares DNS lookups with the TCP transports. Otherwise the requests to one host whose name servers do not
+ * answer would use up the threads for lookups, and the process could not connect to any other name.
  */
 export const layer = (files: Tls.TlsFiles | undefined): Layer.Layer<HttpClient, Tls.CredentialsInvalid> =>
   Layer.provide(
@@ -30,8 +30,8 @@ export const layer = (files: Tls.TlsFiles | undefined): Layer.Layer<HttpClient, 
         })
         if (files === undefined) return agents
         const { pem, supervise } = yield* makeCredentials(files)
-        // Node reads them for each request, and reuses a connection only if they are the same. So a renewed certificate
-        // is used at once.
+        // Node reads them for each request, and reuses a connection only if they are the same. So a renewed
+        // certificate is used at once.
         for (const name of ["cert", "key", "ca"] as const)
           Object.defineProperty(agents.https.options, name, { enumerable: true, get: () => pem()[name] })
         const connect = agents.https.createConnection.bind(agents.https)

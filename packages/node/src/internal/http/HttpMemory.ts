@@ -1,10 +1,13 @@
 /**
- * Limits the memory that HTTP clients can use: for request bodies in transfer, and for responses that clients do not read.
+ * Limits the memory that HTTP clients can use: for request bodies in transfer, and for responses that clients
+ * do not read.
  *
- * Node keeps a response in memory until the client has read it. So the bytes of all connections together are limited.
+ * Node keeps a response in memory until the client has read it. So the bytes of all connections together are
+ * limited.
  *
- * A refusal says "no effect", so a write is refused only before its handler runs. Afterwards its answer always gets its memory,
- * if necessary from other connections, which are closed: a client that loses its connection knows that the outcome is unknown.
+ * A refusal says "no effect", so a write is refused only before its handler runs. Afterwards its answer
+ * always gets its memory, if necessary from other connections, which are closed: a client that loses its
+ * connection knows that the outcome is unknown.
  */
 import type { IncomingMessage } from "node:http"
 import type { Accepted, MemoryBudget } from "@effect-raft/transport-tcp/unstable"
@@ -41,8 +44,8 @@ const pollMillis = 50
 export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
   const { maxBytes } = memory
   /**
-   * Waits for a turn of the event loop in which no other large value is copied and written. Hundreds of them in one turn would delay
-   * probes, and the node's heartbeats, by seconds.
+   * Waits for a turn of the event loop in which no other large value is copied and written. Hundreds of them
+   * in one turn would delay probes, and the node's heartbeats, by seconds.
    */
   const ownTurn = Semaphore.makeUnsafe(1).withPermits(1)(
     Effect.callback<void>((resume) => {

@@ -42,12 +42,15 @@ const defaultMaxHeldBytes = fitToMemory(256 * 1024 * 1024)
 const excessMillis = 5_000
 
 /**
- * How long a connection must be idle before a new one may evict it. HTTP cannot tell a client that a request which crosses
- * the closing had no effect, so a connection that is in regular use stays.
+ * How long a connection must be idle before a new one may evict it. HTTP cannot tell a client that a request
+ * which crosses the closing had no effect, so a connection that is in regular use stays.
  */
 const minIdleMillis = 5_000
 
-/** With these and the probes, operators see an overloaded node and repair its cluster. So they never wait behind other requests. */
+/**
+ * With these and the probes, operators see an overloaded node and repair its cluster. So they never wait
+ * behind other requests.
+ */
 const urgentPaths = new Set(["/health", "/status", "/metrics", "/membership", "/leadership"])
 
 export interface Options
@@ -57,8 +60,8 @@ export interface Options
   /** The rules of a request's route. */
   readonly rulesFor: (request: { readonly method: string; readonly url: string }) => Rules
   /**
-   * A connection is closed if its client reads nothing of a response for this time, or for a tenth of it if others need the
-   * memory. Default: 60,000.
+   * A connection is closed if its client reads nothing of a response for this time, or for a tenth of it if
+   * others need the memory. Default: 60,000.
    */
   readonly stallTimeoutMillis?: number
   /** The node to which the certificate must belong. Default: any. */
@@ -106,7 +109,9 @@ export const make = Effect.fnUntraced(function* (options: Options) {
   const connections = new WeakMap<Socket, Connection>()
   const tooMany = tooManyConnections(maxConnections)
 
-  /** The response to all requests of a rejected connection, except probes; `undefined` for other connections. */
+  /**
+   * The response to all requests of a rejected connection, except probes; `undefined` for other connections.
+   */
   const reject = ({ proof: { authorizationError }, slot, socket }: Connection) =>
     authorizationError !== undefined
       ? Effect.as(

@@ -19,11 +19,11 @@ import type { Denial, Unavailable } from "./ApiError.ts"
 import type { Rules } from "./Rules.ts"
 
 /**
- * Identifies the caller of a request that has an `Authorization` header. `connection` is the same object for all requests on a
- * connection, and `owner` is the caller that the client's certificate proves.
+ * Identifies the caller of a request that has an `Authorization` header. `connection` is the same object for
+ * all requests on a connection, and `owner` is the caller that the client's certificate proves.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Authenticator = (request: {
   readonly authorization: string
@@ -36,8 +36,8 @@ export type Authenticator = (request: {
 /**
  * A running HTTP server.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class Server extends Context.Service<
   Server,
@@ -54,7 +54,9 @@ export class Server extends Context.Service<
     readonly addRoute: (route: HttpRouter.Route<unknown>, rules?: Partial<Rules>) => Effect.Effect<void>
     /** Whether the server has a route for such a request. */
     readonly hasRoute: (method: string, path: string) => boolean
-    /** Sets the authenticator for the `Authorization` header. Without one, only certificates identify callers. */
+    /**
+     * Sets the authenticator for the `Authorization` header. Without one, only certificates identify callers.
+     */
     readonly authenticateWith: (authenticator: Authenticator) => Effect.Effect<void>
     /** Completes when the server begins to stop. It then waits two seconds for open responses. */
     readonly stopping: Effect.Effect<void>
@@ -64,7 +66,10 @@ export class Server extends Context.Service<
     readonly onScrape: (sample: Effect.Effect<void>) => Effect.Effect<void, never, Scope.Scope>
     /** Samples the gauges, and returns all metrics of the process. */
     readonly metrics: Effect.Effect<ReadonlyArray<Metric.Metric.Snapshot>>
-    /** The role of a request's client; `undefined` without TLS, `null` if its certificate has none or has expired. */
+    /**
+     * The role of a request's client; `undefined` without TLS, `null` if its certificate has none or has
+     * expired.
+     */
     readonly roleOf: (request: HttpServerRequest) => CertificateRole | null | undefined
     /** A client for requests to other nodes, with this server's certificate. */
     readonly client: Layer.Layer<HttpClient>
@@ -72,11 +77,12 @@ export class Server extends Context.Service<
 >()("@effect-raft/node/NodeHttp/Server") {}
 
 /**
- * Reserves memory for a large response before the handler builds it, and returns false if the server has none left. The
- * server then responds with 503, whatever the handler returns. Responses are counted even without a reservation, but only once they exist.
+ * Reserves memory for a large response before the handler builds it, and returns false if the server has none
+ * left. The server then responds with 503, whatever the handler returns. Responses are counted even without a
+ * reservation, but only once they exist.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export const ReserveBytes = Context.Reference<(bytes: number) => Effect.Effect<boolean>>(
   "@effect-raft/node/NodeHttp/ReserveBytes",

@@ -1,5 +1,6 @@
 /**
- * Which requests a client may send, by the role of its certificate. Without TLS, every client may send all of them.
+ * Which requests a client may send, by the role of its certificate. Without TLS, every client may send all of
+ * them.
  */
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { Forbidden } from "@effect-raft/core/RaftError"
@@ -23,7 +24,10 @@ export const socketOf = ({ source }: HttpServerRequest): TlsSocket | undefined =
   return socket?.getPeerX509Certificate === undefined ? undefined : (socket as TlsSocket)
 }
 
-/** Finds the role of a request's client; `undefined` without TLS, `null` if its certificate has none or has expired. */
+/**
+ * Finds the role of a request's client; `undefined` without TLS, `null` if its certificate has none or has
+ * expired.
+ */
 export const roles = (roleOf: CertificateRole.RoleOf) => {
   // Once for each connection, because it takes longer than a request.
   const grantAt = Function.memoize((socket: TlsSocket) => {

@@ -1,6 +1,6 @@
 /**
- * The routes of a server with their rules. One lookup returns the rules together with the handler, so no spelling of a
- * path can get the rules of one route and the handler of another.
+ * The routes of a server with their rules. One lookup returns the rules together with the handler, so no
+ * spelling of a path can get the rules of one route and the handler of another.
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -100,7 +100,10 @@ export const make = Effect.gen(function* () {
   }
 })
 
-/** `HttpApiBuilder` doubles colons that do not begin a parameter, and ends a parameter before a suffix with a pattern. */
+/**
+ * `HttpApiBuilder` doubles colons that do not begin a parameter, and ends a parameter before a suffix with a
+ * pattern.
+ */
 const keyOf = ({ method, path }: { readonly method: string; readonly path: string }): string =>
   `${method} ${path.replaceAll("::", ":").replaceAll("(.*?)", "")}`
 

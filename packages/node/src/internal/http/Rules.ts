@@ -1,5 +1,6 @@
 /**
- * Who may send a request to a route. The rules are annotations of an `HttpApi` endpoint, or options of a plain route.
+ * Who may send a request to a route. The rules are annotations of an `HttpApi` endpoint, or options of a
+ * plain route.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
 import { OptionSchema } from "@effect-raft/core/unstable"
@@ -10,58 +11,66 @@ import type * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 /**
  * The rules of a route. They are checked before its handler runs.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Rules {
   /**
-   * The role that a client's certificate needs (docs/guides/operate/tls.md). Without TLS, every client has every role. A route for
-   * `reader` must not change anything. A route for `anyone` is a probe: it needs no certificate and is exempt from the connection limit. Default: `reader` for GET, HEAD and OPTIONS, otherwise `operator`.
+   * The role that a client's certificate needs (docs/guides/operate/tls.md). Without TLS, every client has
+   * every role. A route for `reader` must not change anything. A route for `anyone` is a probe: it needs no
+   * certificate and is exempt from the connection limit. Default: `reader` for GET, HEAD and OPTIONS,
+   * otherwise `operator`.
    */
   readonly role: CertificateRole | "anyone"
   /**
-   * Who may use the route if the state machine has `allow.operate`. `admin`: operators. `caller`: the
-   * handler decides; the machine's methods check `Caller.Current` themselves. `open`: anyone. Default: `admin`.
+   * Who may use the route if the state machine has `allow.operate`. `admin`: operators. `caller`: the handler
+   * decides; the machine's methods check `Caller.Current` themselves. `open`: anyone. Default: `admin`.
    */
   readonly access: "admin" | "caller" | "open"
-  /** Whether a page from another site may send the request. Default: true for GET, HEAD and OPTIONS, otherwise false. */
+  /**
+   * Whether a page from another site may send the request. Default: true for GET, HEAD and OPTIONS, otherwise
+   * false.
+   */
   readonly crossSite: boolean
-  /** The content types that a body may have; empty for any. Default: for a POST endpoint, those of its payload. */
+  /**
+   * The content types that a body may have; empty for any. Default: for a POST endpoint, those of its
+   * payload.
+   */
   readonly contentTypes: ReadonlyArray<string>
 }
 
 /**
  * The annotation for {@link Rules.role}, on an endpoint, a group or an API.
  *
- * @category annotations
  * @since 0.1.0
+ * @category annotations
  */
 export class Role extends Context.Service<Role, Rules["role"]>()("@effect-raft/node/NodeHttp/Role") {}
 
 /**
  * The annotation for {@link Rules.access}, on an endpoint, a group or an API.
  *
- * @category annotations
  * @since 0.1.0
+ * @category annotations
  */
 export class Access extends Context.Service<Access, Rules["access"]>()("@effect-raft/node/NodeHttp/Access") {}
 
 /**
  * The annotation for {@link Rules.crossSite}, on an endpoint, a group or an API.
  *
- * @category annotations
  * @since 0.1.0
+ * @category annotations
  */
 export class CrossSite extends Context.Service<CrossSite, boolean>()(
   "@effect-raft/node/NodeHttp/CrossSite"
 ) {}
 
 /**
- * The annotation for a path with one parameter at its end, such as `/files/:name`: the parameter is the whole rest of the
- * path, including slashes.
+ * The annotation for a path with one parameter at its end, such as `/files/:name`: the parameter is the whole
+ * rest of the path, including slashes.
  *
- * @category annotations
  * @since 0.1.0
+ * @category annotations
  */
 export class RestOfPath extends Context.Service<RestOfPath, true>()(
   "@effect-raft/node/NodeHttp/RestOfPath"
@@ -88,6 +97,7 @@ export const ofEndpoint = (
   role: Context.getOrUndefined(annotations, Role) ?? defaultsOf(method).role,
   access: Context.getOrUndefined(annotations, Access) ?? defaultsOf(method).access,
   crossSite: Context.getOrUndefined(annotations, CrossSite) ?? defaultsOf(method).crossSite,
-  // A form can POST without a CORS preflight, but cannot set these types. Other methods always have a preflight.
+  // A form can POST without a CORS preflight, but cannot set these types. Other methods always have a
+  // preflight.
   contentTypes: method === "POST" ? Array.from(payload.keys()) : []
 })

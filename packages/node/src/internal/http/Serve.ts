@@ -1,6 +1,6 @@
 /**
- * Puts a server together: the listener with its bounds, the checks of requests, and the routes. Only processes that serve
- * HTTP load it.
+ * Puts a server together: the listener with its bounds, the checks of requests, and the routes. Only
+ * processes that serve HTTP load it.
  */
 import type { Administration } from "@effect-raft/core/RaftNode"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
@@ -154,8 +154,8 @@ const makeSite = Effect.fnUntraced(function* (settings: Settings, node?: AnyNode
 /**
  * Checks and sets the header that keeps a client with one cluster, whatever runs behind an address later.
  *
- * Every response has the id of the node's cluster. A request with the id of another cluster is rejected with 421 before
- * it has any effect.
+ * Every response has the id of the node's cluster. A request with the id of another cluster is rejected with
+ * 421 before it has any effect.
  */
 const checkClusterHeader = <E, R>(
   node: Administration,
@@ -193,8 +193,8 @@ const rejectCluster = (nodeId: string, own: string | null, expected: string) => 
 }
 
 /**
- * `/openapi.json` and the page at `/docs`, for all APIs of a server. They are made at the first request: layers add APIs
- * after the server has started, and the page's scripts take 2 MB.
+ * `/openapi.json` and the page at `/docs`, for all APIs of a server. They are made at the first request:
+ * layers add APIs after the server has started, and the page's scripts take 2 MB.
  */
 const addDocs = Effect.fnUntraced(function* (table: RouteTable.RouteTable, machineName: string) {
   const scope = yield* Effect.scope

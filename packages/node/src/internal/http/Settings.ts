@@ -16,25 +16,34 @@ import * as NetAddress from "effect/net/NetAddress"
 /**
  * The address and the limits of an HTTP server.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
   /** The address to listen on, such as "127.0.0.1:7101". */
   readonly listen: string
-  /** The URL for clients and other nodes. Required if `listen` is a wildcard address. Default: derived from `listen`. */
+  /**
+   * The URL for clients and other nodes. Required if `listen` is a wildcard address. Default: derived from
+   * `listen`.
+   */
   readonly url?: string | undefined
-  /** Host names that clients use, besides the host in `url`, `localhost` and IP addresses. Requests for other hosts get 403. */
+  /**
+   * Host names that clients use, besides the host in `url`, `localhost` and IP addresses. Requests for other
+   * hosts get 403.
+   */
   readonly allowedHosts?: ReadonlyArray<string> | undefined
-  /** How long an idle connection stays open. Use more than the load balancer's timeout. Default: 75 seconds. */
+  /**
+   * How long an idle connection stays open. Use more than the load balancer's timeout. Default: 75 seconds.
+   */
   readonly keepAliveTimeout?: Duration.Input | undefined
   /**
-   * At the limit, a new connection evicts one that has been idle for 5 seconds, or gets 503. Default: an eighth of the process's open file limit, at most 10,000.
+   * At the limit, a new connection evicts one that has been idle for 5 seconds, or gets 503. Default: an
+   * eighth of the process's open file limit, at most 10,000.
    */
   readonly maxConnections?: number | undefined
   /**
-   * The memory for request bodies in flight and for unread responses, across all connections. At the limit, large
-   * requests get 503. Default: 256 MiB, or a sixteenth of the memory if that is less.
+   * The memory for request bodies in flight and for unread responses, across all connections. At the limit,
+   * large requests get 503. Default: 256 MiB, or a sixteenth of the memory if that is less.
    */
   readonly maxHeldBytes?: ByteSize.Input | undefined
 }
@@ -42,11 +51,14 @@ export interface Options {
 /**
  * How connections are protected.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Security {
-  /** The certificate of this process. The other end must present one too. Default: connections are not encrypted. */
+  /**
+   * The certificate of this process. The other end must present one too. Default: connections are not
+   * encrypted.
+   */
   readonly tls?: Tls.TlsFiles | undefined
   /** Whether connections without `tls` may leave this machine. Default: false. */
   readonly insecure?: boolean | undefined

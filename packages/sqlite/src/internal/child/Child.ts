@@ -1,6 +1,6 @@
 /**
- * Starts a child process for long SQL. `node:sqlite` cannot interrupt a statement, and a thread cannot be stopped within one, but
- * a process can be killed.
+ * Starts a child process for long SQL. `node:sqlite` cannot interrupt a statement, and a thread cannot be
+ * stopped within one, but a process can be killed.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import * as Data from "effect/Data"
@@ -34,7 +34,9 @@ export interface Child {
   readonly isRunning: () => boolean
   /** The CPU time that the process had used when it last reported. It is 0 until the first call has ended. */
   readonly cpuMillis: () => number
-  /** Brings `cpuMillis` up to date, also during a call. It waits for as long as the process gets no CPU time. */
+  /**
+   * Brings `cpuMillis` up to date, also during a call. It waits for as long as the process gets no CPU time.
+   */
   readonly updateCpuMillis: Effect.Effect<void>
 }
 
@@ -44,7 +46,10 @@ const bootstrap = 'process.once("message", ([url]) => import(url))'
 /** What Node itself may need. The child gets neither the application's secrets nor its `NODE_OPTIONS`. */
 const inherited = /^(LD_LIBRARY_PATH|DYLD_\w+|WINE\w*)$/
 
-/** On Linux this is the running binary, even if a release or a package manager has replaced or deleted its file. */
+/**
+ * On Linux this is the running binary, even if a release or a package manager has replaced or deleted its
+ * file.
+ */
 const findBinary = (): string =>
   process.platform === "linux" && process.getBuiltinModule("node:fs").existsSync("/proc/self/exe")
     ? "/proc/self/exe"
@@ -68,7 +73,10 @@ const spawn = () => {
   })
 }
 
-/** The process is killed when the Scope closes. It also ends when its parent does. Paths in its calls must be absolute. */
+/**
+ * The process is killed when the Scope closes. It also ends when its parent does. Paths in its calls must be
+ * absolute.
+ */
 export const start = Effect.gen(function* () {
   const ended = yield* Deferred.make<never, ChildEnded>()
   let reply = yield* Deferred.make<Reply, ChildEnded>()
@@ -84,7 +92,8 @@ export const start = Effect.gen(function* () {
     Deferred.doneUnsafe(cpuReported, Effect.void)
   }
   const end = (message: string): void => {
-    // A thread can end a process only with a signal, so there is no exit code. Its standard error is all that tells why.
+    // A thread can end a process only with a signal, so there is no exit code. Its standard error is all that
+    // tells why.
     const isOutOfSpace = stderr.includes(SpaceGuard.lastWords)
     const failure = Effect.fail(new ChildEnded({ message, isOutOfSpace }))
     Deferred.doneUnsafe(ended, failure)

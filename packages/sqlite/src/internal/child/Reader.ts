@@ -1,4 +1,7 @@
-/** A read-only connection on one commit of a database. The child process computes the slow statements of a query with it. */
+/**
+ * A read-only connection on one commit of a database. The child process computes the slow statements of a
+ * query with it.
+ */
 import type { DatabaseSync, SQLInputValue } from "node:sqlite"
 import * as Functions from "../sql/Functions.ts"
 import * as Recursion from "../sql/Recursion.ts"
@@ -14,8 +17,8 @@ export const readCommitId = (db: DatabaseSync): unknown =>
 let db: DatabaseSync | undefined
 
 /**
- * Begins to read the last commit, and returns its id. Each query gets a new connection: a kept one would go on reading a file
- * that a leader's snapshot has replaced.
+ * Begins to read the last commit, and returns its id. Each query gets a new connection: a kept one would go
+ * on reading a file that a leader's snapshot has replaced.
  */
 export const open = (request: {
   readonly path: string
@@ -39,7 +42,10 @@ export const open = (request: {
   return readCommitId(db)
 }
 
-/** The node has checked the statement against the `Rules`. Being read-only does not stop `VACUUM INTO` or `ATTACH`. */
+/**
+ * The node has checked the statement against the `Rules`. Being read-only does not stop `VACUUM INTO` or
+ * `ATTACH`.
+ */
 export const compute = (request: {
   readonly text: string
   readonly values: ReadonlyArray<SQLInputValue>

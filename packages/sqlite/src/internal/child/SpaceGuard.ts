@@ -1,9 +1,9 @@
 /**
- * Kills the child process when a query is about to take the disk's reserve, with its temporary files or by keeping the WAL from
- * being reset. That frees the temporary files at once.
+ * Kills the child process when a query is about to take the disk's reserve, with its temporary files or by
+ * keeping the WAL from being reset. That frees the temporary files at once.
  *
- * A thread of the child does the watching. The child's main thread is inside the statement, and the node's event loop can be
- * busy for longer than a sort needs to fill the reserve.
+ * A thread of the child does the watching. The child's main thread is inside the statement, and the node's
+ * event loop can be busy for longer than a sort needs to fill the reserve.
  */
 
 /** The child's last words, by which the node tells this end from a crash. */
@@ -36,7 +36,10 @@ const setState = (next: number): void => {
   Atomics.notify(state, 0)
 }
 
-/** Watches the disk of a database until {@link stop}. A child serves one directory, and only one for queries needs the thread. */
+/**
+ * Watches the disk of a database until {@link stop}. A child serves one directory, and only one for queries
+ * needs the thread.
+ */
 export const watch = (database: string, leastFreeBytes: number): void => {
   if (Atomics.load(state, 0) === starting) {
     const { Worker } = process.getBuiltinModule("node:worker_threads")

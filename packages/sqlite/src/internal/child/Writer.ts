@@ -1,4 +1,7 @@
-/** A connection that runs one migration on a database file: in the child process, or in the node if that has no child. */
+/**
+ * A connection that runs one migration on a database file: in the child process, or in the node if that has
+ * no child.
+ */
 import type { DatabaseSync, SQLInputValue } from "node:sqlite"
 import * as Functions from "../sql/Functions.ts"
 import * as Migration from "../sql/Migration.ts"

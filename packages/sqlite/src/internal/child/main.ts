@@ -1,7 +1,9 @@
 /**
- * The program of the child process, which runs the SQL that would block a node's event loop. It answers one request at a time.
+ * The program of the child process, which runs the SQL that would block a node's event loop. It answers one
+ * request at a time.
  *
- * It is bundled into a string (see `ProgramUrl.ts`), so neither it nor what it imports may use a value of another package.
+ * It is bundled into a string (see `ProgramUrl.ts`), so neither it nor what it imports may use a value of
+ * another package.
  */
 import { ResultTooLarge } from "../sql/Values.ts"
 import * as Reader from "./Reader.ts"
@@ -31,8 +33,8 @@ type Outcome =
 /** `id` is that of the request. The first request is the one that has loaded this program. */
 export type Reply = Outcome & { readonly id: number; readonly cpuMillis: number }
 
-// A second thread reads the standard input, because this one may be inside a statement that takes hours. A byte asks for the
-// CPU time of this process, and the input ends only when the parent does.
+// A second thread reads the standard input, because this one may be inside a statement that takes hours. A
+// byte asks for the CPU time of this process, and the input ends only when the parent does.
 const { Worker } = process.getBuiltinModule("node:worker_threads")
 const watchParent = `
   const fs = process.getBuiltinModule("node:fs")
@@ -46,7 +48,8 @@ const watchParent = `
   }`
 const watcher = new Worker(watchParent, { eval: true, execArgv: [] })
 
-// A terminal or systemd signals the whole group. The parent may still need this process while it drains or reloads.
+// A terminal or systemd signals the whole group. The parent may still need this process while it drains or
+// reloads.
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP", "SIGUSR1", "SIGUSR2"]) process.on(signal, () => {})
 
 // Otherwise `top` would call it "exe", after the link through which it was started.

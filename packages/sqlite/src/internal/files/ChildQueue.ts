@@ -1,6 +1,6 @@
 /**
- * The queue in which slow queries wait for the one child process. It follows the rule of `AdmissionQueue`: first come, first
- * served while callers wait, and newer queries go first when callers give up.
+ * The queue in which slow queries wait for the one child process. It follows the rule of `AdmissionQueue`:
+ * first come, first served while callers wait, and newer queries go first when callers give up.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { Overloaded } from "@effect-raft/core/RaftError"
@@ -15,8 +15,9 @@ import * as Fiber from "effect/Fiber"
 const maxSlowQueries = 1024
 
 /**
- * To interrupt a query kills the child, and the next query must wait for a new one. Under overload, callers leave just after
- * their queries have begun. So a query that has mostly waited gets up to this long to finish without its caller.
+ * To interrupt a query kills the child, and the next query must wait for a new one. Under overload, callers
+ * leave just after their queries have begun. So a query that has mostly waited gets up to this long to finish
+ * without its caller.
  */
 const maxGraceMillis = 500
 

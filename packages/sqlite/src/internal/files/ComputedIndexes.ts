@@ -1,9 +1,10 @@
 /**
- * Indexes whose entries SQLite computes: those on an expression or a virtual generated column, and partial ones.
+ * Indexes whose entries SQLite computes: those on an expression or a virtual generated column, and partial
+ * ones.
  *
- * A different version of SQLite may compute different entries, for example for a float in `json_object`. It would then miss
- * rows in a search, and report damage when it changes one. So a database that comes from a different version has these
- * indexes rebuilt before it is used.
+ * A different version of SQLite may compute different entries, for example for a float in `json_object`. It
+ * would then miss rows in a search, and report damage when it changes one. So a database that comes from a
+ * different version has these indexes rebuilt before it is used.
  */
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import { ErrorText } from "@effect-raft/core/unstable"
@@ -14,7 +15,10 @@ import * as Sqlite from "../sql/Sqlite.ts"
 import { ioFailed } from "./FileErrors.ts"
 import type { Thread } from "./Thread.ts"
 
-/** A query whose column `script` rebuilds them all, and is empty if there are none. An expression is the column -2. */
+/**
+ * A query whose column `script` rebuilds them all, and is empty if there are none. An expression is the
+ * column -2.
+ */
 const selectScript = `
   SELECT ifnull(group_concat(format('REINDEX main."%w"', i.name), ';'), '') AS script
   FROM sqlite_schema t, pragma_index_list(t.name) i
@@ -27,8 +31,8 @@ export const rebuildInMemory = (db: DatabaseSync): void =>
   db.exec(String(db.prepare(selectScript).get()?.["script"]))
 
 /**
- * Rebuilds the indexes if `writtenBy` is not the version of this process, and runs `record` in the same transaction. After a
- * failure the caller closes the thread's connection, which undoes everything.
+ * Rebuilds the indexes if `writtenBy` is not the version of this process, and runs `record` in the same
+ * transaction. After a failure the caller closes the thread's connection, which undoes everything.
  */
 export const rebuild = Effect.fnUntraced(function* (
   thread: Thread,

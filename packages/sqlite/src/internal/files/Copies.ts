@@ -21,7 +21,10 @@ export const checkSpace = Effect.fnUntraced(function* (directory: string, sizeBy
   return yield* ioFailed("copy", directory, detail)
 })
 
-/** Copies the last commit of `source`, and returns its position. Meanwhile the WAL of `source` cannot be reset. */
+/**
+ * Copies the last commit of `source`, and returns its position. Meanwhile the WAL of `source` cannot be
+ * reset.
+ */
 export const copyLastCommit = Effect.fnUntraced(function* (
   source: string,
   target: string,
@@ -37,7 +40,10 @@ export const copyLastCommit = Effect.fnUntraced(function* (
   return position
 }, Effect.scoped)
 
-/** A copy is removed after a crash, so it needs no fsync. Without a WAL it is a single file that can be deserialized. */
+/**
+ * A copy is removed after a crash, so it needs no fsync. Without a WAL it is a single file that can be
+ * deserialized.
+ */
 const asScratch = "PRAGMA synchronous = OFF; PRAGMA journal_mode = MEMORY"
 
 /** SQLite copies pages without looking at them, so damage would reach backups and other nodes. */
@@ -50,7 +56,10 @@ const checkAndCompact = Effect.fnUntraced(function* (path: string) {
   )
 }, Effect.scoped)
 
-/** Also compares each index with its table. CHECK constraints are ignored, because one that reads the time can be false by now. */
+/**
+ * Also compares each index with its table. CHECK constraints are ignored, because one that reads the time can
+ * be false by now.
+ */
 const checkIntegrity = Effect.fnUntraced(
   function* (path: string) {
     const thread = yield* Thread.open(path)
@@ -66,12 +75,16 @@ const checkIntegrity = Effect.fnUntraced(
   Effect.catchReason("StorageError", "DamagedStore", ({ detail }) => Effect.succeed(detail))
 )
 
-/** Turns the result of {@link copyLastCommit} into the bytes of a snapshot. Fails with `DamagedStore` if its pages are damaged. */
+/**
+ * Turns the result of {@link copyLastCommit} into the bytes of a snapshot. Fails with `DamagedStore` if its
+ * pages are damaged.
+ */
 export const serve = Effect.fnUntraced(function* (path: string, position: Uint8Array) {
   yield* checkAndCompact(path)
   const file = yield* Disk.open(path, "r")
   const imageBytes = yield* file.sizeBytes
-  // The check keeps its copy on the disk, so it gives way when the log needs that space. That empties the copy for its readers too.
+  // The check keeps its copy on the disk, so it gives way when the log needs that space. That empties the
+  // copy for its readers too.
   let noSpace: StorageError | undefined
   const failAtReserve = Effect.delay(checkSpace(path, 0), "1 second").pipe(
     Effect.forever,
@@ -105,7 +118,10 @@ export const serve = Effect.fnUntraced(function* (path: string, position: Uint8A
   return copy
 })
 
-/** Writes the image in a snapshot durably to a new file, and returns the name of its SQLite. The caller removes the file after a failure. */
+/**
+ * Writes the image in a snapshot durably to a new file, and returns the name of its SQLite. The caller
+ * removes the file after a failure.
+ */
 export const writeImage = Effect.fnUntraced(function* <E, R, Invalid>(
   snapshot: Stream.Stream<Uint8Array, E, R>,
   path: string,
@@ -129,7 +145,10 @@ export const writeImage = Effect.fnUntraced(function* <E, R, Invalid>(
   return engine
 }, Effect.scoped)
 
-/** Leaves only the machine's tables in an image. A snapshot has no position, but has the scrub and the schedule, which are replicated. */
+/**
+ * Leaves only the machine's tables in an image. A snapshot has no position, but has the scrub and the
+ * schedule, which are replicated.
+ */
 export const dropInternalTables = Effect.fnUntraced(function* (path: string) {
   const thread = yield* Thread.open(path)
   yield* thread.exec(`${asScratch}; DROP TABLE IF EXISTS ${scrubTable}`)

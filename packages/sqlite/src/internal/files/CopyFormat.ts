@@ -1,14 +1,14 @@
 /**
- * The bytes of a snapshot: a header, and then a plain SQLite file, the *image*. SQLite's pages have no checksums, so the
- * header has one for the whole image. Numbers are little-endian:
+ * The bytes of a snapshot: a header, and then a plain SQLite file, the _image_. SQLite's pages have no
+ * checksums, so the header has one for the whole image. Numbers are little-endian:
  *
- * | bytes | contents |
- * | --- | --- |
- * | 8 | "raft-sql" |
- * | 4 | format version |
- * | 4 | CRC-32 of the image |
- * | 8 | length of the image (float64) |
- * | 32 | the SQLite that has written it, such as "SQLite 3.53.4", padded with spaces |
+ * | bytes | contents                                                                    |
+ * | ----- | --------------------------------------------------------------------------- |
+ * | 8     | "raft-sql"                                                                  |
+ * | 4     | format version                                                              |
+ * | 4     | CRC-32 of the image                                                         |
+ * | 8     | length of the image (float64)                                               |
+ * | 32    | the SQLite that has written it, such as "SQLite 3.53.4", padded with spaces |
  */
 import * as Bytes from "effect/Bytes"
 import * as Sqlite from "../sql/Sqlite.ts"
@@ -40,7 +40,9 @@ export const wrap = (image: Uint8Array): Array<Uint8Array> => [
   image
 ]
 
-/** Takes the image out of a snapshot that comes in chunks. Both functions throw if the snapshot is invalid. */
+/**
+ * Takes the image out of a snapshot that comes in chunks. Both functions throw if the snapshot is invalid.
+ */
 export interface Decoder {
   /** Returns the part of `chunk` that belongs to the image. */
   readonly add: (chunk: Uint8Array) => Uint8Array

@@ -1,9 +1,9 @@
 /**
- * Operations on files. Node's modules are loaded on first use, so that a remote client can import a state machine in any
- * runtime.
+ * Operations on files. Node's modules are loaded on first use, so that a remote client can import a state
+ * machine in any runtime.
  *
- * Never open a database with these while SQLite uses it: closing any descriptor of a file releases all of the process's
- * locks on it. The WAL has no locks.
+ * Never open a database with these while SQLite uses it: closing any descriptor of a file releases all of the
+ * process's locks on it. The WAL has no locks.
  */
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import { freeBytesOf, syncDirectory } from "@effect-raft/core/unstable"
@@ -13,7 +13,9 @@ import { toStorageError } from "./FileErrors.ts"
 
 const fs = () => process.getBuiltinModule("node:fs/promises")
 
-/** The most that is fsynced or freed at once. More would stall the fsyncs of the log, which share the journal. */
+/**
+ * The most that is fsynced or freed at once. More would stall the fsyncs of the log, which share the journal.
+ */
 export const stepBytes = 8 * 1024 * 1024
 
 export const join = (directory: string, name: string): string =>
@@ -79,7 +81,10 @@ export const space = (directory: string) =>
     (stats) => ({ freeBytes: freeBytesOf(stats), capacityBytes: stats.blocks * stats.bsize })
   )
 
-/** Follows the size of a disk, because a volume can be enlarged while it is in use. Some network file systems report no size. */
+/**
+ * Follows the size of a disk, because a volume can be enlarged while it is in use. Some network file systems
+ * report no size.
+ */
 export const watchCapacity = Effect.fnUntraced(function* (directory: string) {
   let bytes: number | undefined
   const measure = Effect.map(space(directory), ({ capacityBytes }) => (bytes = capacityBytes || undefined))

@@ -1,9 +1,9 @@
 /**
  * The port `OnDisk` on SQLite.
  *
- * The database is `state.N.db` in the group's directory. An installed snapshot gets the next generation N once it is
- * complete and durable, so the highest one is valid after a crash, and no database can be paired with the WAL of another.
- * All other files whose names begin with `state` are removed at the start.
+ * The database is `state.N.db` in the group's directory. An installed snapshot gets the next generation N
+ * once it is complete and durable, so the highest one is valid after a crash, and no database can be paired
+ * with the WAL of another. All other files whose names begin with `state` are removed at the start.
  */
 import type { Files, OnDisk } from "@effect-raft/core/unstable"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
@@ -75,7 +75,8 @@ const open = Effect.fnUntraced(function* (directory: string, limits: Generation.
   // Not at once: the node stops when it fails, and the caller must first get its answer.
   const stop = (error: StorageError) => queueMicrotask(() => Deferred.doneUnsafe(failure, Effect.fail(error)))
   database.onFault = (cause) => {
-    // Other causes arise only while commands are evaluated or applied, and stop the node there as a failure of the machine.
+    // Other causes arise only while commands are evaluated or applied, and stop the node there as a failure
+    // of the machine.
     if (!Errors.isFault(cause) || Errors.isShortage(cause)) return cause
     const error = toStorageError("SQLite", current.path)(cause)
     stop(error)

@@ -1,8 +1,9 @@
 /**
- * One database file in use, with its two connections: one for commands and queries, and one in a thread for checkpoints.
+ * One database file in use, with its two connections: one for commands and queries, and one in a thread for
+ * checkpoints.
  *
- * A checkpoint copies SQLite's WAL into the database while commands continue. But the WAL is reset only after a
- * checkpoint that no commit has overtaken, so commands wait for a second, short one.
+ * A checkpoint copies SQLite's WAL into the database while commands continue. But the WAL is reset only after
+ * a checkpoint that no commit has overtaken, so commands wait for a second, short one.
  */
 import type { Engine } from "@effect-raft/core/unstable"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
@@ -26,7 +27,9 @@ export interface WalLimits {
   readonly maxFramesDuringCopy: number
 }
 
-/** For connections that read an earlier commit while commands continue. Until they end, the WAL can only grow. */
+/**
+ * For connections that read an earlier commit while commands continue. Until they end, the WAL can only grow.
+ */
 export interface Readers {
   /** Registers a reader until the Scope closes. */
   readonly pin: Effect.Effect<void, never, Scope.Scope>
@@ -35,8 +38,8 @@ export interface Readers {
   readonly isApplied: Latch.Latch
   readonly isWalLarge: () => boolean
   /**
-   * Readers that follow each other without a gap would keep the WAL from ever being reset, so each runs this first. Only commits
-   * advance a checkpoint, and an idle node makes none by itself.
+   * Readers that follow each other without a gap would keep the WAL from ever being reset, so each runs this
+   * first. Only commits advance a checkpoint, and an idle node makes none by itself.
    */
   readonly resetLargeWal: (commit: Effect.Effect<void>) => Effect.Effect<void>
 }
@@ -45,8 +48,9 @@ export interface Readers {
 export const defaultLimits: WalLimits = { checkpointFrames: 4096, maxFramesDuringCopy: 262_144 }
 
 /**
- * NORMAL fsyncs only around checkpoints. With OFF, a power failure could damage the file. So it could on macOS without
- * F_FULLFSYNC, which Node uses by itself and SQLite only if asked: a plain fsync there leaves the data in the drive's cache.
+ * NORMAL fsyncs only around checkpoints. With OFF, a power failure could damage the file. So it could on
+ * macOS without F_FULLFSYNC, which Node uses by itself and SQLite only if asked: a plain fsync there leaves
+ * the data in the drive's cache.
  */
 const settings = `PRAGMA fullfsync = ON; PRAGMA checkpoint_fullfsync = ON;
   PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0`
@@ -59,13 +63,15 @@ export type Generation = Effect.Success<ReturnType<typeof open>>
 
 export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits) {
   const scope = yield* Effect.scope
-  // The first connection recovers the WAL and the last one to close makes a checkpoint, so both are the thread's.
+  // The first connection recovers the WAL and the last one to close makes a checkpoint, so both are the
+  // thread's.
   const thread = yield* Thread.open(path)
   // Auto-vacuum can only be chosen for an empty file, and then stays.
   if (yield* Disk.isEmpty(path)) yield* thread.exec("PRAGMA fullfsync = ON; PRAGMA auto_vacuum = INCREMENTAL")
   yield* thread.exec(`${settings}; PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = ${4 * Disk.stepBytes};
     SELECT 1 FROM sqlite_schema LIMIT 1`)
-  // The child of a killed node may still be committing a migration. It is told to commit only while it has the write lock.
+  // The child of a killed node may still be committing a migration. It is told to commit only while it has
+  // the write lock.
   yield* thread.exec("BEGIN IMMEDIATE; ROLLBACK")
   const db = yield* Effect.acquireRelease(
     attempt("open", path, () => new (Sqlite.load().DatabaseSync)(path, { timeout: 10_000 })),
@@ -88,8 +94,9 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
   const readFrames = attempt("checkpoint", path, countFrames)
 
   /**
-   * The first write after a complete checkpoint resets the WAL and fsyncs it. That must not happen on the event loop, and
-   * it cannot while the transaction of the commands is older than the checkpoint: `begin` opens it.
+   * The first write after a complete checkpoint resets the WAL and fsyncs it. That must not happen on the
+   * event loop, and it cannot while the transaction of the commands is older than the checkpoint: `begin`
+   * opens it.
    */
   const boundWal = Effect.fnUntraced(function* (begin: () => void) {
     yield* readFrames
@@ -135,14 +142,19 @@ export const open = Effect.fnUntraced(function* (path: string, limits: WalLimits
     boundWal,
     readers,
     writerSettings,
-    /** Run it before a migration. Otherwise commands would wait for all of its pages, in the checkpoint that should be short. */
+    /**
+     * Run it before a migration. Otherwise commands would wait for all of its pages, in the checkpoint that
+     * should be short.
+     */
     abandonCheckpoint: Effect.gen(function* () {
       if (running !== undefined) yield* Fiber.join(running.fiber)
       running = undefined
     }),
     /** Call it when another connection has committed. */
     countFrames,
-    /** Run it before the first transaction. The position stays, and from then on names this version of SQLite. */
+    /**
+     * Run it before the first transaction. The position stays, and from then on names this version of SQLite.
+     */
     rebuildIndexes: (writtenBy: Engine, position: Uint8Array) =>
       ComputedIndexes.rebuild(thread, writtenBy, thread.get(Position.write, ...Position.toValues(position))),
     /** Returns some free pages to the file system. Run it in a transaction. */

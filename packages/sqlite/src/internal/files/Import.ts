@@ -10,8 +10,8 @@ import * as Sqlite from "../sql/Sqlite.ts"
 import * as Position from "./Position.ts"
 
 /**
- * Copies the last commit of `source`, also one in its WAL, into the empty file `target`, which is then like the copy of a
- * node's database. Throws if a machine could not have it as its state.
+ * Copies the last commit of `source`, also one in its WAL, into the empty file `target`, which is then like
+ * the copy of a node's database. Throws if a machine could not have it as its state.
  */
 export const copy = (source: string, target: string): void => {
   // A connection that may write would move the WAL into the file when it closes.

@@ -1,6 +1,7 @@
 /**
- * Reads a folder of migrations as drizzle-kit, golang-migrate, dbmate, goose or Diesel write it. A down script that ran would
- * destroy data without an error, so whatever looks like the convention of another tool is refused.
+ * Reads a folder of migrations as drizzle-kit, golang-migrate, dbmate, goose or Diesel write it. A down
+ * script that ran would destroy data without an error, so whatever looks like the convention of another tool
+ * is refused.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import * as Order from "effect/Order"
@@ -23,7 +24,8 @@ interface Listed {
 export const read = (
   folder: URL | string
 ): ReadonlyArray<{ readonly name: string; readonly sql: string }> => {
-  // Not imported, so that a client in a browser can load the machine's class. Only a node needs the migrations.
+  // Not imported, so that a client in a browser can load the machine's class. Only a node needs the
+  // migrations.
   const fs = globalThis.process?.getBuiltinModule?.("node:fs")
   if (fs === undefined) return []
   const path =
@@ -48,7 +50,10 @@ export const read = (
   }
 }
 
-/** A checkout on Windows has other line ends, and an editor may add a byte order mark. Neither must count as an edit. */
+/**
+ * A checkout on Windows has other line ends, and an editor may add a byte order mark. Neither must count as
+ * an edit.
+ */
 const readText = (fs: typeof NodeFs, file: string): string =>
   new TextDecoder().decode(fs.readFileSync(file)).replaceAll("\r\n", "\n")
 
@@ -121,9 +126,15 @@ const orderByJournal = (
 
 /** The line with which dbmate or goose begins a part. */
 const partDirective = /^\s*--\s*(?:migrate:|\+goose\s+)(up|down)\b/i
-/** These change nothing: SQLite finds the end of a statement itself, and what cannot run in a transaction is refused anyway. */
+/**
+ * These change nothing: SQLite finds the end of a statement itself, and what cannot run in a transaction is
+ * refused anyway.
+ */
 const ignoredDirective = /^\s*--\s*\+goose\s+(StatementBegin|StatementEnd|NO TRANSACTION)\s*$/i
-/** Other or mistyped directives of these two, those of sql-migrate, tern and Atlas, and a heading such as "-- Down". */
+/**
+ * Other or mistyped directives of these two, those of sql-migrate, tern and Atlas, and a heading such as "--
+ * Down".
+ */
 const unknownDirective =
   /^\s*(?:--|\/\*)\W*(?:\+goose\b|\+migrate\b|migrate:\w|create above \/ drop below|(?:(?:goose|migrate)\W+)?(?:downs?|undo|rollback)(?: migration|\.sql)?\W*$)/i
 

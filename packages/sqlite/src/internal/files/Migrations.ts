@@ -1,6 +1,7 @@
 /**
- * Runs the migrations of a database file in a child process, so that the node keeps sending heartbeats and answering queries (see
- * docs/decisions/slow-sql.md). The child commits them with their position, so a crash leaves the old schema or the new one.
+ * Runs the migrations of a database file in a child process, so that the node keeps sending heartbeats and
+ * answering queries (see docs/decisions/slow-sql.md). The child commits them with their position, so a crash
+ * leaves the old schema or the new one.
  */
 import * as Effect from "effect/Effect"
 import * as Child from "../child/Child.ts"
@@ -13,7 +14,10 @@ import { attempt, ioFailed, toStorageError } from "./FileErrors.ts"
 import type { Generation } from "./Generation.ts"
 import * as Position from "./Position.ts"
 
-/** Takes a snapshot for the open transaction, and has SQLite load a schema that another connection has changed. */
+/**
+ * Takes a snapshot for the open transaction, and has SQLite load a schema that another connection has
+ * changed.
+ */
 const touchSchema = "SELECT 1 FROM sqlite_schema LIMIT 1"
 
 const openInPlace = Effect.fnUntraced(function* (path: string) {
@@ -25,7 +29,10 @@ const openInPlace = Effect.fnUntraced(function* (path: string) {
   }
 })
 
-/** Whatever happens to the child is a fault of this node. It is never the outcome of the migration, which all nodes must share. */
+/**
+ * Whatever happens to the child is a fault of this node. It is never the outcome of the migration, which all
+ * nodes must share.
+ */
 const openInChild = Effect.fnUntraced(function* (path: string) {
   const child = yield* Child.start
   const toFault = (error: Child.CallFailed | Child.ChildEnded) =>
@@ -43,7 +50,10 @@ const openInChild = Effect.fnUntraced(function* (path: string) {
   }
 })
 
-/** In a new database, scripts that read no rows write only those in their text. That takes less time than the start of a child. */
+/**
+ * In a new database, scripts that read no rows write only those in their text. That takes less time than the
+ * start of a child.
+ */
 const isShort = ({ db }: Database, scripts: ReadonlyArray<string>): boolean =>
   Catalog.tablesOf(db).length === 0 && !scripts.some((script) => /\bFROM\b/i.test(Rules.mask(script)))
 
@@ -60,7 +70,8 @@ export const prepare = Effect.fnUntraced(function* (
   yield* generation.abandonCheckpoint
   const isInPlace = yield* attempt("migrate", path, () => {
     database.beforeMigration()
-    // Otherwise a query after the child's commit would get the new columns under the names that its statement had before.
+    // Otherwise a query after the child's commit would get the new columns under the names that its statement
+    // had before.
     db.exec(`BEGIN; ${touchSchema}`)
     return isShort(database, scripts)
   })

@@ -1,6 +1,7 @@
 /**
- * The table in which each commit stores its position in the log, with the sessions and the schedule's totals. SQLite does not notice
- * a changed byte inside a row, so the record has a checksum. Copies and databases in memory need not have the table.
+ * The table in which each commit stores its position in the log, with the sessions and the schedule's totals.
+ * SQLite does not notice a changed byte inside a row, so the record has a checksum. Copies and databases in
+ * memory need not have the table.
  *
  * The record also names the SQLite that has written the file, for `ComputedIndexes`.
  */
@@ -26,7 +27,9 @@ export const toValues = (position: Uint8Array) => {
   return [position, checksum(position, 0), name, runtime] as const
 }
 
-/** Returns the position in the result of `read`. Fails with `DamagedStore` if it is missing or has changed. */
+/**
+ * Returns the position in the result of `read`. Fails with `DamagedStore` if it is missing or has changed.
+ */
 export const verifyRow = (
   row: Readonly<Record<string, unknown>> | undefined,
   path: string
@@ -39,7 +42,10 @@ export const verifyRow = (
       )
 }
 
-/** Returns the verified position of the last commit, and its engine; `undefined` for the empty database with which a node begins. */
+/**
+ * Returns the verified position of the last commit, and its engine; `undefined` for the empty database with
+ * which a node begins.
+ */
 export const load = Effect.fnUntraced(function* (db: DatabaseSync, path: string, generation: number) {
   const get = (text: string) => attempt("open", path, () => db.prepare(text).get())
   if (generation === 0 && (yield* get("SELECT 1 FROM sqlite_schema")) === undefined) return undefined

@@ -1,9 +1,10 @@
 /**
  * Finishes the queries that have a slow statement, one at a time (see docs/decisions/slow-sql.md).
  *
- * The node commits, and opens that commit twice: here, and in the child process. `allow` and the handler run again on the
- * connection here, and the child computes each slow statement for them (see `sql/QueryRuns`). So the whole answer is from one
- * state, which is no older than that of the first run, while commands go on in the main connection.
+ * The node commits, and opens that commit twice: here, and in the child process. `allow` and the handler run
+ * again on the connection here, and the child computes each slow statement for them (see `sql/QueryRuns`). So
+ * the whole answer is from one state, which is no older than that of the first run, while commands go on in
+ * the main connection.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { messageOf } from "@effect-raft/core/RaftError"
@@ -41,16 +42,22 @@ const startBackoffMillis = 10_000
 /** How often a query tries to open one commit twice, or to get a child that survives it. */
 const [maxOpenings, maxChildren] = [10, 2]
 
-/** While the child is busy, a query may try the event loop for this long. After a long trial the next one waits three times as long. */
+/**
+ * While the child is busy, a query may try the event loop for this long. After a long trial the next one
+ * waits three times as long.
+ */
 const [maxTrialMillis, longTrialMillis, restFactor] = [100, 20, 3]
 
 /**
- * A trial cannot be ended within rows that are not counted, as in a full-text search. If one takes this long, its statement gets no
- * trial for a thousand times as long, whatever its values. Otherwise each new search word could block the node again.
+ * A trial cannot be ended within rows that are not counted, as in a full-text search. If one takes this long,
+ * its statement gets no trial for a thousand times as long, whatever its values. Otherwise each new search
+ * word could block the node again.
  */
 const [overrunMillis, suspensionFactor] = [2 * maxTrialMillis, 1000]
 
-/** How long the child may take to report its CPU time at a query's deadline. One that takes longer is starved. */
+/**
+ * How long the child may take to report its CPU time at a query's deadline. One that takes longer is starved.
+ */
 const maxReportMillis = 500
 
 /** How many statements are remembered whose trial has failed. */
@@ -62,7 +69,10 @@ class NoChild extends Data.TaggedError("NoChild")<{ readonly because: string }> 
 /** The child gets so little CPU time that each of its snapshots is outdated before it is open. */
 class ChildBehind extends Data.TaggedError("ChildBehind")<{}> {}
 
-/** The query would take the reserve of the disk. It gets no other attempt, because that would need the same space. */
+/**
+ * The query would take the reserve of the disk. It gets no other attempt, because that would need the same
+ * space.
+ */
 class NoSpace extends Data.TaggedError("NoSpace")<{}> {}
 
 /** A query, and the last slow statement that it has come to. */
@@ -104,7 +114,10 @@ export const make = Effect.fnUntraced(function* (
   let restUntilMillis = -Infinity
   let latestMethod = "no query"
   let failedStart: { readonly error: NoChild; readonly untilMillis: number } | undefined
-  /** The hashes of slow statements, with their values, for which an attempt on the event loop would be in vain. */
+  /**
+   * The hashes of slow statements, with their values, for which an attempt on the event loop would be in
+   * vain.
+   */
   const tooExpensive = new Set<number>()
   /** Until when a statement gets no trial, by the hash of its text. */
   const suspendedUntilMillis = new Map<number, number>()
@@ -124,7 +137,9 @@ export const make = Effect.fnUntraced(function* (
     !tooExpensive.has(hashes.withValues) &&
     nowMillis() >= (suspendedUntilMillis.get(hashes.text) ?? -Infinity)
 
-  /** What the event loop can answer does not wait behind a report. `undefined` if the query needs the child. */
+  /**
+   * What the event loop can answer does not wait behind a report. `undefined` if the query needs the child.
+   */
   const tryOnEventLoop = Effect.fnUntraced(function* <A>(
     host: QueryHost<A>,
     ticket: ChildQueue.Ticket,
@@ -140,7 +155,8 @@ export const make = Effect.fnUntraced(function* (
       const answer = askOn(host, main, runs)
       const tookMillis = stopwatch.now() - beganMillis
       if (tookMillis >= longTrialMillis) restUntilMillis = nowMillis() + restFactor * tookMillis
-      // The rest protects the node, whatever has delayed the trial. But a statement is not remembered for a busy host.
+      // The rest protects the node, whatever has delayed the trial. But a statement is not remembered for a
+      // busy host.
       const cpuMillis = cpuStopwatch.now() - beganCpuMillis
       const costMillis = Starvation.isStarved(cpuMillis, tookMillis) ? cpuMillis : tookMillis
       const hasTooManyRows = Option.exists(
@@ -168,7 +184,10 @@ export const make = Effect.fnUntraced(function* (
     return child
   })
 
-  /** Opens the last commit here and in the child. `undefined` if another commit came between the two, which never waits for them. */
+  /**
+   * Opens the last commit here and in the child. `undefined` if another commit came between the two, which
+   * never waits for them.
+   */
   const openTwice = Effect.fnUntraced(function* (child: Child.Child, call: Call, wallMillis: number) {
     const { path, readers } = current()
     yield* readers.pin
@@ -201,7 +220,8 @@ export const make = Effect.fnUntraced(function* (
         snapshot.stats = main.stats
         snapshot.countMillis = main.countMillis
         db.exec("BEGIN")
-        // The main connection is compared too, so that no query sees a file or a commit that the node has not applied.
+        // The main connection is compared too, so that no query sees a file or a commit that the node has not
+        // applied.
         return readCommitId(db) === childsId && readCommitId(main.db) === childsId ? snapshot : undefined
       },
       catch: cannotOpen
@@ -257,7 +277,10 @@ export const make = Effect.fnUntraced(function* (
     }
   }, Effect.scoped)
 
-  /** `queryTimeout` counts from the query's turn. So a query never begins without the time to finish, nor is blamed for its wait. */
+  /**
+   * `queryTimeout` counts from the query's turn. So a query never begins without the time to finish, nor is
+   * blamed for its wait.
+   */
   const askInTurn = <A>(host: QueryHost<A>, handler: Handler, call: Call) => {
     const duration = handler.timeoutMillis!
     const checkTime = (share: number) =>
@@ -293,7 +316,9 @@ export const make = Effect.fnUntraced(function* (
     )
   }
 
-  /** A query waits for its trial and for the child at the same time, so that the queue sees all of its wait. */
+  /**
+   * A query waits for its trial and for the child at the same time, so that the queue sees all of its wait.
+   */
   const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, handler: Handler, slow: SlowStatement) {
     const ticket = yield* queue.enter(handler.timeoutMillis!, (limit) =>
       host.countRefusals({ kind: "QueueTimeout", bound: "slowQueryWaitMillis", limit }, 1, describeCause)

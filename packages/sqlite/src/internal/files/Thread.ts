@@ -63,9 +63,10 @@ const program = `
 const programUrl = new URL(`data:text/javascript,${encodeURIComponent(program)}`)
 
 /**
- * A thread loads nothing from the application's folder, which a release may have replaced: without `env` it would run the preloads
- * in `NODE_OPTIONS`. Node also asks for the working directory when a thread starts, and fails if that has been deleted, unless
- * the loader of `--require` has asked first. So a built-in module is preloaded.
+ * A thread loads nothing from the application's folder, which a release may have replaced: without `env` it
+ * would run the preloads in `NODE_OPTIONS`. Node also asks for the working directory when a thread starts,
+ * and fails if that has been deleted, unless the loader of `--require` has asked first. So a built-in module
+ * is preloaded.
  */
 const surroundings = { env: {}, execArgv: ["--require", "node:fs"] }
 
@@ -79,11 +80,14 @@ export interface Thread {
     text: string,
     ...values: Array<SQLInputValue>
   ) => Effect.Effect<Row | undefined, StorageError>
-  /** Copies the database, as the open transaction sees it, into an existing empty file. Fails when the disk is down to its reserve. */
+  /**
+   * Copies the database, as the open transaction sees it, into an existing empty file. Fails when the disk is
+   * down to its reserve.
+   */
   readonly copy: (target: string) => Effect.Effect<void, StorageError>
   /**
-   * Reads all pages, and says what is wrong with their structure. SQLite checks that first. Its later findings are about rows,
-   * may need the machine's own functions, and would be the same on every node.
+   * Reads all pages, and says what is wrong with their structure. SQLite checks that first. Its later
+   * findings are about rows, may need the machine's own functions, and would be the same on every node.
    */
   readonly findDamage: Effect.Effect<string | undefined, StorageError>
 }
@@ -95,7 +99,8 @@ export const open = Effect.fnUntraced(function* (path: string) {
   const ended = yield* Deferred.make<Reply>()
   let reply = ended
   let lastId = 0
-  // Node and instrumentation post messages too. As a reply, one of them would look like a missing row, and so like damage.
+  // Node and instrumentation post messages too. As a reply, one of them would look like a missing row, and so
+  // like damage.
   const receive = (message: unknown) => {
     if (Predicate.hasProperty(message, "id") && message.id === lastId)
       Deferred.doneUnsafe(reply, Effect.succeed(message as Reply))

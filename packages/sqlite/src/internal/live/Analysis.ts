@@ -1,8 +1,9 @@
 /**
  * What statements read and write, for one schema.
  *
- * The tables of a statement are those that its compiled program opens, which includes views, triggers and the actions of
- * foreign keys. The authorizer is not enough: it does not report a table of which a join uses only the columns in USING.
+ * The tables of a statement are those that its compiled program opens, which includes views, triggers and the
+ * actions of foreign keys. The authorizer is not enough: it does not report a table of which a join uses only
+ * the columns in USING.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "../sql/Catalog.ts"
@@ -23,7 +24,8 @@ export const make = (db: DatabaseSync) => {
   const all = Catalog.tablesOf(db)
   const listNames = (type: Catalog.Table["type"]) =>
     all.flatMap((each) => (each.type === type ? each.name : []))
-  // A program does not name the virtual tables that it uses, so all of them count as one, with their shadow tables.
+  // A program does not name the virtual tables that it uses, so all of them count as one, with their shadow
+  // tables.
   const virtual: Keys.Table = {
     id: -1,
     name: listNames("virtual").join(", "),
@@ -85,7 +87,10 @@ export const make = (db: DatabaseSync) => {
   }
 }
 
-/** REPLACE deletes a row without a trigger. That row is known to equal the new one only in columns that every unique constraint has. */
+/**
+ * REPLACE deletes a row without a trigger. That row is known to equal the new one only in columns that every
+ * unique constraint has.
+ */
 const listReplacedKeys = ({ hasRowidAlias, indexes, keys }: Keys.Table, namesRowid: boolean) => {
   const constraints = indexes.filter(({ isUnique }) => isUnique).map(({ declared }) => declared)
   if (keys.has(Keys.rowid) && (hasRowidAlias || namesRowid)) constraints.push([Keys.rowid])

@@ -1,9 +1,10 @@
 /**
- * The keys of a row are its rowid and the first column of each index. Temporary triggers report those of each written row,
- * and add the row to the `Checksum` of its statement.
+ * The keys of a row are its rowid and the first column of each index. Temporary triggers report those of each
+ * written row, and add the row to the `Checksum` of its statement.
  *
- * A trigger changes the order in which a statement visits rows. So these are among the `Guards`: the same on every node, with
- * or without subscribers, in an evaluation and in a replay. Only what their functions do differs, which SQL cannot observe.
+ * A trigger changes the order in which a statement visits rows. So these are among the `Guards`: the same on
+ * every node, with or without subscribers, in an evaluation and in a replay. Only what their functions do
+ * differs, which SQL cannot observe.
  */
 import * as Arr from "effect/Array"
 import * as Hash from "effect/Hash"
@@ -61,7 +62,8 @@ export const readTables = (db: DatabaseSync): ReadonlyArray<Table> => {
       if (withoutRowid === 0 && !name.startsWith("sqlite_")) keys.set(rowid, "_rowid_")
       for (const { declared, isPartial } of indexes) {
         const column = columns[declared[0]!]
-        // An expression has no column. A virtual generated column may fail for a row that a partial index leaves out.
+        // An expression has no column. A virtual generated column may fail for a row that a partial index
+        // leaves out.
         if (column !== undefined && !(isPartial && column["hidden"] === 2))
           keys.set(declared[0]!, String(column["name"]))
       }
@@ -76,14 +78,20 @@ export interface Listener {
   readonly onKey: (table: number, column: number, key: string) => void
 }
 
-/** A connection holds its functions outside the heap, so the listener, which leads back to it, is set only during a replay. */
+/**
+ * A connection holds its functions outside the heap, so the listener, which leads back to it, is set only
+ * during a replay.
+ */
 export interface Capture {
   listener: Listener | undefined
   /** The number of rows that were written since it was set to 0, including those of triggers and cascades. */
   rows: number
   /** The checksum of the rows that were written since it was set to 0. */
   checksum: number
-  /** Set only while a statement is evaluated, which it ends by throwing. A replay must run to its end, however long it takes. */
+  /**
+   * Set only while a statement is evaluated, which it ends by throwing. A replay must run to its end, however
+   * long it takes.
+   */
   deadline?: { onRow(): void } | undefined
 }
 
@@ -141,7 +149,10 @@ export const createTriggers = (db: DatabaseSync): void => {
 
 const [maxComparedLength, maxKeyChars] = [1024, 64]
 
-/** Values that are equal by any of SQLite's collations have the same key. Others may too, which only costs a run. */
+/**
+ * Values that are equal by any of SQLite's collations have the same key. Others may too, which only costs a
+ * run.
+ */
 const toKey = (value: SQLInputValue): string => {
   if (typeof value === "string") {
     // NOCASE stops at a NUL, and a lone surrogate is stored as U+FFFD.
@@ -154,7 +165,10 @@ const toKey = (value: SQLInputValue): string => {
 
 const shorten = (key: string): string => (key.length > maxKeyChars ? String(Hash.string(key)) : key)
 
-/** Returns a function that lists the keys which a searched value can have after the affinity of any column has converted it. */
+/**
+ * Returns a function that lists the keys which a searched value can have after the affinity of any column has
+ * converted it.
+ */
 export const makeSearchKeys = (db: DatabaseSync): ((value: SQLInputValue) => ReadonlyArray<string>) => {
   // SQLite rounds and prints numbers in its own way.
   const convert = db.prepare("SELECT CAST(?1 AS TEXT), CAST(?1 AS TEXT) + 0", { readBigInts: true })

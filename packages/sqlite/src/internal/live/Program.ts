@@ -1,6 +1,7 @@
 /**
- * The compiled program of a statement, and what is known about its opcodes (https://sqlite.org/opcode.html). They may change
- * with SQLite's version, so an opcode that is not listed here is assumed to jump, to write any register and to read any row.
+ * The compiled program of a statement, and what is known about its opcodes (https://sqlite.org/opcode.html).
+ * They may change with SQLite's version, so an opcode that is not listed here is assumed to jump, to write
+ * any register and to read any row.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Rules from "../sql/Rules.ts"
@@ -45,7 +46,10 @@ const continues =
   OffsetLimit OpenPseudo OpenDup OpenAutoindex SorterOpen SorterInsert SorterData NewRowid Insert Delete RowData VColumn
   And Or BitAnd BitOr BitNot ShiftLeft ShiftRight IsTrue ZeroOrNull ClrSubtype FilterAdd Transaction Halt Close`)
 
-/** Further opcodes that reach no row by themselves. `IfEmpty` and `IfNoHope` only skip searches that would find nothing. */
+/**
+ * Further opcodes that reach no row by themselves. `IfEmpty` and `IfNoHope` only skip searches that would
+ * find nothing.
+ */
 const controls =
   opcodes(`Init Gosub InitCoroutine EndCoroutine Yield Jump IfPos IfNotZero IfNullRow IfNotOpen IsType
   ElseEq Permutation RowSetTest IfEmpty IfNoHope`)

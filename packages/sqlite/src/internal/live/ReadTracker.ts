@@ -1,9 +1,9 @@
 /**
  * Tells a live query when a command has written something that it has read.
  *
- * A query is filed under topics: a whole table, or one key in a column. A replayed write looks up the topics of its tables
- * and rows, so its cost does not depend on the other queries, and nothing of it is kept. A machine without subscribers
- * explains no statement.
+ * A query is filed under topics: a whole table, or one key in a column. A replayed write looks up the topics
+ * of its tables and rows, so its cost does not depend on the other queries, and nothing of it is kept. A
+ * machine without subscribers explains no statement.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Values from "../sql/Values.ts"
@@ -74,7 +74,10 @@ export class ReadTracker implements Keys.Listener {
     }
   }
 
-  /** The statements of a committed command are about to run. The caller removes the listener of `capture` after them. */
+  /**
+   * The statements of a committed command are about to run. The caller removes the listener of `capture`
+   * after them.
+   */
   beforeReplay(writes: ReadonlyArray<Write>): void {
     if (this.watchers.size === 0) return
     this.reportedRows = 0

@@ -1,8 +1,9 @@
 /**
  * Finds out how the program of a SELECT reaches the rows of its tables.
  *
- * Each instruction that positions a cursor is a search. It has a key if it stays within one value of the rowid or of the
- * first column of an index, and that value can be traced to placeholders or literals. Any other may read the whole table.
+ * Each instruction that positions a cursor is a search. It has a key if it stays within one value of the
+ * rowid or of the first column of an index, and that value can be traced to placeholders or literals. Any
+ * other may read the whole table.
  */
 import * as Keys from "./Keys.ts"
 import * as Program from "./Program.ts"

@@ -1,14 +1,19 @@
 /**
- * Keeps a migration or an imported database from using up the ids of an AUTOINCREMENT table. Commands have `Catalog.guardRowids`.
+ * Keeps a migration or an imported database from using up the ids of an AUTOINCREMENT table. Commands have
+ * `Catalog.guardRowids`.
  *
- * SQLite reports used-up ids as SQLITE_FULL, with the message of a full disk. The first is the same on all nodes and the second is
- * not, and nothing tells them apart afterwards. So the ids never get that far, and SQLITE_FULL always stops the node.
+ * SQLite reports used-up ids as SQLITE_FULL, with the message of a full disk. The first is the same on all
+ * nodes and the second is not, and nothing tells them apart afterwards. So the ids never get that far, and
+ * SQLITE_FULL always stops the node.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
 import * as Rules from "./Rules.ts"
 
-/** Commands count on from 9e18 at most, and a migration must be able to copy their rows. Nobody can count from here to 2^63. */
+/**
+ * Commands count on from 9e18 at most, and a migration must be able to copy their rows. Nobody can count from
+ * here to 2^63.
+ */
 const maxId = "9.1e18"
 
 const toReason = (table: string) => `AUTOINCREMENT of ${table} could run out; use smaller ids`
@@ -28,11 +33,13 @@ export const check = (db: DatabaseSync): void => {
 }
 
 /**
- * Refuses larger ids until `Catalog.dropGuards`. A check afterwards would be too late, because one statement can both insert the
- * largest id and ask for the next. The triggers run before the write, because AUTOINCREMENT also counts a row that is then ignored.
+ * Refuses larger ids until `Catalog.dropGuards`. A check afterwards would be too late, because one statement
+ * can both insert the largest id and ask for the next. The triggers run before the write, because
+ * AUTOINCREMENT also counts a row that is then ignored.
  *
- * SQLite evaluates an inserted id again after those triggers, and `random()` may then make it a different one. So another trigger sees
- * the written row, and the returned function, to be called after each statement, finds an ignored one.
+ * SQLite evaluates an inserted id again after those triggers, and `random()` may then make it a different
+ * one. So another trigger sees the written row, and the returned function, to be called after each statement,
+ * finds an ignored one.
  */
 export const guard = (db: DatabaseSync): (() => void) => {
   const tables = listTables(db)

@@ -1,6 +1,6 @@
 /**
- * The methods behind `effect-raft sql`. They are ordinary handlers, so all rules and limits of those apply. The core
- * recognizes them by the prefix of their names, and admits only operators.
+ * The methods behind `effect-raft sql`. They are ordinary handlers, so all rules and limits of those apply.
+ * The core recognizes them by the prefix of their names, and admits only operators.
  */
 import { messageOf, Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
 import * as Hex from "effect/encoding/Hex"
@@ -27,7 +27,10 @@ const toCell = (value: unknown): typeof Cell.Type => {
   return isCell(value) ? value : (value as bigint | number).toString()
 }
 
-/** A wrong statement is the operator's mistake, not a defect. The database remembers a fault of the node by itself. */
+/**
+ * A wrong statement is the operator's mistake, not a defect. The database remembers a fault of the node by
+ * itself.
+ */
 const reportingMistakes = <A>(run: () => A): A | { readonly error: string } => {
   try {
     return run()
@@ -53,7 +56,10 @@ export const commands = {
   }
 }
 
-/** Handlers may not explain a statement, because plans can differ between nodes. It passes the rules, but does not run. */
+/**
+ * Handlers may not explain a statement, because plans can differ between nodes. It passes the rules, but does
+ * not run.
+ */
 const explain = ({ db, handler, statements }: NodeAccess, text: string) => ({
   columns: ["plan"],
   rows: Explain.readPlan(db, statements.get(text, handler).rewritten).map((step) => [step])

@@ -68,7 +68,10 @@ export const storedFunctionsOf = (db: DatabaseSync): ReadonlySet<string> =>
 export const listContentReads = (db: DatabaseSync): ReadonlyArray<string> =>
   contentTablesOf(db).flatMap((name) => (name === "" ? [] : `SELECT * FROM main.${quote(name)}`))
 
-/** Of the tables behind a virtual one. FTS5 keeps its rows in `_content`, and reads `_config` when it is opened. */
+/**
+ * Of the tables behind a virtual one. FTS5 keeps its rows in `_content`, and reads `_config` when it is
+ * opened.
+ */
 export const isHidden = ({ name, type }: Table): boolean =>
   type === "shadow" && !/_(content|config)$/.test(name)
 
@@ -78,7 +81,10 @@ const rowidReason = `after the rowid ${largestRowid} SQLite would choose random 
 /** The digest selects the key and all columns, and SQLite returns at most 2,000. */
 const maxColumns = 1_000
 
-/** Throws if a column hides `_rowid_`, the one name by which the guards and the digest read a rowid, or a table is too wide for the digest. */
+/**
+ * Throws if a column hides `_rowid_`, the one name by which the guards and the digest read a rowid, or a
+ * table is too wide for the digest.
+ */
 export const checkColumnNames = (db: DatabaseSync): void => {
   const hiding = db.prepare("SELECT 1 FROM pragma_table_xinfo(?) WHERE name = '_rowid_' COLLATE NOCASE")
   const beyond = db.prepare(`SELECT 1 FROM pragma_table_xinfo(?) WHERE cid = ${maxColumns}`)
@@ -111,8 +117,8 @@ export const hasAutoincrement = (db: DatabaseSync, table: string): boolean => {
 }
 
 /**
- * Refuses the largest rowid, after which AUTOINCREMENT would also report a full disk. The triggers are temporary, so they
- * are not in the file. A virtual table cannot have one.
+ * Refuses the largest rowid, after which AUTOINCREMENT would also report a full disk. The triggers are
+ * temporary, so they are not in the file. A virtual table cannot have one.
  */
 export const guardRowids = (db: DatabaseSync): void => {
   const tables = tablesOf(db).filter(

@@ -1,13 +1,16 @@
 /**
- * The checksum of the rows that a statement writes, in their order. The leader logs it, and every node compares it with that of
- * its own replay. The triggers of `live/Keys` feed it, so it does not cover virtual tables, which cannot have triggers.
+ * The checksum of the rows that a statement writes, in their order. The leader logs it, and every node
+ * compares it with that of its own replay. The triggers of `live/Keys` feed it, so it does not cover virtual
+ * tables, which cannot have triggers.
  *
  * What it covers and how it is computed are part of the log's format.
  */
 import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
 
-/** Stands for a text or blob that an UPDATE has left alone, so that a large value is not copied to JavaScript. */
+/**
+ * Stands for a text or blob that an UPDATE has left alone, so that a large value is not copied to JavaScript.
+ */
 const unchanged = "-7046029254386353131"
 
 /** Numbers sort before the empty text. They always count as changed, because 1 equals 1.0. */

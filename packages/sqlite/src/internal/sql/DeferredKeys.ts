@@ -1,8 +1,10 @@
 /**
- * Checks deferred foreign keys at the end of a command. SQLite checks them at COMMIT, which comes many commands later.
+ * Checks deferred foreign keys at the end of a command. SQLite checks them at COMMIT, which comes many
+ * commands later.
  *
- * SQLite counts the open violations, but `node:sqlite` cannot read that count, and `foreign_key_check` reads whole tables.
- * So a probe makes it visible: after the insertion of a parent row, SQLite reads the child table only if the count is not 0.
+ * SQLite counts the open violations, but `node:sqlite` cannot read that count, and `foreign_key_check` reads
+ * whole tables. So a probe makes it visible: after the insertion of a parent row, SQLite reads the child
+ * table only if the count is not 0.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
@@ -14,14 +16,19 @@ export interface Probe {
   reads: number
 }
 
-/** Not in `makeCheck`, because a callback that refers to the connection would keep it from being collected. */
+/**
+ * Not in `makeCheck`, because a callback that refers to the connection would keep it from being collected.
+ */
 export const install = (db: DatabaseSync, probe: Probe): void =>
   db.function(onRead!, { deterministic: true }, (_id) => {
     probe.reads += 1
     return null
   })
 
-/** Returns a function that says whether a key is violated, or `undefined` if no key is deferred. Call it outside a savepoint. */
+/**
+ * Returns a function that says whether a key is violated, or `undefined` if no key is deferred. Call it
+ * outside a savepoint.
+ */
 export const makeCheck = (db: DatabaseSync, probe: Probe): (() => boolean) | undefined => {
   if (!Catalog.definitionsOf(db).some(({ sql }) => /\bINITIALLY\s+DEFERRED\b/i.test(Rules.mask(sql))))
     return undefined

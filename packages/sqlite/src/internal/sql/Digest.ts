@@ -1,9 +1,10 @@
 /**
  * A digest of the schema and the rows; equal databases can have different pages.
  *
- * Hashing costs 11 s of CPU time per GB, so a digest reads at most one *slice* of rows. A larger database is *scrubbed*: at
- * the same entries, all nodes add the next slice to a running hash, which is stored with its cursor in the database. The
- * digest covers that hash, so after one pass it covers every row, and a difference that was seen once is kept for a pass.
+ * Hashing costs 11 s of CPU time per GB, so a digest reads at most one _slice_ of rows. A larger database is
+ * _scrubbed_: at the same entries, all nodes add the next slice to a running hash, which is stored with its
+ * cursor in the database. The digest covers that hash, so after one pass it covers every row, and a
+ * difference that was seen once is kept for a pass.
  */
 import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
 import { digestOf } from "@effect-raft/core/StateMachine"
@@ -60,7 +61,10 @@ const keyOf = (db: DatabaseSync, { name, withoutRowid }: Catalog.Table) =>
           isDescending: column["desc"] === 1
         }))
 
-/** The queries for the rows of a table: after a key, from the first, or backwards from the last. Each row begins with its key. */
+/**
+ * The queries for the rows of a table: after a key, from the first, or backwards from the last. Each row
+ * begins with its key.
+ */
 const scan = (db: DatabaseSync, table: Catalog.Table, from: ReadonlyArray<Value> | "First" | "Last") => {
   const key = keyOf(db, table)
   const columns = [...key.map(({ term }) => term), ...Catalog.storedColumnsOf(db, table.name)].join()
@@ -130,10 +134,13 @@ export const compute = (db: DatabaseSync): number => {
   return digest
 }
 
-/** Adds the next slice to the running hash. `begin` opens the transaction. A small database is not changed. */
+/**
+ * Adds the next slice to the running hash. `begin` opens the transaction. A small database is not changed.
+ */
 export const scrub = (db: DatabaseSync, begin: () => void): void => {
   const [last, running = 0n, table, ...key] = readScrub(db)
-  // Idempotency keys can arrive faster than they would be hashed, and then a pass would never end. Each has its own checksum.
+  // Idempotency keys can arrive faster than they would be hashed, and then a pass would never end. Each has
+  // its own checksum.
   const tables = tablesOf(db).filter(({ name }) => name !== KeyRows.table)
   const { cursor, digest } = hashSlice(
     db,

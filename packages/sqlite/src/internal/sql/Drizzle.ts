@@ -1,4 +1,7 @@
-/** Gives `sql` the shape that Drizzle's driver for Durable Objects expects: of its synchronous ones, it alone imports no database. */
+/**
+ * Gives `sql` the shape that Drizzle's driver for Durable Objects expects: of its synchronous ones, it alone
+ * imports no database.
+ */
 import type { ReadSql } from "./Sql.ts"
 import * as Values from "./Values.ts"
 

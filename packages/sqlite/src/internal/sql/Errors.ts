@@ -12,7 +12,10 @@ const lockedByItself = 518
 /** CORRUPT_VTAB. A damaged page of the file has another code. */
 const virtualTableCorrupt = 267
 
-/** FTS5 also reports damage when a statement has let an index and its `content` table disagree, as it does on all nodes. */
+/**
+ * FTS5 also reports damage when a statement has let an index and its `content` table disagree, as it does on
+ * all nodes.
+ */
 export const toContentMismatch = (cause: unknown): unknown =>
   codeOf(cause) === virtualTableCorrupt
     ? new Error(
@@ -22,14 +25,17 @@ export const toContentMismatch = (cause: unknown): unknown =>
     : cause
 
 /**
- * Whether the stack or the memory is exhausted, which V8 tells only in the message. No regular expression: near the end of the
- * stack, compiling one throws.
+ * Whether the stack or the memory is exhausted, which V8 tells only in the message. No regular expression:
+ * near the end of the stack, compiling one throws.
  */
 export const isShortage = (cause: unknown): boolean =>
   cause instanceof RangeError &&
   (cause.message.includes("call stack") || cause.message.toLowerCase().includes("allocation failed"))
 
-/** Whether an exception says something about this node, such as its disk or memory, and may not occur on the others. */
+/**
+ * Whether an exception says something about this node, such as its disk or memory, and may not occur on the
+ * others.
+ */
 export const isFault = (cause: unknown): boolean => {
   const code = codeOf(cause)
   return code === undefined

@@ -1,8 +1,8 @@
 /**
  * Evaluates commands on the leader, and records their writes for `Replay`.
  *
- * A statement is logged only if it has succeeded or has violated a constraint. Both follow from the rows, so every node with
- * the same rows gets the same result.
+ * A statement is logged only if it has succeeded or has violated a constraint. Both follow from the rows, so
+ * every node with the same rows gets the same result.
  */
 import type { CaptureContext, Evaluation } from "@effect-raft/core/unstable"
 import { QueryTooExpensive, QuotaExceeded } from "@effect-raft/core/RaftError"

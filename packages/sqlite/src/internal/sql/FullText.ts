@@ -4,8 +4,8 @@ import * as Catalog from "./Catalog.ts"
 import * as Rules from "./Rules.ts"
 
 /**
- * A connection keeps an option such as `rank` although it was rolled back, so a restarted node would differ. Undoing a change
- * of the schema makes SQLite connect its virtual tables again.
+ * A connection keeps an option such as `rank` although it was rolled back, so a restarted node would differ.
+ * Undoing a change of the schema makes SQLite connect its virtual tables again.
  */
 export const forgetOptionsOnRollback = (db: DatabaseSync): void =>
   db.exec(`CREATE TEMP TABLE ${Rules.reservedPrefix}undone (a)`)
@@ -16,9 +16,10 @@ const sortsByRank = 0x20
 const singleSortTerms = /\bORDER\s+BY\s*([\w#.]+)(?:\s*(?:ASC|DESC)\b)?(?=\s*(?:LIMIT\b|[);]|$))/dgi
 
 /**
- * A statement with the same result, in which SQLite sorts by rank instead of FTS5. FTS5 sorts with a statement of its own, and
- * there reports an index that does not match its `content` table as a damaged file, after which SQLite refuses to commit the
- * open transaction. It sorts only by a single term, so each of those is repeated.
+ * A statement with the same result, in which SQLite sorts by rank instead of FTS5. FTS5 sorts with a
+ * statement of its own, and there reports an index that does not match its `content` table as a damaged file,
+ * after which SQLite refuses to commit the open transaction. It sorts only by a single term, so each of those
+ * is repeated.
  */
 export const avoidOwnSort = (db: DatabaseSync, statement: string): string => {
   if (Catalog.contentTablesOf(db).length === 0 || !hasOwnSort(db, statement)) return statement

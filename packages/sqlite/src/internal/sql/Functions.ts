@@ -1,4 +1,7 @@
-/** Replaces SQLite's functions for time and random numbers with ones that return the same on every node, and adds those of the machine. */
+/**
+ * Replaces SQLite's functions for time and random numbers with ones that return the same on every node, and
+ * adds those of the machine.
+ */
 import type { DatabaseSync, SQLInputValue, SQLOutputValue, StatementSync } from "node:sqlite"
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import * as Rules from "./Rules.ts"
@@ -74,7 +77,8 @@ export const replace = (db: DatabaseSync, environment: Environment): void => {
   }
 
   for (const [name, times] of Object.entries(timeFunctions)) {
-    // An index entry that depends on the time could never be found again. A function cannot tell who calls it.
+    // An index entry that depends on the time could never be found again. A function cannot tell who calls
+    // it.
     const nowUnlessStored = () => {
       if (environment.entry === undefined || !environment.stored.has(name)) return now()
       throw new Error(

@@ -1,6 +1,7 @@
 /**
- * Counts by how many bytes a command makes the rows grow, while the database is over its quota. Pages differ between nodes, so
- * temporary triggers count the values instead. They exist only for that time, on all nodes alike.
+ * Counts by how many bytes a command makes the rows grow, while the database is over its quota. Pages differ
+ * between nodes, so temporary triggers count the values instead. They exist only for that time, on all nodes
+ * alike.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
@@ -22,7 +23,9 @@ export interface Counter {
 export const install = (db: DatabaseSync, counter: Counter): void =>
   db.function(add, (bytes) => (counter.bytes += Number(bytes)))
 
-/** `Catalog.dropGuards` ends it. A row that REPLACE removes is not subtracted, because that runs no trigger. */
+/**
+ * `Catalog.dropGuards` ends it. A row that REPLACE removes is not subtracted, because that runs no trigger.
+ */
 export const watch = (db: DatabaseSync, counter: Counter): Watch => {
   const tables = Catalog.tablesOf(db)
   for (const [at, { name, type }] of tables.entries())

@@ -1,6 +1,6 @@
 /**
- * The temporary triggers and the checks under which commands write. A statement must be replayed with the triggers with
- * which it was evaluated, because they change the order in which it visits rows.
+ * The temporary triggers and the checks under which commands write. A statement must be replayed with the
+ * triggers with which it was evaluated, because they change the order in which it visits rows.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Keys from "../live/Keys.ts"

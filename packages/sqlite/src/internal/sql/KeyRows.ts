@@ -1,9 +1,9 @@
 /**
- * The node's table of idempotency keys. Every command of a page adds a row on every node, so a new key takes only one search
- * and one insert, with one index.
+ * The node's table of idempotency keys. Every command of a page adds a row on every node, so a new key takes
+ * only one search and one insert, with one index.
  *
- * Keys expire in the order of their insertion, which is that of the rowid. And the usage of an owner is not stored: it is summed
- * from the index when it is first needed, and then kept up to date in memory.
+ * Keys expire in the order of their insertion, which is that of the rowid. And the usage of an owner is not
+ * stored: it is summed from the index when it is first needed, and then kept up to date in memory.
  */
 import type { KeptKey, KeyStore } from "@effect-raft/core/unstable"
 import type { DatabaseSync } from "node:sqlite"

@@ -189,7 +189,10 @@ const withOwnErrors = (error: Schema.Top | undefined) =>
       ? Schema.Union([ConstraintViolated, error])
       : error
 
-/** The core cannot tell a fault of the disk, which stops the node, from a statement that fails, which denies access. */
+/**
+ * The core cannot tell a fault of the disk, which stops the node, from a statement that fails, which denies
+ * access.
+ */
 const failingClosed =
   (rule: Rule, maxRows: number, handler: Handler) =>
   (database: Database, ...args: Array<unknown>): boolean | AccessDenied => {
@@ -203,15 +206,16 @@ const failingClosed =
   }
 
 /**
- * Checks what a handler has returned, while its transaction can still be undone. The core checks all other results. A
- * command without a `success` may return anything else, as `(sql) => sql.run` does.
+ * Checks what a handler has returned, while its transaction can still be undone. The core checks all other
+ * results. A command without a `success` may return anything else, as `(sql) => sql.run` does.
  */
 const toOutcome = (tag: string, command: Command, result: unknown): Outcome => {
   if (result instanceof Error) throw new Error(`${tag} returned a bare error; return it as { error }`)
   const outcome: Outcome = result ?? {}
   const promise = result instanceof Promise ? result : outcome.success
   if (promise instanceof Promise || Effect.isEffect(result) || isGenerator(result)) {
-    // It rejects when it next uses `sql`, which must not end the process. The error below reports the mistake.
+    // It rejects when it next uses `sql`, which must not end the process. The error below reports the
+    // mistake.
     if (promise instanceof Promise) promise.catch(() => undefined)
     throw new Error(
       `${tag} returned a Promise or an Effect, but must be synchronous; do that work in the caller`

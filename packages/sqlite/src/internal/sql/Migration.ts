@@ -1,6 +1,6 @@
 /**
- * Runs migrations as SQLite's manual does ("Making Other Kinds Of Table Schema Changes"):
- * with foreign keys off, and `foreign_key_check` at the end.
+ * Runs migrations as SQLite's manual does ("Making Other Kinds Of Table Schema Changes"): with foreign keys
+ * off, and `foreign_key_check` at the end.
  *
  * The child process runs this module for a database in files, so it imports no value of another package.
  */
@@ -23,8 +23,9 @@ export interface Connection {
 }
 
 /**
- * Switches foreign keys off, which SQLite allows only between transactions, and runs the scripts in a new transaction, which the
- * caller commits. If one fails as it does on every node, all are rolled back. Throws a fault of this node.
+ * Switches foreign keys off, which SQLite allows only between transactions, and runs the scripts in a new
+ * transaction, which the caller commits. If one fails as it does on every node, all are rolled back. Throws a
+ * fault of this node.
  */
 export const run = (connection: Connection, scripts: ReadonlyArray<string>): MigrationFailure | undefined => {
   const { db } = connection
@@ -43,7 +44,10 @@ export const run = (connection: Connection, scripts: ReadonlyArray<string>): Mig
   return undefined
 }
 
-/** Each migration is checked by itself, so that its outcome does not depend on which others are released with it. */
+/**
+ * Each migration is checked by itself, so that its outcome does not depend on which others are released with
+ * it.
+ */
 const runAndCheck = (connection: Connection, script: string): void => {
   const { db, environment, statements } = connection
   const countReserved = () => Catalog.definitionsOf(db).filter(({ name }) => Catalog.isReserved(name)).length
@@ -64,7 +68,10 @@ const runAndCheck = (connection: Connection, script: string): void => {
   checkRowids(db)
 }
 
-/** The check of foreign keys reads whole tables, so it is left out where it can find nothing. A new column needs a value for that. */
+/**
+ * The check of foreign keys reads whole tables, so it is left out where it can find nothing. A new column
+ * needs a value for that.
+ */
 const mayBreakForeignKey = (masked: string): boolean => {
   const keyword = Rules.keywordOf(masked)
   if (keyword === "ALTER") return /\bREFERENCES\b/i.test(masked) && /\b(DEFAULT|AS)\b/i.test(masked)
@@ -88,7 +95,10 @@ export const checkRowids = (db: DatabaseSync): void => {
 const foreignKeyPragma =
   /^[\s;]*PRAGMA\s+(?:defer_)?foreign_keys\s*=\s*(?:OFF|FALSE|NO|0|ON|TRUE|YES|1)\s*(?:;|$)/i
 
-/** Scripts for other tools ask for a transaction and for a check of the foreign keys. Every migration has both, so these are skipped. */
+/**
+ * Scripts for other tools ask for a transaction and for a check of the foreign keys. Every migration has
+ * both, so these are skipped.
+ */
 const transactionBoundary =
   /^[\s;]*(?:BEGIN(?:\s+(?:DEFERRED|IMMEDIATE|EXCLUSIVE))?|COMMIT|END)(?:\s+TRANSACTION)?\s*(?:;|$)/i
 const foreignKeyCheck = /^[\s;]*PRAGMA\s+(?:main\.)?foreign_key_check\s*(?:\([^();]*\)\s*)?(?:;|$)/i
@@ -150,8 +160,9 @@ const runStatement = (connection: Connection, script: string, masked: string): n
 }
 
 /**
- * Only newer versions of SQLite report the functions in a DEFAULT to the authorizer, and all accept an unknown one. So the outcome
- * would depend on a node's SQLite, and on whether a handler has defined the function there. A SELECT is checked alike on all nodes.
+ * Only newer versions of SQLite report the functions in a DEFAULT to the authorizer, and all accept an
+ * unknown one. So the outcome would depend on a node's SQLite, and on whether a handler has defined the
+ * function there. A SELECT is checked alike on all nodes.
  */
 const checkDefaults = (connection: Connection, script: string, masked: string): void => {
   const definition = /^[\s;]*(?:CREATE|ALTER)\s+TABLE\b[^;]*/i.exec(masked)?.[0] ?? ""
@@ -161,15 +172,19 @@ const checkDefaults = (connection: Connection, script: string, masked: string): 
   }
 }
 
-/** ADD COLUMN accepts an unknown function. Once a handler had defined it, SQLite could no longer load the schema. */
+/**
+ * ADD COLUMN accepts an unknown function. Once a handler had defined it, SQLite could no longer load the
+ * schema.
+ */
 const checkGeneratedColumns = (db: DatabaseSync): void => {
   for (const { name, type } of Catalog.tablesOf(db))
     if (type === "table") db.prepare(`SELECT * FROM ${Catalog.quote(name)}`)
 }
 
 /**
- * SQLite recognizes the shadow tables of a virtual table by their names alone, and makes them read-only. After a DROP of the
- * virtual table, an ordinary table with such a name would stay read-only, but only on the nodes that have not restarted.
+ * SQLite recognizes the shadow tables of a virtual table by their names alone, and makes them read-only.
+ * After a DROP of the virtual table, an ordinary table with such a name would stay read-only, but only on the
+ * nodes that have not restarted.
  */
 const checkShadowTables = (db: DatabaseSync, before: ReadonlyArray<Catalog.Table>): void => {
   const ordinary = new Set(before.filter(({ type }) => type === "table").map(({ name }) => name))

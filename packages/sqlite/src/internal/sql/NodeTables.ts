@@ -1,6 +1,7 @@
 /**
- * The tables in which the node keeps replicated rows of its own: the schedule and the idempotency keys. Their names are reserved, so handlers
- * cannot reach them. SQLite does not notice a changed byte inside a row, so each has a checksum.
+ * The tables in which the node keeps replicated rows of its own: the schedule and the idempotency keys. Their
+ * names are reserved, so handlers cannot reach them. SQLite does not notice a changed byte inside a row, so
+ * each has a checksum.
  *
  * A table is created with its first row, and thus at the same entry on all nodes.
  */
@@ -46,7 +47,10 @@ export const open = <Statements>(
   let statements: Statements | undefined
   const find = () => (statements ??= list(db).includes(table) ? prepare(db) : undefined)
   return {
-    /** Returns `undefined` if there is no table. The status of a node can also be read after its files were closed. */
+    /**
+     * Returns `undefined` if there is no table. The status of a node can also be read after its files were
+     * closed.
+     */
     read: <A>(query: (statements: Statements) => A): A | undefined =>
       connection.maintain(() => (db.isOpen && find() !== undefined ? query(statements!) : undefined)),
     write: <A>(change: (statements: Statements) => A): A =>

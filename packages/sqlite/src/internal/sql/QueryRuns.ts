@@ -1,6 +1,7 @@
 /**
- * The runs of one query on one state. Handlers are synchronous, so a run cannot wait for a slow statement. It is abandoned there,
- * the statement's rows are computed elsewhere, and the next run finds them. Cheap statements are simply repeated.
+ * The runs of one query on one state. Handlers are synchronous, so a run cannot wait for a slow statement. It
+ * is abandoned there, the statement's rows are computed elsewhere, and the next run finds them. Cheap
+ * statements are simply repeated.
  */
 import { Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
 import { isBuiltIn, Starvation } from "@effect-raft/core/unstable"
@@ -22,13 +23,18 @@ const slowRows = 5_000
 /** Each one costs another run, and its rows stay in memory. */
 const maxSlowStatements = 8
 
-/** A bare `count(*)` is slow if it has taken this long, or if it has never run and the database is this large. */
+/**
+ * A bare `count(*)` is slow if it has taken this long, or if it has never run and the database is this large.
+ */
 const [slowCountMillis, largeBytes] = [20, 64 * 2 ** 20]
 
 /** The rows of a bare `count(*)` that cost as much as one visited row. */
 const countedRowsPerVisit = 100
 
-/** Why the slow statements of a query run on the event loop, under `maxQueryRows`. They complete `QueryTooExpensive`. */
+/**
+ * Why the slow statements of a query run on the event loop, under `maxQueryRows`. They complete
+ * `QueryTooExpensive`.
+ */
 const because = {
   live: "a live query always runs on the event loop",
   functions: "a statement that calls the machine's functions runs on the event loop",
@@ -122,7 +128,8 @@ export class QueryRuns {
     const slowAt = budget.rows + slowRows
     try {
       const { unwatched } = prepared
-      // Only the child can end such a statement at the disk's reserve, so it gets no trial on the event loop either.
+      // Only the child can end such a statement at the disk's reserve, so it gets no trial on the event loop
+      // either.
       if (unwatched !== undefined && (obstacle === undefined || this.giveUpAtMillis < Infinity))
         if (budget.path !== undefined && needsGuard(unwatched, budget.path, connection.usedBytes())) abandon()
       if (obstacle === undefined) {
@@ -151,7 +158,10 @@ export class QueryRuns {
     this.pending = this.stayedBecause = undefined
   }
 
-  /** For a database without files. It blocks the event loop, but accepts the same queries as a node with a child process. */
+  /**
+   * For a database without files. It blocks the event loop, but accepts the same queries as a node with a
+   * child process.
+   */
   resolveInPlace(connection: Connection, handler: Handler | undefined): void {
     const { budget } = connection
     const { isFirstOnly, prepared, values } = this.pending!
@@ -211,7 +221,8 @@ export class QueryRuns {
   private findObstacle({ calls }: Prepared): string | undefined {
     if (this.staysBecause !== undefined) return this.staysBecause
     if (calls.length > 0) return because.functions
-    // The previous run came to each computed statement before any other slow one, so a run that repeats it does too.
+    // The previous run came to each computed statement before any other slow one, so a run that repeats it
+    // does too.
     if (this.computed.some(({ isAsked }) => !isAsked)) return because.changing
     return this.computed.length >= maxSlowStatements ? because.tooMany : undefined
   }

@@ -1,6 +1,7 @@
 /**
- * Keeps queries out of the disk's reserve (see docs/decisions/slow-sql.md). SQLite has no limit for the temporary files of sorts, so
- * the free space is watched while a query runs: by `RowBudget` on the event loop, and by `child/SpaceGuard` in the child process.
+ * Keeps queries out of the disk's reserve (see docs/decisions/slow-sql.md). SQLite has no limit for the
+ * temporary files of sorts, so the free space is watched while a query runs: by `RowBudget` on the event
+ * loop, and by `child/SpaceGuard` in the child process.
  */
 import { Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
 import { diskReserveBytes, freeBytesOf } from "@effect-raft/core/unstable"
@@ -13,18 +14,23 @@ export const readFreeBytes = (path: string): number =>
   freeBytesOf(process.getBuiltinModule("node:fs").statfsSync(path))
 
 /**
- * The free space below which a query ends, given that at its start. Within the reserve, statements that take no space still
- * succeed, so that an operator can find out what to delete, and a command can delete it.
+ * The free space below which a query ends, given that at its start. Within the reserve, statements that take
+ * no space still succeed, so that an operator can find out what to delete, and a command can delete it.
  */
 export const toFloorBytes = (freeBytes: number): number =>
   Math.min(diskReserveBytes, freeBytes - toleranceBytes)
 
-/** With less free space the child begins no sort, because that could fill the disk between two looks of `SpaceGuard`. */
+/**
+ * With less free space the child begins no sort, because that could fill the disk between two looks of
+ * `SpaceGuard`.
+ */
 export const leastBytesForSort = diskReserveBytes / 4
 
 const exceeded = { bound: "diskReserveBytes", limit: diskReserveBytes } as const
 
-/** A query is not blamed for a disk that was within its reserve at the start. Another node may well answer it. */
+/**
+ * A query is not blamed for a disk that was within its reserve at the start. Another node may well answer it.
+ */
 export const outOfSpace = (
   freeBytesAtStart: number,
   method: { readonly method?: string } = {}
@@ -33,7 +39,10 @@ export const outOfSpace = (
     ? new Overloaded({ kind: "DiskFull", ...exceeded })
     : new QueryTooExpensive({ ...exceeded, ...method })
 
-/** Whether a statement has a sort or a temporary table, which SQLite moves into a file when it outgrows the cache. */
+/**
+ * Whether a statement has a sort or a temporary table, which SQLite moves into a file when it outgrows the
+ * cache.
+ */
 export const maySpill = (db: DatabaseSync, text: string): boolean =>
   db
     .prepare(`EXPLAIN ${text}`)
@@ -41,8 +50,8 @@ export const maySpill = (db: DatabaseSync, text: string): boolean =>
     .some(({ opcode }) => /^(SorterOpen|OpenEphemeral|OpenAutoindex)$/.test(String(opcode)))
 
 /**
- * The most that a statement can put into its temporary files without a look at the disk: the rows of one table, or those of a
- * join, which have no bound.
+ * The most that a statement can put into its temporary files without a look at the disk: the rows of one
+ * table, or those of a join, which have no bound.
  */
 export type Unwatched = "Table" | "Join"
 
@@ -54,8 +63,8 @@ interface Loop {
 }
 
 /**
- * Finds the loops of a statement's program that call none of the `watchers`. A single pass over a JSON value or a temporary table
- * is left out, because it only repeats what is in memory or was watched before.
+ * Finds the loops of a statement's program that call none of the `watchers`. A single pass over a JSON value
+ * or a temporary table is left out, because it only repeats what is in memory or was watched before.
  */
 export const findUnwatched = (
   db: DatabaseSync,
@@ -87,6 +96,9 @@ export const findUnwatched = (
   return loops.some(readsTable) ? "Table" : undefined
 }
 
-/** Whether a statement could take the reserve unnoticed on the event loop. A sort may write its rows twice, to merge them. */
+/**
+ * Whether a statement could take the reserve unnoticed on the event loop. A sort may write its rows twice, to
+ * merge them.
+ */
 export const needsGuard = (unwatched: Unwatched, path: string, usedBytes: number): boolean =>
   unwatched === "Join" || readFreeBytes(path) - 2 * usedBytes < diskReserveBytes

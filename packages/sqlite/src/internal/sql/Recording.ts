@@ -1,4 +1,7 @@
-/** The writes of the command that the leader is evaluating, and its limits. No handler can hide a failure from it. */
+/**
+ * The writes of the command that the leader is evaluating, and its limits. No handler can hide a failure from
+ * it.
+ */
 import { type CaptureContext, LimitExceeded } from "@effect-raft/core/unstable"
 import type { SQLInputValue } from "node:sqlite"
 import type * as Functions from "./Functions.ts"
@@ -48,8 +51,9 @@ export class Recording {
   /**
    * Throws if the command has failed, or returns `false` if the statement must be skipped without an error.
    *
-   * No statement runs after a failure, and all that matters is that the handler returns. Most loops end at an error, but one
-   * that retries after any error ends only at a success. So phases of errors and of skipped statements alternate.
+   * No statement runs after a failure, and all that matters is that the handler returns. Most loops end at an
+   * error, but one that retries after any error ends only at a success. So phases of errors and of skipped
+   * statements alternate.
    */
   admitStatement(): boolean {
     if (this.failure !== undefined) {
@@ -68,7 +72,10 @@ export class Recording {
     this.checkBytes(bytes)
   }
 
-  /** The row triggers call it within a statement, also for the rows of a cascade. Throws at the command's deadline. */
+  /**
+   * The row triggers call it within a statement, also for the rows of a cascade. Throws at the command's
+   * deadline.
+   */
   onRow(): void {
     if (++this.rows % rowsPerTimeCheck === 0) this.check()
   }

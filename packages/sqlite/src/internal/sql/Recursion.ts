@@ -1,8 +1,9 @@
 /**
  * Bounds recursive common table expressions, because a running statement cannot be interrupted.
  *
- * Each gets one more recursive term, which yields no row but calls a function for every row of the recursion, and a LIMIT
- * that restarts the count. So the bound is on the rows of one run, whatever the plan, and reaching it is an error.
+ * Each gets one more recursive term, which yields no row but calls a function for every row of the recursion,
+ * and a LIMIT that restarts the count. So the bound is on the rows of one run, whatever the plan, and
+ * reaching it is an error.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
@@ -33,7 +34,10 @@ export const install = (db: DatabaseSync, budget?: { spend(): void; watchSpace()
   })
 }
 
-/** The statement with a bound in each of these recursions. The authorizer reports only names, so namesakes get one too. */
+/**
+ * The statement with a bound in each of these recursions. The authorizer reports only names, so namesakes get
+ * one too.
+ */
 export const bound = (db: DatabaseSync, statement: string, names: ReadonlySet<string>): string => {
   const recursive = new Set(Array.from(names, Rules.toPlainName))
   const findRecursions = (text: string) =>

@@ -1,9 +1,10 @@
 /**
- * Replays the statements that the leader has logged, with the same text, triggers, time and random numbers, and compares each
- * result with the leader's.
+ * Replays the statements that the leader has logged, with the same text, triggers, time and random numbers,
+ * and compares each result with the leader's.
  *
- * If the leader's file is damaged, the results differ on all healthy nodes. So no result that follows from the rows is a fault
- * here, not even an error: it is reported as a difference, and the node decides (see docs/decisions/checked-replay.md).
+ * If the leader's file is damaged, the results differ on all healthy nodes. So no result that follows from
+ * the rows is a fault here, not even an error: it is reported as a difference, and the node decides (see
+ * docs/decisions/checked-replay.md).
  */
 import type { Difference } from "@effect-raft/core/unstable"
 import { messageOf } from "@effect-raft/core/RaftError"
@@ -36,7 +37,8 @@ export const replay = (database: Database, bytes: Uint8Array, onDifference: OnDi
         result: "deferred violation"
       })
     }
-    // FTS5 holds new terms in memory until a savepoint or a commit. Nodes commit at different times, but must build one index.
+    // FTS5 holds new terms in memory until a savepoint or a commit. Nodes commit at different times, but must
+    // build one index.
     if (statements.virtualTables.size > 0) {
       transaction.command.open(false)
       transaction.command.close(true)
@@ -81,10 +83,15 @@ const runStatement = (database: Database, { draws, text, values }: Writes.Write)
   }
 }
 
-/** How far such a statement had come makes no difference to the state, and can depend on the order of the node's triggers. */
+/**
+ * How far such a statement had come makes no difference to the state, and can depend on the order of the
+ * node's triggers.
+ */
 const isUndone = ({ changes, violation }: Writes.Result): boolean => violation !== 0 && changes === 0
 
-/** A row may violate two constraints. Which of them SQLite reports makes no difference to the state either. */
+/**
+ * A row may violate two constraints. Which of them SQLite reports makes no difference to the state either.
+ */
 const isSame = (own: Writes.Result, logged: Writes.Result): boolean =>
   own.changes === logged.changes &&
   (own.violation === 0) === (logged.violation === 0) &&

@@ -1,13 +1,18 @@
 /**
- * The SQL that is refused, because its result could differ between nodes or it could harm other commands. Each reason
- * names the alternative. SQLite's authorizer reports most of it; the rest is found in the text.
+ * The SQL that is refused, because its result could differ between nodes or it could harm other commands.
+ * Each reason names the alternative. SQLite's authorizer reports most of it; the rest is found in the text.
  */
 import * as Sqlite from "./Sqlite.ts"
 
-/** Tables whose names begin like this belong to the node: handlers cannot use them, and the digest skips them. */
+/**
+ * Tables whose names begin like this belong to the node: handlers cannot use them, and the digest skips them.
+ */
 export const reservedPrefix = "raft_"
 
-/** The function by which the node's triggers report a row, and ask whether its table has subscribers. Its result differs between nodes. */
+/**
+ * The function by which the node's triggers report a row, and ask whether its table has subscribers. Its
+ * result differs between nodes.
+ */
 export const onRow = `${reservedPrefix}on_row`
 
 const literalsAndComments = /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|--[^\n]*|\/\*[^]*?(?:\*\/|$)/g
@@ -59,7 +64,10 @@ export const ofClauses = (masked: string): string | undefined =>
     ? "ROLLBACK would also undo earlier commands; use ABORT, which is the default"
     : undefined
 
-/** The option `content` of a statement that creates an FTS5 table. FTS5 accepts any prefix of an option's name. */
+/**
+ * The option `content` of a statement that creates an FTS5 table. FTS5 accepts any prefix of an option's
+ * name.
+ */
 export const findContentTable = (statement: string): string | undefined => {
   const option =
     /^[\s;]*CREATE\s+VIRTUAL\b.*[(,]\s*(?:c|co|con|cont|conte|conten|content)\s*=\s*([^\s,)]*)/dis
@@ -109,7 +117,10 @@ const cteHeads =
 
 export const toPlainName = (name: string): string => name.replaceAll(/["'`[\]]/g, "").toLowerCase()
 
-/** The common table expressions of a text. `outline` is the masked body, with spaces for all that is in parentheses. */
+/**
+ * The common table expressions of a text. `outline` is the masked body, with spaces for all that is in
+ * parentheses.
+ */
 export const findCtes = (text: string) => {
   const masked = mask(text)
   return Array.from(masked.matchAll(cteHeads), (head) => {
@@ -162,7 +173,10 @@ export interface Findings {
   /** The tables in which FTS5 and R*Tree keep their index. Their layout is not part of the state. */
   readonly hiddenTables: ReadonlySet<string>
   readonly virtualTables: ReadonlySet<string>
-  /** The functions that the connection has only because a handler has run on it. A migration must not call them. */
+  /**
+   * The functions that the connection has only because a handler has run on it. A migration must not call
+   * them.
+   */
   readonly absentFunctions: ReadonlyArray<string>
   /** The functions that the statement calls. */
   readonly functions: Set<string>

@@ -1,4 +1,7 @@
-/** Finds statements that read a whole table, and what queries depend on. Without statistics a plan does not depend on the rows, so no data is needed. */
+/**
+ * Finds statements that read a whole table, and what queries depend on. Without statistics a plan does not
+ * depend on the rows, so no data is needed.
+ */
 import * as Analysis from "../live/Analysis.ts"
 import * as Keys from "../live/Keys.ts"
 import type { Search } from "../live/Searches.ts"
@@ -8,8 +11,8 @@ import * as Functions from "./Functions.ts"
 /**
  * A statement whose running time grows with the size of a table.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface FullScan {
   /** The command or query that ran it. */
@@ -50,7 +53,10 @@ const describeSearch = ({ key, table }: Search): string => {
   return `${table.name}.${key.column === Keys.rowid ? "rowid" : table.keys.get(key.column)}`
 }
 
-/** For each handler that has read a table, the sorted columns by which it searches, and tables that it reads otherwise. */
+/**
+ * For each handler that has read a table, the sorted columns by which it searches, and tables that it reads
+ * otherwise.
+ */
 export const findDependencies = (
   scripts: ReadonlyArray<string>,
   statements: ReadonlyArray<readonly [handler: string, texts: ReadonlySet<string>]>,

@@ -1,6 +1,7 @@
 /**
- * Compares the schema of a database with the one that a machine's scripts create. Tools write the same table in many ways, so
- * tables are compared by what SQLite has understood, and all other text without case, quotes, comments and spaces.
+ * Compares the schema of a database with the one that a machine's scripts create. Tools write the same table
+ * in many ways, so tables are compared by what SQLite has understood, and all other text without case,
+ * quotes, comments and spaces.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"

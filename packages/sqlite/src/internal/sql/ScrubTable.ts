@@ -1,4 +1,7 @@
-/** The table in which `Digest` keeps its progress, for the modules that must not import the hashing, such as the child's. */
+/**
+ * The table in which `Digest` keeps its progress, for the modules that must not import the hashing, such as
+ * the child's.
+ */
 import type { DatabaseSync } from "node:sqlite"
 import { reservedPrefix } from "./Rules.ts"
 

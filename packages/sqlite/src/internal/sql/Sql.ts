@@ -2,33 +2,38 @@
 import * as Schema from "effect/Schema"
 
 /**
- * A value for a placeholder. A whole number is bound as an integer, and a boolean as 1 or 0. `undefined`, `NaN` and a
- * `Date` are refused. A template also takes an array of up to 1,000 values, as in `id IN (${ids})`.
+ * A value for a placeholder. A whole number is bound as an integer, and a boolean as 1 or 0. `undefined`,
+ * `NaN` and a `Date` are refused. A template also takes an array of up to 1,000 values, as in `id IN
+ * (${ids})`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Value = string | number | bigint | boolean | Uint8Array | null
 
 /**
  * A row, keyed by column name. An integer is a `number`, or a `bigint` beyond `Number.MAX_SAFE_INTEGER`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Row = Readonly<Record<string, string | number | bigint | Uint8Array | null>>
 
 /**
  * The database for a query, for `allow`, and as the state in a test. All functions are synchronous, run one
- * statement, and throw if it fails. Row types are not checked, but an answer is validated against its Schema.
+ * statement, and throw if it fails. Row types are not checked, but an answer is validated against its
+ * Schema.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ReadSql {
   /** A type-level marker that tells `Node.committed` that the log has no payloads. */
   readonly "~evaluated"?: true
-  /** Returns all rows. Throws above 100,000 rows or 64 MiB. Each `${value}` is bound, and is never part of the SQL text. */
+  /**
+   * Returns all rows. Throws above 100,000 rows or 64 MiB. Each `${value}` is bound, and is never part of the
+   * SQL text.
+   */
   readonly all: <A = Row>(
     text: TemplateStringsArray,
     ...values: ReadonlyArray<Value | ReadonlyArray<Value>>
@@ -41,7 +46,9 @@ export interface ReadSql {
   ) => A | undefined
   /** Like `all`, for a SQL string with a `?` for each {@link Value}, as produced by a query builder. */
   readonly execute: <A = Row>(text: string, values?: ReadonlyArray<unknown>) => Array<A>
-  /** Like `execute`, with each row as an array. The other functions throw if two columns have the same name. */
+  /**
+   * Like `execute`, with each row as an array. The other functions throw if two columns have the same name.
+   */
   readonly executeArrays: (
     text: string,
     values?: ReadonlyArray<unknown>
@@ -51,8 +58,8 @@ export interface ReadSql {
 /**
  * The database for a command, whose statements may also write. It is valid until the handler returns.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Sql extends ReadSql {
   /** Returns the number of rows that the statement inserted, updated or deleted. */
@@ -60,19 +67,19 @@ export interface Sql extends ReadSql {
 }
 
 /**
- * A statement violated a constraint. Any command can fail with this error, in which case it changes nothing. The statement
- * throws it, so a handler can also catch it and continue, or return its own error. A deferred foreign key is checked
- * after the handler returns.
+ * A statement violated a constraint. Any command can fail with this error, in which case it changes nothing.
+ * The statement throws it, so a handler can also catch it and continue, or return its own error. A deferred
+ * foreign key is checked after the handler returns.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ConstraintViolated extends Schema.TaggedError<ConstraintViolated>()("ConstraintViolated", {
   /** A primary key is "Unique". "Type" is a column type of a STRICT table, and "Trigger" a `RAISE`. */
   kind: Schema.Literals(["Unique", "NotNull", "Check", "ForeignKey", "Type", "Trigger"]),
   /**
-   * The columns, such as "users.email"; the name of a CHECK constraint, or else its expression; or the message of a
-   * `RAISE`. Empty for a foreign key, because SQLite does not say which one.
+   * The columns, such as "users.email"; the name of a CHECK constraint, or else its expression; or the
+   * message of a `RAISE`. Empty for a foreign key, because SQLite does not say which one.
    */
   constraint: Schema.String
 }) {
@@ -80,7 +87,10 @@ export class ConstraintViolated extends Schema.TaggedError<ConstraintViolated>()
     return `${this.kind} constraint violated${this.constraint === "" ? "" : `: ${this.constraint}`}`
   }
 
-  /** What `MachineWeb` sends. Its callers may be anyone, so they get the `kind`, but no names or text of the schema. */
+  /**
+   * What `MachineWeb` sends. Its callers may be anyone, so they get the `kind`, but no names or text of the
+   * schema.
+   */
   toPublic(): ConstraintViolated {
     return new ConstraintViolated({ kind: this.kind, constraint: "" })
   }

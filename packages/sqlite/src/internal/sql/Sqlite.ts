@@ -2,7 +2,10 @@
 import type { Engine } from "@effect-raft/core/unstable"
 import type * as NodeSqlite from "node:sqlite"
 
-/** Earlier versions can corrupt a database when one connection resets the WAL while another makes a checkpoint. */
+/**
+ * Earlier versions can corrupt a database when one connection resets the WAL while another makes a
+ * checkpoint.
+ */
 const leastVersion = "3.51.3"
 
 let loaded: typeof NodeSqlite | undefined
@@ -15,7 +18,10 @@ export const describeEngine = (): Engine => ({
   runtime: `Node.js ${process.versions.node}`
 })
 
-/** Large sorts and the journals of large commands spill into unnamed files. Their directory is one for the whole process. */
+/**
+ * Large sorts and the journals of large commands spill into unnamed files. Their directory is one for the
+ * whole process.
+ */
 export const spillBeside = (path: string): string =>
   `PRAGMA temp_store_directory = '${process.getBuiltinModule("node:path").dirname(path).replaceAll("'", "''")}'`
 
@@ -26,7 +32,8 @@ interface Runtime {
 }
 
 export const suitable = (runtime: Runtime | undefined): typeof NodeSqlite => {
-  // Both have a `node:sqlite`. But Deno's ignores an error during `iterate`, and neither can start the child for slow SQL.
+  // Both have a `node:sqlite`. But Deno's ignores an error during `iterate`, and neither can start the child
+  // for slow SQL.
   for (const name of ["Bun", "Deno"]) {
     const version = runtime?.versions?.[name.toLowerCase()]
     if (version !== undefined)

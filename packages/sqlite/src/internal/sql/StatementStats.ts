@@ -1,6 +1,7 @@
 /**
- * What the statements of handlers cost on this node, like PostgreSQL's `pg_stat_statements`. It also tells the node's monitor
- * about each statement that is slow or comes close to a limit. No value leaves it, whether bound or written in the text.
+ * What the statements of handlers cost on this node, like PostgreSQL's `pg_stat_statements`. It also tells
+ * the node's monitor about each statement that is slow or comes close to a limit. No value leaves it, whether
+ * bound or written in the text.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import {
@@ -66,7 +67,10 @@ export class StatementStats {
     this.currentDb = currentDb
   }
 
-  /** Records a statement that a handler has run on the event loop. `rowsBefore` is the count of the budget before it. */
+  /**
+   * Records a statement that a handler has run on the event loop. `rowsBefore` is the count of the budget
+   * before it.
+   */
   record(
     { budget, environment: { query }, handler, tracker }: Connection,
     prepared: Prepared,
@@ -97,7 +101,9 @@ export class StatementStats {
     prepared.resultShare = 0
   }
 
-  /** Records a slow statement whose rows were computed between two runs of its query, or that was ended there. */
+  /**
+   * Records a slow statement whose rows were computed between two runs of its query, or that was ended there.
+   */
   recordComputed(method: string, prepared: Prepared, millis: number, rows: number | "InChild"): void {
     const totals = this.addTime(method, prepared, millis)
     totals.calls += 1

@@ -31,7 +31,10 @@ export const run: Step<number> = (statement, values, { writes }) => {
   return writes ? Number(changes) : 0
 }
 
-/** An empty result in the shape of that step. Handlers count on a row from RETURNING, so that gets one without columns. */
+/**
+ * An empty result in the shape of that step. Handlers count on a row from RETURNING, so that gets one without
+ * columns.
+ */
 export const skip = (step: Step<unknown>, text: Text): unknown => {
   const rows = /\bRETURNING\b/i.test(textOf(text)) ? [[]] : []
   if (step === run) return 0
@@ -47,7 +50,9 @@ const textOf = (text: Text): string => {
   return texts.get(text)!
 }
 
-/** A list may come from a caller, and one of 32,000 items blocked a node for longer than an election timeout. */
+/**
+ * A list may come from a caller, and one of 32,000 items blocked a node for longer than an election timeout.
+ */
 const maxListItems = 1_000
 
 const toPlaceholders = ({ length }: ReadonlyArray<unknown>): string => {
@@ -59,20 +64,27 @@ const toPlaceholders = ({ length }: ReadonlyArray<unknown>): string => {
   return length === 0 ? "SELECT NULL WHERE 0" : Array(length).fill("?").join()
 }
 
-/** The text with placeholders, and their values. In a template, an array in `IN (…)` gets a placeholder for each item. */
+/**
+ * The text with placeholders, and their values. In a template, an array in `IN (…)` gets a placeholder for
+ * each item.
+ */
 export const expand = (
   text: Text,
   given: ReadonlyArray<unknown>
 ): { readonly source: string; readonly values: ReadonlyArray<unknown> } => {
   if (typeof text === "string" || !given.some(Array.isArray)) return { source: textOf(text), values: given }
-  // Anywhere else, an array from a caller could shift the values that follow it. It stays one value, which is refused.
+  // Anywhere else, an array from a caller could shift the values that follow it. It stays one value, which is
+  // refused.
   const lists = given.map((value, at): ReadonlyArray<unknown> =>
     Array.isArray(value) && /\bIN\s*\(\s*$/i.test(text[at]!) && /^\s*\)/.test(text[at + 1]!) ? value : [value]
   )
   return { source: String.raw({ raw: text }, ...lists.map(toPlaceholders)), values: lists.flat() }
 }
 
-/** Stands in for a statement whose rows are known. Each use gets its own copy, because a handler may change what it gets. */
+/**
+ * Stands in for a statement whose rows are known. Each use gets its own copy, because a handler may change
+ * what it gets.
+ */
 export const fromRows = (rows: ReadonlyArray<Values.Row>): StatementSync => {
   const copy = (row: Values.Row) => row.map((value) => (value instanceof Uint8Array ? value.slice() : value))
   return { get: () => rows[0] && copy(rows[0]), iterate: () => rows.map(copy).values() } as never

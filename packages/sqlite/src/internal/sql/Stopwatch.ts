@@ -1,6 +1,6 @@
 /**
- * The real clock, for measuring a synchronous statement and for its deadline. Virtual time stands still while a statement runs,
- * so by Effect's `Clock` an endless one would never end in a test.
+ * The real clock, for measuring a synchronous statement and for its deadline. Virtual time stands still while
+ * a statement runs, so by Effect's `Clock` an endless one would never end in a test.
  *
  * Waits between fibers use `Clock` instead. Never compare a reading of one clock with a reading of the other.
  */
@@ -10,7 +10,9 @@ export interface Stopwatch {
   readonly now: () => number
 }
 
-/** It is `performance` itself, because a function around that would cost two more calls for each statement. */
+/**
+ * It is `performance` itself, because a function around that would cost two more calls for each statement.
+ */
 // oxlint-disable-next-line no-restricted-globals -- this is the one place that reads it
 export let stopwatch: Stopwatch = performance
 

@@ -85,7 +85,10 @@ const validate = (migrations: ReadonlyArray<Migration>, functions: Functions.Own
   database.db.close()
 }
 
-/** SQLite stores no count, and `count(*)` reads the whole table at once. So it is counted in slices, and not beyond a limit. */
+/**
+ * SQLite stores no count, and `count(*)` reads the whole table at once. So it is counted in slices, and not
+ * beyond a limit.
+ */
 const [sliceRows, maxRows] = [2_000, 1_000_000]
 
 function* countRows(database: Database) {
@@ -111,7 +114,8 @@ function* countRows(database: Database) {
 
 /** Bytes 18 and 19 of a SQLite file are 2 if it has a WAL, which a database in memory cannot have. */
 const imageOf = (database: Database): Uint8Array => {
-  // A file is committed only with a position. But of a restored database in memory, `serialize` sees only commits.
+  // A file is committed only with a position. But of a restored database in memory, `serialize` sees only
+  // commits.
   if (database.db.prepare("PRAGMA journal_mode").get()?.["journal_mode"] !== "wal") database.commit()
   return database.db.serialize().fill(1, 18, 20)
 }

@@ -1,6 +1,6 @@
 /**
- * The transaction of a connection, and its two savepoints: one for a batch that the leader evaluates, and within it one for
- * a command. Each is opened at the first write.
+ * The transaction of a connection, and its two savepoints: one for a batch that the leader evaluates, and
+ * within it one for a command. Each is opened at the first write.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as FullText from "./FullText.ts"
@@ -43,7 +43,8 @@ export const make = (db: DatabaseSync) => {
         if (!isKept && savepoint.mayHaveSetOption) FullText.forgetOptionsOnRollback(db)
         savepoint.isOpen = savepoint.mayHaveSetOption = false
         if (!isKept) undo()
-        // No entry may follow an evaluation, and so no commit. An empty transaction would keep the write lock.
+        // No entry may follow an evaluation, and so no commit. An empty transaction would keep the write
+        // lock.
         if (!isKept && isOutermost) rollback()
         else release()
       }
@@ -58,10 +59,15 @@ export const make = (db: DatabaseSync) => {
     commit: (): void => {
       if (db.isTransaction) commit()
     },
-    /** A file is committed only with a position in the log. A database in memory may be committed at any time. */
+    /**
+     * A file is committed only with a position in the log. A database in memory may be committed at any time.
+     */
     isFile: prepare("PRAGMA journal_mode")() === "wal",
     usedBytes: (): number => (Number(pages()) - Number(freePages())) * pageBytes,
-    /** The rows that the last writing statement has changed. `node:sqlite` tells that only as the result of `run`. */
+    /**
+     * The rows that the last writing statement has changed. `node:sqlite` tells that only as the result of
+     * `run`.
+     */
     lastChanges: (): number => Number(idle.run().changes)
   }
 }

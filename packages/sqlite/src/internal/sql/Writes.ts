@@ -12,13 +12,18 @@ import type { SQLInputValue } from "node:sqlite"
 export interface Header {
   readonly timestampMillis: number
   readonly seed: number
-  /** Whether the triggers of `Growth` existed. Even an idle trigger changes the order in which an UPDATE visits rows. */
+  /**
+   * Whether the triggers of `Growth` existed. Even an idle trigger changes the order in which an UPDATE
+   * visits rows.
+   */
   readonly isOverQuota: boolean
 }
 
 /** What a statement has done. */
 export interface Result {
-  /** SQLite's code for the constraint that it has violated, or 0. With OR FAIL such a statement keeps rows. */
+  /**
+   * SQLite's code for the constraint that it has violated, or 0. With OR FAIL such a statement keeps rows.
+   */
   readonly violation: number
   /** The number of rows that it has written itself. */
   readonly changes: number

@@ -12,7 +12,10 @@ import { define, withLog } from "../../support/Scripts.ts"
 const count = (rows: number) =>
   `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${rows})`
 
-/** A digest reads `ballast`, and only the last rows of the other tables. So it is the replay that has to notice. */
+/**
+ * A digest reads `ballast`, and only the last rows of the other tables. So it is the replay that has to
+ * notice.
+ */
 const App = define(`
   CREATE TABLE ballast (value); INSERT INTO ballast VALUES (zeroblob(530000));
   CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT UNIQUE, visits INT CHECK (visits >= 0), profile TEXT) STRICT;

@@ -1,4 +1,7 @@
-/** Members with different versions of SQLite, which are simulated. `tests/release/node-versions.e2e.test.ts` uses real ones. */
+/**
+ * Members with different versions of SQLite, which are simulated. `tests/release/node-versions.e2e.test.ts`
+ * uses real ones.
+ */
 import type { Evaluation } from "@effect-raft/core/unstable"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"

@@ -1,4 +1,6 @@
-/** One machine with timers, jobs and a cron, in memory and in SQL. Its state is the last command, numbered. */
+/**
+ * One machine with timers, jobs and a cron, in memory and in SQL. Its state is the last command, numbered.
+ */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Cron from "effect/Cron"
 import * as Schema from "effect/Schema"

@@ -1,4 +1,7 @@
-/** Simulated runs of the agenda, which check from the application's side what has become of each timer, job and cron. */
+/**
+ * Simulated runs of the agenda, which check from the application's side what has become of each timer, job
+ * and cron.
+ */
 import { PermanentFailure } from "@effect-raft/core/StateMachine"
 import { Kind, LogIndex, ScheduleEntry } from "@effect-raft/core/unstable"
 import { RaftTest } from "@effect-raft/testing"

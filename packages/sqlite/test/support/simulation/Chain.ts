@@ -1,6 +1,7 @@
 /**
- * Three releases of a SQL machine whose handler gives another result each time it runs. Each command appends a link with a
- * random token and the token before it, so the table shows the order of all commands, and which evaluation of each took effect.
+ * Three releases of a SQL machine whose handler gives another result each time it runs. Each command appends
+ * a link with a random token and the token before it, so the table shows the order of all commands, and which
+ * evaluation of each took effect.
  */
 import { randomUUID } from "node:crypto"
 import type { EvaluationMeta } from "@effect-raft/core/StateMachine"
@@ -12,7 +13,10 @@ export type Link = {
   readonly id: string
   readonly token: string
   readonly previous: string
-  /** Copied from the link before. The migration changes it in all links, so an older evaluation must not follow it. */
+  /**
+   * Copied from the link before. The migration changes it in all links, so an older evaluation must not
+   * follow it.
+   */
   readonly currency: string
   /** The release whose handler has written it. */
   readonly release: number
@@ -87,7 +91,10 @@ class WithNotes extends SqlMachine.Service<WithNotes>()("test/Chain", {
 
 export const releases = { 1: First, 2: Edited, 3: WithNotes }
 
-/** For the clients: the newest payload, but the first schema, since invariants are checked only after the last migration. */
+/**
+ * For the clients: the newest payload, but the first schema, since invariants are checked only after the last
+ * migration.
+ */
 export class Chain extends SqlMachine.Service<Chain>()("test/Chain", {
   migrations: [createLinks],
   commands: {

@@ -72,7 +72,9 @@ export const run = (plan: Plan, trace = false) => {
   return { ...report, reached }
 }
 
-/** Slow links and disks let few commands through between the restarts, so only every fourth run keeps them. */
+/**
+ * Slow links and disks let few commands through between the restarts, so only every fourth run keeps them.
+ */
 const drawPlan = (seed: number): Plan => {
   const bounds = { durationMillis: 5_000, clients: 5, operationsPerSecond: 30 }
   if (seed % 4 === 0) return DrawPlan.draw(`chain ${seed}`, bounds)

@@ -16,7 +16,9 @@ const register: Linearizability.Model<string, Step, null> = {
   key: (state) => state
 }
 
-/** No model can predict a token, so the links supply those of the timers and of the calls without an answer. */
+/**
+ * No model can predict a token, so the links supply those of the timers and of the calls without an answer.
+ */
 const check = (history: History, links: ReadonlyArray<Link>): string | undefined => {
   const unclaimed = new Map(links.map((link) => [link.id, link]))
   if (unclaimed.size < links.length) return "a command has taken effect twice"
@@ -51,7 +53,9 @@ const check = (history: History, links: ReadonlyArray<Link>): string | undefined
   return verdict._tag === "Linearizable" ? undefined : Linearizability.render(register, verdict)
 }
 
-/** For one run. `links` collects what any node has applied, because a run may end with the loss of most disks. */
+/**
+ * For one run. `links` collects what any node has applied, because a run may end with the loss of most disks.
+ */
 export const make = () => {
   const links: Array<Link> = []
   const workload = RaftTest.workload(Chain, {

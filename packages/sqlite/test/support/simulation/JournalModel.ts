@@ -1,4 +1,7 @@
-/** What idempotency keys and `allow` promise, as the sequential behaviour of one journal. Each attempt of a call is an operation. */
+/**
+ * What idempotency keys and `allow` promise, as the sequential behaviour of one journal. Each attempt of a
+ * call is an operation.
+ */
 import { Linearizability } from "@effect-raft/testing"
 import { hasAccess, isDeclined } from "./Journals.ts"
 

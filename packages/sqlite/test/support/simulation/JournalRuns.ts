@@ -1,6 +1,7 @@
 /**
- * Simulated runs with callers and idempotency keys. The clients behave like pages: they repeat an unanswered command with its key at
- * another node, while their access is revoked and granted. They use only the typed methods, so they know no format of the log.
+ * Simulated runs with callers and idempotency keys. The clients behave like pages: they repeat an unanswered
+ * command with its key at another node, while their access is revoked and granted. They use only the typed
+ * methods, so they know no format of the log.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -222,7 +223,9 @@ export const run = (kind: Kind, plan: Plan, trace = false) => {
   return { ...report, reached }
 }
 
-/** Slow links, slow disks and constant faults let few commands through, so only every fourth run keeps them. */
+/**
+ * Slow links, slow disks and constant faults let few commands through, so only every fourth run keeps them.
+ */
 export const drawPlan = (seed: number): Plan => {
   const bounds = { durationMillis: 5_000, clients: 8, operationsPerSecond: 80 }
   if (seed % 4 === 0) return DrawPlan.draw(`callers ${seed}`, bounds)

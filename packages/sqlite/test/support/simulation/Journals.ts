@@ -1,6 +1,7 @@
 /**
- * A journal for each caller, in memory and in SQL. Every command appends a text and replies with the whole journal, so a reply shows
- * which commands ran before it. A "-" in a text revokes the owner's access, and a "+" grants it again.
+ * A journal for each caller, in memory and in SQL. Every command appends a text and replies with the whole
+ * journal, so a reply shows which commands ran before it. A "-" in a text revokes the owner's access, and a
+ * "+" grants it again.
  */
 import type { Caller } from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"

@@ -1,12 +1,13 @@
 /**
  * Where a log continues after a restore or a recovery.
  *
- * Indexes and terms are handed out as revisions, lease ids and fencing tokens, so the new cluster must start above all
- * that any earlier one has issued, also an earlier restore of the same backup. Only the clock knows of that one. So the
- * index is derived from the time, and stays ahead of every cluster that averages fewer than 100,000 entries per second.
+ * Indexes and terms are handed out as revisions, lease ids and fencing tokens, so the new cluster must start
+ * above all that any earlier one has issued, also an earlier restore of the same backup. Only the clock knows
+ * of that one. So the index is derived from the time, and stays ahead of every cluster that averages fewer
+ * than 100,000 entries per second.
  *
- * A faster rate or an earlier epoch would need more digits. Lua clients of etcd, such as APISIX, keep 14, and silently
- * skip changes beyond that. These indexes have at most 14 until 2057.
+ * A faster rate or an earlier epoch would need more digits. Lua clients of etcd, such as APISIX, keep 14, and
+ * silently skip changes beyond that. These indexes have at most 14 until 2057.
  */
 import { LogIndex, Term } from "@effect-raft/core/LogEntry"
 
@@ -20,8 +21,8 @@ const gap = 1_000_000_000
 export const skipFrom = (lastIndex: number): LogIndex => LogIndex.make(lastIndex + gap)
 
 /**
- * The index after which a log continues. `wallMillis` is the time of the restore or recovery. The log's time does not
- * count: if it is ahead, every restore of one backup would continue at the same index.
+ * The index after which a log continues. `wallMillis` is the time of the restore or recovery. The log's time
+ * does not count: if it is ahead, every restore of one backup would continue at the same index.
  */
 export const indexAfter = (lastIndex: number, wallMillis: number): LogIndex => {
   const index = Math.floor(wallMillis - epochMillis) * indexesPerMilli

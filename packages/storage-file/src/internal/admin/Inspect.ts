@@ -1,6 +1,6 @@
 /**
- * Reports the contents of a data directory. It changes nothing, and also works on damaged directories and while the node
- * runs. A write of a running node can look like a torn write.
+ * Reports the contents of a data directory. It changes nothing, and also works on damaged directories and
+ * while the node runs. A write of a running node can look like a torn write.
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -358,17 +358,23 @@ type Verdict = typeof Verdict.Type
 /**
  * What the directory of a node contains.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const InspectionReport = Schema.Struct({
   directory: Schema.String,
   /** The last process that opened it, as text; `null` if unknown. */
   lastOpenedBy: Schema.NullOr(Schema.String),
   owner: Schema.NullOr(StoreOwner),
-  /** The ids of the store and of its cluster, and the cluster's bootstrap members; `null` if they cannot be read, or are missing. */
+  /**
+   * The ids of the store and of its cluster, and the cluster's bootstrap members; `null` if they cannot be
+   * read, or are missing.
+   */
   ids: Schema.NullOr(StoredIdentity),
-  /** The names of the state machines with which the node has run. The newest snapshot says which of them were removed. */
+  /**
+   * The names of the state machines with which the node has run. The newest snapshot says which of them were
+   * removed.
+   */
   machines: Schema.Array(Schema.String),
   /** The state of the whole log; `null` if it cannot be read. */
   log: Schema.NullOr(
@@ -384,7 +390,10 @@ export const InspectionReport = Schema.Struct({
   /** Ordered from oldest to newest. */
   snapshots: Schema.Array(SnapshotReport),
   parts: Schema.Array(PartReport),
-  /** The files of an on-disk state. They are not opened, because closing them would release the locks of a node in this process. */
+  /**
+   * The files of an on-disk state. They are not opened, because closing them would release the locks of a
+   * node in this process.
+   */
   stateFiles: Schema.Array(Schema.String),
   verdict: Verdict
 })

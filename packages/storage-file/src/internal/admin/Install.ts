@@ -1,6 +1,6 @@
 /**
- * Moves a restored store into the directory of a node that has no cluster. Every step can be repeated after a crash, and
- * `store.restoring` keeps a node from starting in between.
+ * Moves a restored store into the directory of a node that has no cluster. Every step can be repeated after a
+ * crash, and `store.restoring` keeps a node from starting in between.
  */
 import * as Fs from "node:fs"
 import { join } from "node:path"
@@ -29,7 +29,8 @@ export const install = Effect.fnUntraced(function* (path: string, from: string) 
     }).pipe(Effect.andThen(directory.sync), Effect.andThen(source.sync))
 
   yield* directory.lock
-  // The identity moves first. So while the source has it, all files of the directory are those of the earlier store.
+  // The identity moves first. So while the source has it, all files of the directory are those of the earlier
+  // store.
   const isUntouched = (yield* source.list).includes(identityFileName)
   if (!(yield* directory.list).includes(restoringFileName)) {
     if (((yield* StoreDirectory.read(directory))?.cluster ?? null) !== null) return false

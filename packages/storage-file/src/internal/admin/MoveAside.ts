@@ -1,4 +1,7 @@
-/** Renames the directory of a stopped node, so that the node starts empty, and bounds the number of such copies. */
+/**
+ * Renames the directory of a stopped node, so that the node starts empty, and bounds the number of such
+ * copies.
+ */
 import * as Fs from "node:fs"
 import { NotAStore, StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
@@ -18,8 +21,8 @@ export const moveAside = Effect.fnUntraced(function* (path: string) {
       return yield* new StorageError({
         reason: new NotAStore({ location: each, found: StoreDirectory.shorten(foreign) })
       })
-    // Windows cannot rename a directory with an open file, so the lock is not kept. A node that takes it meanwhile stops at
-    // its next write, because its lock file is gone.
+    // Windows cannot rename a directory with an open file, so the lock is not kept. A node that takes it
+    // meanwhile stops at its next write, because its lock file is gone.
     yield* Effect.scoped((yield* files.openDirectory(each)).lock)
   }
   yield* Effect.try({

@@ -1,12 +1,12 @@
 /**
  * Makes a remaining node a new cluster of one, after a majority of the voters was lost for good.
  *
- * This gives up Raft's guarantees: uncommitted entries of this log become committed, and committed entries that it does not have are
- * lost. So an operator has to decide it, for the node with the longest log, while the node is stopped. The new cluster refuses the
- * previous members.
+ * This gives up Raft's guarantees: uncommitted entries of this log become committed, and committed entries
+ * that it does not have are lost. So an operator has to decide it, for the node with the longest log, while
+ * the node is stopped. The new cluster refuses the previous members.
  *
- * It writes one entry: the new membership, in a new term, with a record of the recovery. When the node starts, it continues its log
- * at the index in that record (see `Continuation`).
+ * It writes one entry: the new membership, in a new term, with a record of the recovery. When the node
+ * starts, it continues its log at the index in that record (see `Continuation`).
  */
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { clusterIdOf, findWriter, LogEntry, LogIndex, Membership, newStore } from "@effect-raft/core/unstable"
@@ -23,15 +23,16 @@ import * as Inspect from "./Inspect.ts"
 /**
  * Which node to recover, and how.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface RecoverOptions {
   readonly directory: string
   /** The new address of the node. Default: the one in the log. */
   readonly address?: string | undefined
   /**
-   * Only returns what would be done. Nothing is changed or locked, so this also works while the node is running.
+   * Only returns what would be done. Nothing is changed or locked, so this also works while the node is
+   * running.
    */
   readonly dryRun?: boolean
 }
@@ -42,8 +43,8 @@ type Settings = RecoverOptions & { readonly segmentBytes?: number }
 /**
  * The result of a recovery, or of a dry run.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Recovery {
   readonly owner: StoreOwner
@@ -59,8 +60,9 @@ export interface Recovery {
   /** `false` for a node of a service on `Raft.layer`. */
   readonly hasMachines: boolean
   /**
-   * Later entries have indexes after this one, which is above every index that the lost cluster has issued. Without state machines it is
-   * just `index`, because a log can skip indexes only with a snapshot, which only the service can take.
+   * Later entries have indexes after this one, which is above every index that the lost cluster has issued.
+   * Without state machines it is just `index`, because a log can skip indexes only with a snapshot, which
+   * only the service can take.
    */
   readonly continuesAfter: LogIndex.LogIndex
 }
@@ -68,8 +70,8 @@ export interface Recovery {
 /**
  * The recovery was refused. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class RecoverRefused extends Schema.TaggedError<RecoverRefused>()("RecoverRefused", {
   location: Schema.String,
@@ -93,10 +95,10 @@ export const recover = (
     }
     const store = yield* open(options, owner)
     const plan = yield* planOf(store.recovered, owner, options)
-    // First, so that the previous members refuse this node from now on. If the log were written first and this failed, the node could lead
-    // alone, beside a majority of the others.
-    // The store keeps its id, because a state on disk has it, and the new membership names it.
-    // A leader that has contradicted this node belongs to the previous cluster.
+    // First, so that the previous members refuse this node from now on. If the log were written first and
+    // this failed, the node could lead alone, beside a majority of the others. The store keeps its id,
+    // because a state on disk has it, and the new membership names it. A leader that has contradicted this
+    // node belongs to the previous cluster.
     const { contradiction: _, ...identity } = store.recovered.identity!
     const membership = identity.cluster?.membership ?? plan.membership
     const id = clusterIdOf([(yield* newStore).storeId])

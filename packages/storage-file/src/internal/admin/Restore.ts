@@ -1,8 +1,8 @@
 /**
  * Creates the store of a node from a backup, in an empty directory.
  *
- * During a restore the directory has the file `store.restoring`, and no node starts on it. So an interrupted restore cannot result in
- * a node without data.
+ * During a restore the directory has the file `store.restoring`, and no node starts on it. So an interrupted
+ * restore cannot result in a node without data.
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { newStore } from "@effect-raft/core/unstable"
@@ -22,8 +22,8 @@ import * as Continuation from "./Continuation.ts"
 /**
  * The directory is not empty. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("DirectoryNotEmpty", {
   location: Schema.String,
@@ -38,10 +38,11 @@ export class DirectoryNotEmpty extends Schema.TaggedError<DirectoryNotEmpty>()("
 const toleranceMinutes = 30
 
 /**
- * `continueAfter` is not the current time, or is missing for a cluster of several members. Nothing was changed.
+ * `continueAfter` is not the current time, or is missing for a cluster of several members. Nothing was
+ * changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvalid>()("ContinueAfterInvalid", {
   continueAfter: Schema.UndefinedOr(Schema.Number),
@@ -61,8 +62,8 @@ export class ContinueAfterInvalid extends Schema.TaggedError<ContinueAfterInvali
 /**
  * The node that the new store is for, and what it contains.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface RestoreOptions<E, R> {
   /** Created if it does not exist. */
@@ -74,12 +75,15 @@ export interface RestoreOptions<E, R> {
   /** The snapshot of the state machine. If the stream fails, no node can start on the directory. */
   readonly contents: Stream.Stream<Uint8Array, E, R>
   /**
-   * The current time in whole seconds since 1970. The index after which the new log continues is derived from it, so that
-   * no revision or fencing token is issued twice. Default: the clock. It is required if there are several members, because they all need the same value. A time more than 30 minutes from now is rejected, and so is one before the backup, unless the backup's log is
-   * ahead of the clock.
+   * The current time in whole seconds since 1970. The index after which the new log continues is derived from
+   * it, so that no revision or fencing token is issued twice. Default: the clock. It is required if there are
+   * several members, because they all need the same value. A time more than 30 minutes from now is rejected,
+   * and so is one before the backup, unless the backup's log is ahead of the clock.
    */
   readonly continueAfter?: number | undefined
-  /** `isImport` of the backup's header: `meta` has the last revision of another system, so no time is needed. */
+  /**
+   * `isImport` of the backup's header: `meta` has the last revision of another system, so no time is needed.
+   */
   readonly isImport?: boolean | undefined
 }
 
@@ -96,7 +100,8 @@ export const restore = <E, R>(
     const directory = yield* files.openDirectory(options.directory)
     yield* expectEmpty(directory)
     yield* begin(directory)
-    // The stores that the members exchange when they create their cluster apply, and not those of the backup's cluster.
+    // The stores that the members exchange when they create their cluster apply, and not those of the
+    // backup's cluster.
     const { learners, voters } = options.meta.membership
     const membership = {
       _tag: "Simple",

@@ -1,12 +1,13 @@
 /**
  * The lock of a directory, against other processes and other stores of this process.
  *
- * Node has no `flock`, but it has SQLite, which locks files. So the lock is an empty SQLite file with an exclusive transaction
- * that is never committed. It works across processes and containers, and ends with the process.
+ * Node has no `flock`, but it has SQLite, which locks files. So the lock is an empty SQLite file with an
+ * exclusive transaction that is never committed. It works across processes and containers, and ends with the
+ * process.
  *
- * The lock can be lost: the system releases it when this process closes any descriptor of the file, and after the file is
- * removed another process can lock a new one. So each owner also sets the file's time, and compares it before each write. See
- * docs/decisions/log-on-disk.md.
+ * The lock can be lost: the system releases it when this process closes any descriptor of the file, and after
+ * the file is removed another process can lock a new one. So each owner also sets the file's time, and
+ * compares it before each write. See docs/decisions/log-on-disk.md.
  */
 import {
   accessSync,
@@ -38,7 +39,10 @@ const cannotOpen = "unable to open database file"
 const notADatabase = "file is not a database"
 
 export interface DirectoryLock {
-  /** Throws if another process may use the directory. It is one system call, so that it can be made for each write. */
+  /**
+   * Throws if another process may use the directory. It is one system call, so that it can be made for each
+   * write.
+   */
   readonly expectHeld: () => void
 }
 
@@ -70,7 +74,8 @@ const take = (directory: string): Effect.Effect<HeldLock, StorageError> => {
     database = new DatabaseSync(path, { timeout: 0 })
     database.exec("PRAGMA journal_mode = MEMORY")
     database.exec("BEGIN EXCLUSIVE")
-    // SQLite opens a read-only file too, but then the lock is a shared one. This write makes it fail. It is never committed.
+    // SQLite opens a read-only file too, but then the lock is a shared one. This write makes it fail. It is
+    // never committed.
     database.exec("PRAGMA user_version = 1")
     return Effect.succeed({ database, expectHeld: claim(path) })
   } catch (cause) {
@@ -80,8 +85,8 @@ const take = (directory: string): Effect.Effect<HeldLock, StorageError> => {
 }
 
 /**
- * Sets a later time on the lock file than all earlier owners, and returns a check that file and time are still the same. The
- * check does not open the file, because closing it would release the lock.
+ * Sets a later time on the lock file than all earlier owners, and returns a check that file and time are
+ * still the same. The check does not open the file, because closing it would release the lock.
  */
 const claim = (path: string): (() => void) => {
   // Some file systems keep even seconds only.
@@ -97,8 +102,8 @@ const claim = (path: string): (() => void) => {
 }
 
 /**
- * Creates the lock file. SQLite would make it readable for all users, and they could then lock it. An existing file is not opened,
- * because closing it would release the lock of another store of this process.
+ * Creates the lock file. SQLite would make it readable for all users, and they could then lock it. An
+ * existing file is not opened, because closing it would release the lock of another store of this process.
  */
 const makeFile = (path: string): void => {
   try {

@@ -1,10 +1,10 @@
 /**
  * Decides whether an fsync runs on the event loop or in the thread pool.
  *
- * On a fast disk, handing a small fsync to another thread and back only makes it slower. A slow or large fsync must not delay
- * heartbeats and votes. So after a slow fsync on the event loop, the next ones run in the pool until enough of them in a row were
- * fast. This number doubles each time the event loop has a slow fsync again, and halves while its fsyncs are fast, because a busy
- * CPU also makes a disk look slow.
+ * On a fast disk, handing a small fsync to another thread and back only makes it slower. A slow or large
+ * fsync must not delay heartbeats and votes. So after a slow fsync on the event loop, the next ones run in
+ * the pool until enough of them in a row were fast. This number doubles each time the event loop has a slow
+ * fsync again, and halves while its fsyncs are fast, because a busy CPU also makes a disk look slow.
  *
  * During a large fsync, mostly of a snapshot, small fsyncs run in the pool too, because the disk is busy.
  */
@@ -36,7 +36,10 @@ export class FsyncPolicy {
     if (syncedBytes > maxLoopBytes) this.largeFsyncs += 1
   }
 
-  /** After a slow large fsync, small ones stay in the pool for a while. A fast large one says nothing about small ones. */
+  /**
+   * After a slow large fsync, small ones stay in the pool for a while. A fast large one says nothing about
+   * small ones.
+   */
   endedInPool(millis: number, syncedBytes: number): void {
     const isQuick = millis < slowMillis
     if (syncedBytes > maxLoopBytes) {

@@ -1,8 +1,9 @@
 /**
- * Frees the blocks of a large removed file in steps. Freeing gigabytes at once stalls every fsync on the file system, the log's
- * too, for so long that a leader steps down.
+ * Frees the blocks of a large removed file in steps. Freeing gigabytes at once stalls every fsync on the file
+ * system, the log's too, for so long that a leader steps down.
  *
- * A removed file must stay readable while it is open. So the steps begin when this process has closed its last reader.
+ * A removed file must stay readable while it is open. So the steps begin when this process has closed its
+ * last reader.
  */
 import * as Fs from "node:fs/promises"
 import { setTimeout as sleep } from "node:timers/promises"
@@ -29,7 +30,10 @@ export const hold = (path: string): Effect.Effect<void> => {
   })
 }
 
-/** Removes the name of any file at once. The blocks of a large one are freed in the background, or when the process ends. */
+/**
+ * Removes the name of any file at once. The blocks of a large one are freed in the background, or when the
+ * process ends.
+ */
 export const remove = Effect.fnUntraced(function* <E>(path: string, toError: (cause: unknown) => E) {
   const io = <A>(call: () => Promise<A>) => Effect.tryPromise({ try: call, catch: toError })
   const { size } = yield* io(() => Fs.stat(path))

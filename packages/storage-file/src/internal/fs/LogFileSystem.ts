@@ -1,10 +1,10 @@
 /**
- * The file operations of the store that `effect/FileSystem` does not have: positional and vectored writes, `fdatasync`, and a lock
- * that ends with its process.
+ * The file operations of the store that `effect/FileSystem` does not have: positional and vectored writes,
+ * `fdatasync`, and a lock that ends with its process.
  *
- * A write is visible at once and durable after `sync` of the file. A new, changed or removed name is durable after `sync` of the
- * directory. `NodeLogFileSystem` uses real files. If no operation waits, as in `MemoryLogFileSystem`, the store can be run with
- * `Effect.runSync`.
+ * A write is visible at once and durable after `sync` of the file. A new, changed or removed name is durable
+ * after `sync` of the directory. `NodeLogFileSystem` uses real files. If no operation waits, as in
+ * `MemoryLogFileSystem`, the store can be run with `Effect.runSync`.
  */
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Context from "effect/Context"
@@ -18,8 +18,8 @@ export const ownerFileName = "store.owner"
 export interface ReadableFile {
   readonly sizeBytes: Effect.Effect<number, StorageError>
   /**
-   * Reads `bytes` bytes from `offset`, fewer at the end of the file. With `into`, it reads into that buffer, so that a caller
-   * that keeps little of what it reads needs no new memory for each read.
+   * Reads `bytes` bytes from `offset`, fewer at the end of the file. With `into`, it reads into that buffer,
+   * so that a caller that keeps little of what it reads needs no new memory for each read.
    */
   readonly read: (offset: number, bytes: number, into?: Uint8Array) => Effect.Effect<Uint8Array, StorageError>
   readonly close: Effect.Effect<void>
@@ -55,8 +55,9 @@ export interface ReadableDirectory {
 /** The directory of a store. Names are plain file names. */
 export interface LogDirectory extends ReadableDirectory {
   /**
-   * Fails with `StoreLocked` if another store has the lock. It is released when the Scope closes or the process exits. If another
-   * process gets it in spite of that, every later change and every fsync of a file fails.
+   * Fails with `StoreLocked` if another store has the lock. It is released when the Scope closes or the
+   * process exits. If another process gets it in spite of that, every later change and every fsync of a file
+   * fails.
    */
   readonly lock: Effect.Effect<void, StorageError, Scope.Scope>
   /** Stores the name of the lock's owner, for the message of `StoreLocked`. */

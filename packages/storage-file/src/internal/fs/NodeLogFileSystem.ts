@@ -1,8 +1,8 @@
 /**
  * `LogFileSystem` with the files of Node.
  *
- * Writes go to the page cache, which takes microseconds, so they run on the event loop. Fsyncs run there or in Node's thread pool
- * (`FsyncPolicy`).
+ * Writes go to the page cache, which takes microseconds, so they run on the event loop. Fsyncs run there or
+ * in Node's thread pool (`FsyncPolicy`).
  */
 import * as Fs from "node:fs"
 import { join, resolve } from "node:path"
@@ -35,8 +35,8 @@ const attemptToOpen = <A>(operation: string, location: string, call: () => A) =>
   )
 
 /**
- * A call that runs in the thread pool. After an interruption it continues there, which does no harm for an fsync or a read. Without
- * an error, Node and Bun pass `null`, and some calls of Deno `undefined`.
+ * A call that runs in the thread pool. After an interruption it continues there, which does no harm for an
+ * fsync or a read. Without an error, Node and Bun pass `null`, and some calls of Deno `undefined`.
  */
 const inPool = <A>(
   operation: string,
@@ -209,12 +209,16 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
 }
 
 /**
- * A removed file can still be written to, and is lost when the process ends. So the log checks that its file was not removed, but
- * only this often, because reading a file's status makes its next fsync take 1.5 times as long (ext4 on Linux 6.13).
+ * A removed file can still be written to, and is lost when the process ends. So the log checks that its file
+ * was not removed, but only this often, because reading a file's status makes its next fsync take 1.5 times
+ * as long (ext4 on Linux 6.13).
  */
 const nameCheckMillis = 100
 
-/** Run it after each fsync of the file. It always checks the lock, and every `nameCheckMillis` that the file was not removed. */
+/**
+ * Run it after each fsync of the file. It always checks the lock, and every `nameCheckMillis` that the file
+ * was not removed.
+ */
 const makeExpectLockAndName = (path: string, descriptor: number, expectLock: () => void) => {
   let lookedMillis = Number.NEGATIVE_INFINITY
   return attempt("fsync", path, () => {
@@ -298,9 +302,10 @@ export const layer: Layer.Layer<LogFileSystem> = Layer.succeed(
   })
 )
 
-// Preallocation. A segment has its full size, but its blocks are not allocated. An fsync of newly allocated blocks takes 1.4 times as
-// long, so a small write that reaches unallocated space also writes zeros up to the next multiple of `chunkBytes`. Large writes do
-// not, because writing their bytes twice would take longer. See docs/decisions/log-on-disk.md.
+// Preallocation. A segment has its full size, but its blocks are not allocated. An fsync of newly allocated
+// blocks takes 1.4 times as long, so a small write that reaches unallocated space also writes zeros up to the
+// next multiple of `chunkBytes`. Large writes do not, because writing their bytes twice would take longer.
+// See docs/decisions/log-on-disk.md.
 
 export const chunkBytes = 256 * 1024
 
@@ -314,7 +319,9 @@ export interface AllocatedRange {
   readonly allocatedBytes: number
 }
 
-/** The zeros to write after a write of `bytes` bytes that ends at `end`; empty if the blocks are allocated. */
+/**
+ * The zeros to write after a write of `bytes` bytes that ends at `end`; empty if the blocks are allocated.
+ */
 export const zerosAfter = (
   { allocatedBytes, sizeBytes }: AllocatedRange,
   end: number,
@@ -325,8 +332,9 @@ export const zerosAfter = (
   return zeros.subarray(0, Math.max(0, until - end))
 }
 
-// Opening a file fails if the process or the machine has too many open files for a moment, for example because of many clients.
-// Nothing has happened to the file, so this is retried. A failed write or fsync never is.
+// Opening a file fails if the process or the machine has too many open files for a moment, for example
+// because of many clients. Nothing has happened to the file, so this is retried. A failed write or fsync
+// never is.
 
 const codes: ReadonlyArray<string | undefined> = ["EMFILE", "ENFILE", "ENOMEM"]
 
@@ -342,7 +350,10 @@ class OpenFailed extends Data.TaggedError("OpenFailed")<{ readonly cause: unknow
 
 const toOpenFailed = (cause: unknown) => new OpenFailed({ cause })
 
-/** Opens the file at `path`, and retries while there are too many open files. The pauses can always be interrupted. */
+/**
+ * Opens the file at `path`, and retries while there are too many open files. The pauses can always be
+ * interrupted.
+ */
 const retry = <A>(path: string, open: Effect.Effect<A, OpenFailed>): Effect.Effect<A, OpenFailed> => {
   const attempt = (retries: number): Effect.Effect<A, OpenFailed> =>
     Effect.catchIf(

@@ -78,7 +78,10 @@ const isExpected = (name: string): boolean =>
 export const foreignFiles = (names: Names): Names =>
   names.filter((name) => !isExpected(name) && !isOfState(name) && SegmentHeader.numberOf(name) === undefined)
 
-/** The ids of store and cluster, as JSON. It is replaced by a rename, so that after a crash the old or the new one is complete. */
+/**
+ * The ids of store and cluster, as JSON. It is replaced by a rename, so that after a crash the old or the new
+ * one is complete.
+ */
 export const identityFileName = "store.identity"
 const unfinishedFileName = "store.identity.new"
 
@@ -99,8 +102,8 @@ const encode = Schema.encodeSync(codec)
 const decode = Schema.decodeEffect(codec)
 
 /**
- * The last field of the file is the checksum of all bytes before it. It must stay in every later version, because it is
- * verified first: a damaged version number would look like another format.
+ * The last field of the file is the checksum of all bytes before it. It must stay in every later version,
+ * because it is verified first: a damaged version number would look like another format.
  */
 const makeTrailer = (body: Uint8Array): string =>
   `,"checksum":"${checksum(body).toString(16).padStart(8, "0")}"}\n`
@@ -145,8 +148,8 @@ export const write = (directory: LogDirectory, identity: StoredIdentity): Effect
   })
 
 /**
- * Creates the directory with its parents, durably and readable only for this user. Node's own recursive form does not return on
- * file systems without new directories, such as /proc.
+ * Creates the directory with its parents, durably and readable only for this user. Node's own recursive form
+ * does not return on file systems without new directories, such as /proc.
  */
 export const make = async (directory: string): Promise<void> => {
   const found = Fs.statSync(directory, { throwIfNoEntry: false })

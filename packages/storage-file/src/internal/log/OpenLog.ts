@@ -97,8 +97,9 @@ export const hasCapacity = ({ position, segment }: OpenLog, recordBytes: number)
   position + recordBytes + Record.emptyRecordBytes <= SectorFormat.capacityBytes(segment.fileBytes)
 
 /**
- * Writes and fsyncs the record of a batch. The first write to a segment starts with the opening, except in the first segment, which
- * is created with it. The opening is shorter than a sector, so a torn write contains all of it or nothing.
+ * Writes and fsyncs the record of a batch. The first write to a segment starts with the opening, except in
+ * the first segment, which is created with it. The opening is shorter than a sector, so a torn write contains
+ * all of it or nothing.
  */
 export const append = (log: OpenLog, batch: WriteBatch): Effect.Effect<void, StorageError> =>
   Effect.suspend(() => {

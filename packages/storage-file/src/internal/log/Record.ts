@@ -1,30 +1,30 @@
 /**
- * The format of a record, which contains one batch. The checksum covers the whole body, so a batch is complete or missing. Entries
- * have the same bytes as in memory.
+ * The format of a record, which contains one batch. The checksum covers the whole body, so a batch is
+ * complete or missing. Entries have the same bytes as in memory.
  *
  * A record begins at a position (see `SectorFormat`) that is a multiple of 8. Little-endian:
  *
- * | offset | bytes | what |
- * | --- | --- | --- |
- * | 0 | 4 | mark of the start |
- * | 4 | 4 | checksum of bytes 8 to 63, salted with the segment's salt |
- * | 8 | 8 | sequence number: 1 for the first record of the store, then one more each (float64) |
- * | 16 | 8 | currentTerm (float64) |
- * | 24 | 8 | index to truncate from (float64) |
- * | 32 | 8 | index of the first entry (float64) |
- * | 40 | 4 | bytes of the body: the base, the name voted for, the entries |
- * | 44 | 4 | checksum of the body and the zeros after it |
- * | 48 | 2 | flags: 1 hard state, 2 truncation, 4 entries, 8 vote, 16 seal, 32 base, 64 opening |
- * | 50 | 2 | bytes of the name voted for |
- * | 52 | 8 | commit index; 0 if unknown (float64) |
- * | 60 | 4 | mark of the header's end |
- * | 64 | … | body, zeros up to a multiple of 8 less 4, mark of the end |
+ * | offset | bytes | what                                                                               |
+ * | ------ | ----- | ---------------------------------------------------------------------------------- |
+ * | 0      | 4     | mark of the start                                                                  |
+ * | 4      | 4     | checksum of bytes 8 to 63, salted with the segment's salt                          |
+ * | 8      | 8     | sequence number: 1 for the first record of the store, then one more each (float64) |
+ * | 16     | 8     | currentTerm (float64)                                                              |
+ * | 24     | 8     | index to truncate from (float64)                                                   |
+ * | 32     | 8     | index of the first entry (float64)                                                 |
+ * | 40     | 4     | bytes of the body: the base, the name voted for, the entries                       |
+ * | 44     | 4     | checksum of the body and the zeros after it                                        |
+ * | 48     | 2     | flags: 1 hard state, 2 truncation, 4 entries, 8 vote, 16 seal, 32 base, 64 opening |
+ * | 50     | 2     | bytes of the name voted for                                                        |
+ * | 52     | 8     | commit index; 0 if unknown (float64)                                               |
+ * | 60     | 4     | mark of the header's end                                                           |
+ * | 64     | …     | body, zeros up to a multiple of 8 less 4, mark of the end                          |
  *
- * A base is its index and its term (float64 each). The first record of a segment is its opening: hard state, base and commit index.
- * In an opening, the field at 32 is the index of the last entry before this segment.
+ * A base is its index and its term (float64 each). The first record of a segment is its opening: hard state,
+ * base and commit index. In an opening, the field at 32 is the index of the last entry before this segment.
  *
- * The marks show which parts of a write are on disk (`TornWrite`). They depend on the segment's salt, because a reused file has
- * records of an earlier segment.
+ * The marks show which parts of a write are on disk (`TornWrite`). They depend on the segment's salt, because
+ * a reused file has records of an earlier segment.
  */
 import type { HardState, LogExtent, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { type EntryId, LogIndex, Term } from "@effect-raft/core/LogEntry"
@@ -47,7 +47,10 @@ export interface RecordHeader {
 
 export const markBytes = 4
 
-/** The values that all records of a segment share, and that differ from those of an earlier segment in the same file. */
+/**
+ * The values that all records of a segment share, and that differ from those of an earlier segment in the
+ * same file.
+ */
 export interface SegmentMarks {
   /** Part of the checksum of every record header. */
   readonly salt: number

@@ -1,14 +1,15 @@
 /**
  * Reads a log when the store opens.
  *
- * Segments before the beginning of the log were removed. So it starts with the first segment after the last gap in the numbers. The opening of
- * that segment says which entries were before it. If the log should still contain them, a segment was lost.
+ * Segments before the beginning of the log were removed. So it starts with the first segment after the last
+ * gap in the numbers. The opening of that segment says which entries were before it. If the log should still
+ * contain them, a segment was lost.
  *
- * The next segment is created in advance (`SegmentRotation`), so the last one can be empty or have only a torn write. The log then
- * ends with the previous segment.
+ * The next segment is created in advance (`SegmentRotation`), so the last one can be empty or have only a
+ * torn write. The log then ends with the previous segment.
  *
- * Nothing is changed here. `WriteAheadLog` does what is needed before the next write: it clears a torn write, writes the last record
- * again, and seals a segment.
+ * Nothing is changed here. `WriteAheadLog` does what is needed before the next write: it clears a torn write,
+ * writes the last record again, and seals a segment.
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -41,7 +42,10 @@ export interface RecoveredLog {
   /** The position of the next record. */
   readonly position: number
   readonly nextSequence: number
-  /** The last write to the last segment, which may not be fsynced: one record, or the opening and the first batch. */
+  /**
+   * The last write to the last segment, which may not be fsynced: one record, or the opening and the first
+   * batch.
+   */
   readonly lastWrite: Uint8Array | undefined
   /** The bytes of a torn write after this position. */
   readonly tornBytes: number
@@ -67,9 +71,10 @@ export interface AheadSegment {
 /** The state while a log is read. */
 interface Replay {
   /**
-   * The contents of the existing segments. While reading, `state.base` is the entry before the first one in them, and can
-   * be after `base`. A later record must then move `base` forward, or a segment is missing. Example: the first segment opens
-   * with base 80 and last index 120, because those with 81 to 120 were removed after a record moved the base to 120.
+   * The contents of the existing segments. While reading, `state.base` is the entry before the first one in
+   * them, and can be after `base`. A later record must then move `base` forward, or a segment is missing.
+   * Example: the first segment opens with base 80 and last index 120, because those with 81 to 120 were
+   * removed after a record moved the base to 120.
    */
   readonly state: RaftStorage.StoredState
   /** The base of the log, as recorded in it. */
@@ -170,7 +175,10 @@ const expectNothingMissing = (directory: ReadableDirectory, { base, state }: Rep
 const firstNotWhole = ({ location }: Segment) =>
   damaged(location, SegmentHeader.headerBytes, "the first record of the segment is incomplete")
 
-/** A seal is written after the first record of the next segment is durable, so after a seal the next one cannot be empty. */
+/**
+ * A seal is written after the first record of the next segment is durable, so after a seal the next one
+ * cannot be empty.
+ */
 const mayBeAhead = (current: Segment, next: Segment): boolean =>
   next.scan.opening === undefined && !current.scan.isSealed
 
@@ -191,8 +199,8 @@ const notesOf = (directory: ReadableDirectory, { number, tornBytes }: AheadSegme
     : [tornNote(join(directory.path, SegmentHeader.nameOf(number)), SegmentHeader.headerBytes, tornBytes)]
 
 /**
- * A segment before the last one must have all records up to the first of the next segment. Only its seal may be missing, because it
- * is written after that record.
+ * A segment before the last one must have all records up to the first of the next segment. Only its seal may
+ * be missing, because it is written after that record.
  */
 const absorbClosed = Effect.fnUntraced(function* (replay: Replay, segment: Segment, next: Segment) {
   const due = next.scan.firstSequence

@@ -1,11 +1,11 @@
 /**
  * The sectors of a segment file.
  *
- * The first sector of 512 bytes is the segment's header. Every other sector has 508 bytes of records and a stamp of four bytes, which
- * depends on the segment's salt. A write fills its last sector with zeros.
+ * The first sector of 512 bytes is the segment's header. Every other sector has 508 bytes of records and a
+ * stamp of four bytes, which depends on the segment's salt. A write fills its last sector with zeros.
  *
- * A disk writes a sector completely or not at all. So the stamp shows whether a sector was written since the segment was created,
- * even if the file had an earlier segment. `TornWrite` relies on that.
+ * A disk writes a sector completely or not at all. So the stamp shows whether a sector was written since the
+ * segment was created, even if the file had an earlier segment. `TornWrite` relies on that.
  *
  * A `position` counts the bytes of header and records, an `offset` those of the file.
  */
@@ -28,7 +28,10 @@ export const endOf = (sector: number): number => sectorBytes + sector * filledBy
 /** The end of all positions in a file of this size. */
 export const capacityBytes = (fileBytes: number): number => endOf(Math.floor(fileBytes / sectorBytes) - 1)
 
-/** The offset of a position in the file. The position after the last record byte of a sector has the offset of the next sector. */
+/**
+ * The offset of a position in the file. The position after the last record byte of a sector has the offset of
+ * the next sector.
+ */
 export const offsetOf = (position: number): number => {
   const sector = sectorOf(position)
   return sector * sectorBytes + position - endOf(sector - 1)
@@ -49,7 +52,8 @@ const maxChunkBytes = 512 * 1024
 /**
  * Reads the first `bytes` bytes of a segment with this stamp.
  *
- * A chunk is copied only if it or the previous one has a sector with the stamp. So the unused part of a segment takes no memory.
+ * A chunk is copied only if it or the previous one has a sector with the stamp. So the unused part of a
+ * segment takes no memory.
  */
 export const read = Effect.fnUntraced(function* (
   file: ReadableFile,
@@ -108,8 +112,8 @@ const withoutStamps = (chunk: Uint8Array, hasHeader: boolean): Uint8Array => {
 // --- writing --------------------------------------------------------------------------------------
 
 /**
- * A large batch is written in portions from a buffer that is reused, because the first access to new memory takes longer than the
- * write.
+ * A large batch is written in portions from a buffer that is reused, because the first access to new memory
+ * takes longer than the write.
  */
 const maxPortionBytes = 512 * 1024
 
@@ -120,8 +124,8 @@ export interface Portion {
 }
 
 /**
- * Converts records into portions of sectors with stamps. `parts` start at the position, and the last sector is filled with zeros. A
- * portion is valid until the next one is requested.
+ * Converts records into portions of sectors with stamps. `parts` start at the position, and the last sector
+ * is filled with zeros. A portion is valid until the next one is requested.
  */
 export type Layout = (
   parts: ReadonlyArray<Uint8Array>,

@@ -1,9 +1,9 @@
 /**
  * Creates and removes the files of segments.
  *
- * A segment is created with its full size and its header under another name, and renamed when it is durable. Then the log can
- * continue in it with a single fsync. A segment is removed when the log begins after all its entries, the oldest first. Some removed segments
- * are kept under another name and reused.
+ * A segment is created with its full size and its header under another name, and renamed when it is durable.
+ * Then the log can continue in it with a single fsync. A segment is removed when the log begins after all its
+ * entries, the oldest first. Some removed segments are kept under another name and reused.
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { LogIndex } from "@effect-raft/core/LogEntry"
@@ -110,7 +110,8 @@ const allocationFor = Effect.fnUntraced(function* (
 })
 
 /**
- * Reuses the file of a retired segment; `undefined` if its header is damaged or it has a different size than segments have now.
+ * Reuses the file of a retired segment; `undefined` if its header is damaged or it has a different size than
+ * segments have now.
  */
 const renew = (
   directory: LogDirectory,
@@ -186,8 +187,9 @@ export const removeAll = Effect.fnUntraced(function* (
 })
 
 /**
- * Removes the oldest segments. Up to `kept` of them are only renamed, to be reused, and their numbers are returned. The new names
- * are durable before that, because a reused file must never be found under its old name.
+ * Removes the oldest segments. Up to `kept` of them are only renamed, to be reused, and their numbers are
+ * returned. The new names are durable before that, because a reused file must never be found under its old
+ * name.
  */
 export const retire = Effect.fnUntraced(function* (
   directory: LogDirectory,
@@ -207,8 +209,9 @@ export const retire = Effect.fnUntraced(function* (
 })
 
 /**
- * Removes unfinished segments after a crash. Up to `kept` retired segments are kept for reuse, and their numbers are returned. A
- * retired segment is removed if its old name exists too, because both may be the same file.
+ * Removes unfinished segments after a crash. Up to `kept` retired segments are kept for reuse, and their
+ * numbers are returned. A retired segment is removed if its old name exists too, because both may be the same
+ * file.
  */
 export const removeLeftovers = Effect.fnUntraced(function* (directory: LogDirectory, kept: number) {
   const names = yield* directory.list

@@ -1,19 +1,19 @@
 /**
  * The header of a segment, its first 512 bytes, and the names of segment files.
  *
- * Magic, version and checksum must stay in the same place in every later version, so that a reader can distinguish another version
- * from a damaged file. Little-endian:
+ * Magic, version and checksum must stay in the same place in every later version, so that a reader can
+ * distinguish another version from a damaged file. Little-endian:
  *
- * | offset | bytes | what |
- * | --- | --- | --- |
- * | 0 | 8 | "raft-wal" |
- * | 8 | 4 | format version |
- * | 12 | 4 | salt: a random number that goes into the checksum of every record header in this file |
- * | 16 | 8 | number of the segment, from 1 (float64) |
- * | 24 | 8 | bytes of the file (float64) |
- * | 32 | 2 | length of the owner |
- * | 34 | … | the owner, in JSON |
- * | 508 | 4 | checksum of the 508 bytes before |
+ * | offset | bytes | what                                                                                  |
+ * | ------ | ----- | ------------------------------------------------------------------------------------- |
+ * | 0      | 8     | "raft-wal"                                                                            |
+ * | 8      | 4     | format version                                                                        |
+ * | 12     | 4     | salt: a random number that goes into the checksum of every record header in this file |
+ * | 16     | 8     | number of the segment, from 1 (float64)                                               |
+ * | 24     | 8     | bytes of the file (float64)                                                           |
+ * | 32     | 2     | length of the owner                                                                   |
+ * | 34     | …     | the owner, in JSON                                                                    |
+ * | 508    | 4     | checksum of the 508 bytes before                                                      |
  */
 import { DamagedStore, StoreOwner, UnsupportedFormat } from "@effect-raft/core/RaftStorage"
 import * as Schema from "effect/Schema"

@@ -109,8 +109,8 @@ export const readTail = (segment: Segment, sequence: number): TornWrite.Tail =>
   TornWrite.judge(segment, segment.scan.end, { sequence, segmentMarks: Record.marksOf(segment.header) })
 
 /**
- * The records of the last segment. Entries are views and keep the whole buffer in memory, so the records are copied if most of it is
- * unused.
+ * The records of the last segment. Entries are views and keep the whole buffer in memory, so the records are
+ * copied if most of it is unused.
  */
 export const takeOut = (segment: Segment): Uint8Array => {
   const { records, scan } = segment
@@ -122,8 +122,8 @@ export const takeOut = (segment: Segment): Uint8Array => {
 }
 
 /**
- * Frees the memory of a segment at once. The garbage collector would free it only in a major collection, which would then run while
- * the node starts.
+ * Frees the memory of a segment at once. The garbage collector would free it only in a major collection,
+ * which would then run while the node starts.
  */
 export const release = ({ records: { buffer } }: Segment): void => {
   if (buffer instanceof ArrayBuffer) buffer.transfer(0)

@@ -2,13 +2,14 @@
  * Continues the log in the next segment.
  *
  * 1. The next segment is created in advance, in the background (`SegmentFiles.make`). It is empty.
- * 2. The first batch that does not fit into the current segment is written there, together with the opening, with one fsync.
- * 3. Then a background fiber seals the previous segment, with an fsync of its own. While the disk is fast, this ends before the
- *    write of step 2 is reported. The seal shows that the next segment must exist. If the machine stops before the seal is durable, it
- *    is written when the log is opened.
+ * 2. The first batch that does not fit into the current segment is written there, together with the opening,
+ *    with one fsync.
+ * 3. Then a background fiber seals the previous segment, with an fsync of its own. While the disk is fast, this
+ *    ends before the write of step 2 is reported. The seal shows that the next segment must exist. If the
+ *    machine stops before the seal is durable, it is written when the log is opened.
  *
- * If a snapshot covers the whole log, the log also continues in the next segment, so that a start does not have to read the current one
- * (docs/decisions/log-on-disk.md).
+ * If a snapshot covers the whole log, the log also continues in the next segment, so that a start does not
+ * have to read the current one (docs/decisions/log-on-disk.md).
  */
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"
@@ -24,14 +25,14 @@ import * as SegmentFiles from "./SegmentFiles.ts"
 import * as SegmentHeader from "./SegmentHeader.ts"
 
 /**
- * How full a segment is when the next one is created. Early, because this takes long on a busy machine. Not at once, because a log
- * that hardly grows needs no second segment.
+ * How full a segment is when the next one is created. Early, because this takes long on a busy machine. Not
+ * at once, because a log that hardly grows needs no second segment.
  */
 const nextFrom = 1 / 4
 
 /**
- * Creates the next segment in the background when the current one is full enough. An error is logged. The write that needs the
- * segment tries again, except after a failed fsync (`joinNext`).
+ * Creates the next segment in the background when the current one is full enough. An error is logged. The
+ * write that needs the segment tries again, except after a failed fsync (`joinNext`).
  */
 export const prepare = (log: OpenLog): Effect.Effect<void> =>
   log.next === undefined && log.position > log.segment.fileBytes * nextFrom
@@ -54,7 +55,8 @@ const makeNext = (log: OpenLog, neededEnd: number) =>
   })
 
 /**
- * Whether a batch goes to the next segment although it fits into this one: if it empties the log and the next segment is ready.
+ * Whether a batch goes to the next segment although it fits into this one: if it empties the log and the next
+ * segment is ready.
  */
 export const shouldRotateEarly = ({ extent, next }: OpenLog, batch: WriteBatch): boolean => {
   if (batch.base === undefined || next?.pollUnsafe()?._tag !== "Success") return false
@@ -97,9 +99,9 @@ const nextSegment = Effect.fnUntraced(function* (log: OpenLog, neededEnd: number
 const makeNextNow = (log: OpenLog, neededEnd: number) => Effect.flatMap(makeNext(log, neededEnd), Fiber.join)
 
 /**
- * If the segment could not be created, for example because the disk was full, this tries again with a new file. A failed fsync stays an
- * error, because its result is unknown. The result of a failed rename is unknown too, but this can be repeated: the new segment
- * replaces the one that may already have the name.
+ * If the segment could not be created, for example because the disk was full, this tries again with a new
+ * file. A failed fsync stays an error, because its result is unknown. The result of a failed rename is
+ * unknown too, but this can be repeated: the new segment replaces the one that may already have the name.
  */
 const joinNext = (log: OpenLog, next: NonNullable<OpenLog["next"]>, neededEnd: number) =>
   Effect.catchIf(Fiber.join(next), wasRefused, () =>
@@ -162,12 +164,14 @@ export const close = Effect.fnUntraced(function* ({ next, previous }: OpenLog) {
   else yield* Fiber.interrupt(previous.sealing)
 })
 
-/** The number of segments that are kept for reuse. With default settings, a snapshot frees about this many. */
+/**
+ * The number of segments that are kept for reuse. With default settings, a snapshot frees about this many.
+ */
 export const maxRetired = 4
 
 /**
- * Removes the segments before the base of the log in the background, the oldest first, and keeps some for reuse. If this fails, it is
- * repeated after the next snapshot and when the log is opened.
+ * Removes the segments before the base of the log in the background, the oldest first, and keeps some for
+ * reuse. If this fails, it is repeated after the next snapshot and when the log is opened.
  */
 export const removeCovered = (log: OpenLog): Effect.Effect<void> => {
   const removeAll = Effect.gen(function* () {

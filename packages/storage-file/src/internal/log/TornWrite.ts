@@ -1,26 +1,27 @@
 /**
  * Distinguishes a torn write from damage.
  *
- * A batch is written only after the previous one was fsynced. So after a crash, at most the last record can be incomplete, and only
- * this one may be removed. An incomplete record is a torn write only if
+ * A batch is written only after the previous one was fsynced. So after a crash, at most the last record can
+ * be incomplete, and only this one may be removed. An incomplete record is a torn write only if
  *
  * 1. no later record follows, because that would prove that this one had been fsynced; and
- * 2. a part of it was never written. A disk writes a sector completely or not at all, so a torn write lacks a sector, which then has
- *    no stamp or that of an earlier segment (`SectorFormat`). The first sector of a record can have its stamp from the previous
- *    record; there the mark at the start of the record decides.
+ * 2. a part of it was never written. A disk writes a sector completely or not at all, so a torn write lacks a
+ *    sector, which then has no stamp or that of an earlier segment (`SectorFormat`). The first sector of a
+ *    record can have its stamp from the previous record; there the mark at the start of the record decides.
  *
- * Everything else is damage, and the store does not open. A mark with one changed byte counts as written, because that is damage too.
- * An earlier recovery leaves zeros, which have no stamp and no mark.
+ * Everything else is damage, and the store does not open. A mark with one changed byte counts as written,
+ * because that is damage too. An earlier recovery leaves zeros, which have no stamp and no mark.
  *
- * Not detected: fsynced sectors at the end of the log that read as unwritten afterwards. They can hold several acknowledged
- * records. A store that is closed in order ends with an empty record, if it has written anything and the segment has room. It proves that the batch before it was fsynced, unless it is lost too.
+ * Not detected: fsynced sectors at the end of the log that read as unwritten afterwards. They can hold
+ * several acknowledged records. A store that is closed in order ends with an empty record, if it has written
+ * anything and the segment has room. It proves that the batch before it was fsynced, unless it is lost too.
  */
 import * as Record from "./Record.ts"
 import { endOf, sectorOf, type Sectors } from "./SectorFormat.ts"
 
 /**
- * What follows the last complete record: nothing, a torn write, or a record that has changed since it was written. `laterAt` is the
- * position of a later record, if there is one.
+ * What follows the last complete record: nothing, a torn write, or a record that has changed since it was
+ * written. `laterAt` is the position of a later record, if there is one.
  */
 export type Tail =
   | { readonly _tag: "Clean" }

@@ -1,11 +1,13 @@
 /**
  * The write-ahead log: batches in order, in segments of limited size.
  *
- * A batch is one record and one fsync. After a full segment, the log continues in the next one (`SegmentRotation`). The
- * first record of a segment is its *opening*: the state of the log at that point, so that earlier segments can be removed after a
- * snapshot. The last one is its *seal*: it says that the log continues in the next segment.
+ * A batch is one record and one fsync. After a full segment, the log continues in the next one
+ * (`SegmentRotation`). The first record of a segment is its _opening_: the state of the log at that point, so
+ * that earlier segments can be removed after a snapshot. The last one is its _seal_: it says that the log
+ * continues in the next segment.
  *
- * After a failed or interrupted write, the log refuses all writes with the same error, because it is not known what the disk has.
+ * After a failed or interrupted write, the log refuses all writes with the same error, because it is not
+ * known what the disk has.
  */
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import { emptyState } from "@effect-raft/core/unstable"
@@ -93,7 +95,9 @@ const create = Effect.fnUntraced(function* (directory: LogDirectory, options: Wr
   yield* file.close
 })
 
-/** Its file may contain a torn write. It is not kept for reuse, because another segment will have its number. */
+/**
+ * Its file may contain a torn write. It is not kept for reuse, because another segment will have its number.
+ */
 const removeAhead = (directory: LogDirectory, { number }: Recovery.AheadSegment) =>
   directory.remove(SegmentHeader.nameOf(number))
 
@@ -103,8 +107,9 @@ const expectCovered = (directory: ReadableDirectory, base: EntryId, snapshot: Sn
 }
 
 /**
- * Makes the recovered log durable. The last write may be only in the page cache, if the earlier process exited before its fsync, or
- * if the fsync failed. So it is written again, because the kernel may treat the page as written. A torn write is cleared.
+ * Makes the recovered log durable. The last write may be only in the page cache, if the earlier process
+ * exited before its fsync, or if the fsync failed. So it is written again, because the kernel may treat the
+ * page as written. A torn write is cleared.
  */
 const makeDurable = Effect.fnUntraced(function* (
   log: Log,
@@ -165,7 +170,10 @@ const advance = (log: Log, batch: WriteBatch): Effect.Effect<void> => {
   return batch.base !== undefined ? SegmentRotation.removeCovered(log) : SegmentRotation.prepare(log)
 }
 
-/** Writes an empty record. It proves that the last batch was fsynced, so that later damage to it is not taken for a torn write. */
+/**
+ * Writes an empty record. It proves that the last batch was fsynced, so that later damage to it is not taken
+ * for a torn write.
+ */
 const close = Effect.fnUntraced(function* (log: Log) {
   const isOrderly = log.endReason === undefined && !log.isWriting && log.hasWritten
   log.endReason ??= OpenLog.writeFailed(log, "the store is closed")

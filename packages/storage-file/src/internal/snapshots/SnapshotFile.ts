@@ -1,5 +1,6 @@
 /**
- * Reads and writes snapshot files. Everything that is read is checked. Only the requested chunks are in memory.
+ * Reads and writes snapshot files. Everything that is read is checked. Only the requested chunks are in
+ * memory.
  */
 import { type SnapshotReader, StorageError, type StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
@@ -49,10 +50,11 @@ export const examine = Effect.fnUntraced(function* (file: ReadableFile, location
 })
 
 /**
- * The contents of the chunks from `first` to `last`, in one read, because on a busy node each read waits for the event loop.
+ * The contents of the chunks from `first` to `last`, in one read, because on a busy node each read waits for
+ * the event loop.
  *
- * The chunks are read into `buffer` and checked there. Then only the contents need new memory, and the first accesses to new memory take
- * longer than the read and the check together.
+ * The chunks are read into `buffer` and checked there. Then only the contents need new memory, and the first
+ * accesses to new memory take longer than the read and the check together.
  */
 const readChunks = Effect.fnUntraced(function* (
   file: ReadableFile,
@@ -89,7 +91,8 @@ const bytesOfChunks = (snapshot: WholeSnapshot, first: number, last: number): nu
 /** The caller closes the file. */
 export const toReader = (file: ReadableFile, snapshot: WholeSnapshot): SnapshotReader => {
   const { chunkBytes } = snapshot.header
-  // The buffer of the last read. A read that is interrupted continues in the thread pool, so it does not give its buffer back.
+  // The buffer of the last read. A read that is interrupted continues in the thread pool, so it does not give
+  // its buffer back.
   let spare = new Uint8Array(0)
   return {
     meta: snapshot.header.meta,
@@ -110,7 +113,10 @@ export const toReader = (file: ReadableFile, snapshot: WholeSnapshot): SnapshotR
   }
 }
 
-/** Calls `onChunk` for each full chunk of an unfinished snapshot, up to the first incomplete one. Returns their number. */
+/**
+ * Calls `onChunk` for each full chunk of an unfinished snapshot, up to the first incomplete one. Returns
+ * their number.
+ */
 export const forEachFullChunk = Effect.fnUntraced(function* <E>(
   file: ReadableFile,
   header: SnapshotFormat.SnapshotHeader,
@@ -136,7 +142,10 @@ export const verify = Effect.fnUntraced(function* (file: ReadableFile, location:
   return snapshot
 })
 
-/** A snapshot is fsynced each time this many bytes were written, so that the log does not wait for an fsync of all of it. */
+/**
+ * A snapshot is fsynced each time this many bytes were written, so that the log does not wait for an fsync of
+ * all of it.
+ */
 const fsyncBytes = 4 * 1024 * 1024
 
 /** An unfinished snapshot, in a `.part` file. */
@@ -174,8 +183,8 @@ export const begin = Effect.fnUntraced(function* (
 })
 
 /**
- * Continues an existing part; `undefined` if it is of another snapshot. Its chunks are checked and written again, because after a
- * failed or missing fsync the kernel may show bytes that are not on disk.
+ * Continues an existing part; `undefined` if it is of another snapshot. Its chunks are checked and written
+ * again, because after a failed or missing fsync the kernel may show bytes that are not on disk.
  */
 export const resume = (directory: LogDirectory, name: string, options: PartOptions) =>
   keepOpen(
@@ -279,7 +288,8 @@ const endFsync = (part: SnapshotPart) =>
   Effect.suspend(() => (part.syncing === undefined ? Effect.void : Fiber.join(part.syncing)))
 
 /**
- * Writes the last chunk and the footer, and returns the size of the contents. The file is then complete and durable.
+ * Writes the last chunk and the footer, and returns the size of the contents. The file is then complete and
+ * durable.
  */
 export const finish = Effect.fnUntraced(function* (part: SnapshotPart) {
   const { header } = part

@@ -1,23 +1,24 @@
 /**
- * The format of a snapshot file: a header, the contents in chunks with a checksum each, and a footer. So a reader can check a chunk
- * without reading the others, and an unfinished file shows which chunks are complete.
+ * The format of a snapshot file: a header, the contents in chunks with a checksum each, and a footer. So a
+ * reader can check a chunk without reading the others, and an unfinished file shows which chunks are
+ * complete.
  *
- * Magic, version, header length and checksum must stay in the same place in every later version, so that a reader can distinguish
- * another version from a damaged file. Little-endian:
+ * Magic, version, header length and checksum must stay in the same place in every later version, so that a
+ * reader can distinguish another version from a damaged file. Little-endian:
  *
- * | offset | bytes | what |
- * | --- | --- | --- |
- * | 0 | 8 | "raft-snp" |
- * | 8 | 4 | format version |
- * | 12 | 4 | bytes of the header |
- * | 16 | 4 | salt: a random number that goes into the checksum of every chunk of this file |
- * | 20 | 4 | bytes of the contents in every chunk but the last, which may have fewer |
- * | 24 | … | owner and meta, in JSON |
- * | end | 4 | checksum of the header before |
+ * | offset | bytes | what                                                                          |
+ * | ------ | ----- | ----------------------------------------------------------------------------- |
+ * | 0      | 8     | "raft-snp"                                                                    |
+ * | 8      | 4     | format version                                                                |
+ * | 12     | 4     | bytes of the header                                                           |
+ * | 16     | 4     | salt: a random number that goes into the checksum of every chunk of this file |
+ * | 20     | 4     | bytes of the contents in every chunk but the last, which may have fewer       |
+ * | 24     | …     | owner and meta, in JSON                                                       |
+ * | end    | 4     | checksum of the header before                                                 |
  *
- * A chunk: checksum of what follows, salted with its number (4), bytes of the contents (4), the contents.
- * The footer: checksum of what follows, salted (4), end mark (4), bytes of the contents of the whole
- * snapshot (float64).
+ * A chunk: checksum of what follows, salted with its number (4), bytes of the contents (4), the contents. The
+ * footer: checksum of what follows, salted (4), end mark (4), bytes of the contents of the whole snapshot
+ * (float64).
  */
 import {
   DamagedStore,
@@ -171,9 +172,9 @@ export const nameOf = ({ id, lastIndex }: SnapshotMeta): string =>
   `${String(lastIndex).padStart(16, "0")}-${id}.snapshot`
 
 /**
- * A name that is not among `names`, and sorts after those with the same index and id. Such snapshots are common: a leader repeats
- * one if the answer was lost, and a state on disk replaces one with its mark. The earlier file may still be read, and Windows
- * refuses a rename over an open file.
+ * A name that is not among `names`, and sorts after those with the same index and id. Such snapshots are
+ * common: a leader repeats one if the answer was lost, and a state on disk replaces one with its mark. The
+ * earlier file may still be read, and Windows refuses a rename over an open file.
  */
 export const chooseName = (meta: SnapshotMeta, names: ReadonlyArray<string>): string => {
   const first = nameOf(meta)

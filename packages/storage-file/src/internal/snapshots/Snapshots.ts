@@ -1,9 +1,9 @@
 /**
  * The snapshots of a store: the newest finished one, and at most one unfinished one for each purpose.
  *
- * A snapshot is written to a `.part` file, fsynced and renamed, and the directory is fsynced. Only then is the older one removed. So
- * after a power failure the newest snapshot is complete. If a `.part` file cannot be written, it is removed, because the log needs the
- * space on a full disk.
+ * A snapshot is written to a `.part` file, fsynced and renamed, and the directory is fsynced. Only then is
+ * the older one removed. So after a power failure the newest snapshot is complete. If a `.part` file cannot
+ * be written, it is removed, because the log needs the space on a full disk.
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -159,7 +159,9 @@ const toWriter = (
   let isCommitted = false
   let ended: StorageError | undefined
 
-  /** After a failed or interrupted operation all others fail, because the contents of the file are unknown. */
+  /**
+   * After a failed or interrupted operation all others fail, because the contents of the file are unknown.
+   */
   const lastIfItFails = (operation: Effect.Effect<void, StorageError>) =>
     Effect.suspend(() => {
       if (isCommitted)
@@ -221,7 +223,8 @@ const publish = Effect.fnUntraced(function* (
 })
 
 /**
- * Without an fsync: if an older snapshot is there again after a power failure, it is removed at the next start.
+ * Without an fsync: if an older snapshot is there again after a power failure, it is removed at the next
+ * start.
  */
 const removeOlder = (store: SnapshotDirectory) =>
   Effect.gen(function* () {

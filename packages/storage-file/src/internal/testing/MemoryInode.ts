@@ -1,5 +1,6 @@
 /**
- * A file in memory, with its visible bytes, its durable bytes, and the changes in between, which a power failure can lose.
+ * A file in memory, with its visible bytes, its durable bytes, and the changes in between, which a power
+ * failure can lose.
  */
 import * as Bytes from "effect/Bytes"
 
@@ -48,7 +49,8 @@ export const cut = (inode: Inode, bytes: number): void => {
 }
 
 /**
- * Makes all bytes durable. After a failed fsync, as in the kernel, readers see the unsynced bytes, but no later fsync writes them.
+ * Makes all bytes durable. After a failed fsync, as in the kernel, readers see the unsynced bytes, but no
+ * later fsync writes them.
  */
 export const sync = (inode: Inode, hasFailed: boolean): void => {
   if (!hasFailed) keepFirst(inode, Infinity)

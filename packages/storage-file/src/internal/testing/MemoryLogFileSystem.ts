@@ -1,9 +1,9 @@
 /**
- * Files in memory that lose unsynced data in a power failure, for tests of the log and for the simulator. No operation waits, so
- * `Effect.runSync` can run all of them.
+ * Files in memory that lose unsynced data in a power failure, for tests of the log and for the simulator. No
+ * operation waits, so `Effect.runSync` can run all of them.
  *
- * `restart` simulates a power failure; the caller chooses which unsynced bytes and names survive. Operations that change something
- * are counted, and the n-th can fail or be the last one before a power failure.
+ * `restart` simulates a power failure; the caller chooses which unsynced bytes and names survive. Operations
+ * that change something are counted, and the n-th can fail or be the last one before a power failure.
  */
 import { join } from "node:path"
 import { StorageError, StoreLocked } from "@effect-raft/core/RaftStorage"
@@ -42,7 +42,9 @@ export interface MemoryLogFileSystem {
   readonly powerOffAfter: (count: number) => void
   /** A power failure and a restart. Open files cannot be used any more, and locks are released. */
   readonly restart: (options: RestartOptions) => void
-  /** The process is killed, but the machine continues. Nothing is lost; open files cannot be used any more. */
+  /**
+   * The process is killed, but the machine continues. Nothing is lost; open files cannot be used any more.
+   */
   readonly kill: () => void
   /** A copy of the machine with its disk, to try several continuations. */
   readonly copy: () => MemoryLogFileSystem

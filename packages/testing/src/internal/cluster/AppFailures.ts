@@ -1,8 +1,9 @@
 /**
  * Finds the fibers of an application that fail without anybody noticing. Effect does not report those.
  *
- * A defect is *observed* if it is raised again in another fiber, as by `Fiber.join`, `Effect.timeout` or `Effect.all`, or if another fiber
- * was waiting for that very fiber's exit. A Supervisor sees a fiber die and wait, and a Tracer sees a defect being raised.
+ * A defect is _observed_ if it is raised again in another fiber, as by `Fiber.join`, `Effect.timeout` or
+ * `Effect.all`, or if another fiber was waiting for that very fiber's exit. A Supervisor sees a fiber die and
+ * wait, and a Tracer sees a defect being raised.
  */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
@@ -14,7 +15,10 @@ import * as Tracer from "effect/Tracer"
 type AnyFiber = Fiber.Fiber<unknown, unknown>
 
 export interface Options {
-  /** Whether its node still runs. What fails afterwards is a consequence, and a real process would have exited. */
+  /**
+   * Whether its node still runs. What fails afterwards is a consequence, and a real process would have
+   * exited.
+   */
   readonly isAlive: () => boolean
   /** Describes a failure with the events up to now. It is reported if the returned function is called. */
   readonly suspect: (what: string, cause: Cause.Cause<unknown> | undefined) => () => void
@@ -59,7 +63,10 @@ export class AppFailures implements Supervisor.Supervisor {
     )
   }
 
-  /** The same queue, whose readers are noted. A Supervisor would miss one that finds a message waiting, and so never blocks. */
+  /**
+   * The same queue, whose readers are noted. A Supervisor would miss one that finds a message waiting, and so
+   * never blocks.
+   */
   watchReaders<Queue extends object>(applyCh: Queue): Queue {
     return new Proxy(applyCh, {
       get: (target, key) => {

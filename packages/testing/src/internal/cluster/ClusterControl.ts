@@ -1,4 +1,7 @@
-/** What the public test clusters have in common: their settings, and the control of nodes, network, disks and time. */
+/**
+ * What the public test clusters have in common: their settings, and the control of nodes, network, disks and
+ * time.
+ */
 import { GroupId } from "@effect-raft/core/Identity"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { StartError } from "@effect-raft/core/RaftNode"
@@ -19,8 +22,8 @@ import type * as TestNodes from "./TestNodes.ts"
 /**
  * The settings common to every kind of cluster; all are optional.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ClusterOptions {
   /** The number of members, with the ids n1, n2, … Default: 3. */
@@ -30,9 +33,10 @@ export interface ClusterOptions {
   /** The source of all randomness: the same seed gives the same run. Default: "1". */
   readonly seed?: string | undefined
   /**
-   * Makes the cluster's own timeouts this many times longer, for a test that advances hours or days. Every heartbeat costs CPU time, and
-   * an hour has 36,000 of them; with 100 it has 360. It multiplies `heartbeatInterval`, `electionTimeout`, `requestTimeout`,
-   * `sessionTimeout` and the default of `within`, but not your machines' timers. A whole number up to 100,000. Default: 1.
+   * Makes the cluster's own timeouts this many times longer, for a test that advances hours or days. Every
+   * heartbeat costs CPU time, and an hour has 36,000 of them; with 100 it has 360. It multiplies
+   * `heartbeatInterval`, `electionTimeout`, `requestTimeout`, `sessionTimeout` and the default of `within`,
+   * but not your machines' timers. A whole number up to 100,000. Default: 1.
    */
   readonly timeoutScale?: number | undefined
   /** The initial settings of all links. Default: `Faults.reliable`. */
@@ -41,11 +45,14 @@ export interface ClusterOptions {
   readonly disk?: FaultyDisk | undefined
   /** Whether to record a trace, which costs time and memory in a long run. Default: true. */
   readonly trace?: boolean | undefined
-  /** The Raft group. A node's address, in the trace and on the `Network`, is then `<groupId>/n1` instead of `n1`. Default: none. */
+  /**
+   * The Raft group. A node's address, in the trace and on the `Network`, is then `<groupId>/n1` instead of
+   * `n1`. Default: none.
+   */
   readonly groupId?: string | undefined
   /**
-   * Another cluster in this test, whose `seed` and `trace` this one shares. Their services can call each other, and a failure in one
-   * aborts pending waits in both. Each needs its own `groupId`. Default: none.
+   * Another cluster in this test, whose `seed` and `trace` this one shares. Their services can call each
+   * other, and a failure in one aborts pending waits in both. Each needs its own `groupId`. Default: none.
    */
   readonly beside?: Pick<ClusterControl, "~testbed"> | undefined
 }
@@ -68,37 +75,47 @@ export const schema = OptionSchema.struct<ClusterOptions>()({
  * Controls a cluster's nodes, network, disks and clock. `E` is the error of the layer that runs in each node,
  * which is called `app` here.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ClusterControl<E = never> {
   /** The ids of all nodes: the bootstrap members, followed by the `spares`. */
   readonly nodeIds: ReadonlyArray<string>
 
-  /** Starts a stopped node with the contents of its disk. If a majority is running, it waits until `app` is built, and fails if building it fails. */
+  /**
+   * Starts a stopped node with the contents of its disk. If a majority is running, it waits until `app` is
+   * built, and fails if building it fails.
+   */
   readonly start: (nodeId: string) => Effect.Effect<void, StartError | E>
   /**
-   * Stops a node gracefully: `app` closes first, and then the node transfers leadership if it is the leader. It dies with `NotReached` if that takes
-   * more than 2 minutes of virtual time, times `timeoutScale`.
+   * Stops a node gracefully: `app` closes first, and then the node transfers leadership if it is the leader.
+   * It dies with `NotReached` if that takes more than 2 minutes of virtual time, times `timeoutScale`.
    */
   readonly stop: (nodeId: string) => Effect.Effect<void>
   /** `stop`, and then `start`. */
   readonly restart: (nodeId: string) => Effect.Effect<void, StartError | E>
   /**
-   * Simulates a power failure: writes that were not fsynced are lost, unless `fate` is "Kept". The timers of `app` stop. Its finalizers
-   * run after the node has died, and nothing waits for them.
+   * Simulates a power failure: writes that were not fsynced are lost, unless `fate` is "Kept". The timers of
+   * `app` stop. Its finalizers run after the node has died, and nothing waits for them.
    */
   readonly kill: (nodeId: string, fate?: Fate) => Effect.Effect<void>
-  /** Like `kill`, but the disk is empty at the next `start`. The node then catches up, but does not count toward a majority until it is promoted again. */
+  /**
+   * Like `kill`, but the disk is empty at the next `start`. The node then catches up, but does not count
+   * toward a majority until it is promoted again.
+   */
   readonly wipe: (nodeId: string) => Effect.Effect<void>
 
   /**
-   * Partitions the network so that only nodes on the same side can reach each other. Unlisted nodes form one more side. Replaces any earlier partition. A caller on the `Network` can reach all sides, unless a side lists its name or address.
+   * Partitions the network so that only nodes on the same side can reach each other. Unlisted nodes form one
+   * more side. Replaces any earlier partition. A caller on the `Network` can reach all sides, unless a side
+   * lists its name or address.
    */
   readonly partition: (...sides: ReadonlyArray<ReadonlyArray<string>>) => Effect.Effect<void>
   /** Cuts a node off from all others, and from all callers on the `Network`. */
   readonly isolate: (nodeId: string) => Effect.Effect<void>
-  /** Drops messages in one direction, including those in transit. One end may be a caller on the `Network`. */
+  /**
+   * Drops messages in one direction, including those in transit. One end may be a caller on the `Network`.
+   */
   readonly cut: (link: { readonly from: string; readonly to: string }) => Effect.Effect<void>
   /** Undoes every `partition`, `isolate` and `cut` of this cluster. */
   readonly heal: Effect.Effect<void>
@@ -130,15 +147,24 @@ export interface ClusterControl<E = never> {
     effect: Effect.Effect<A, E, R>,
     options?: Within
   ) => Effect.Effect<A, E | NotReached, R>
-  /** Waits for this much virtual time. Any number of fibers and clusters can wait concurrently, and their durations overlap. */
+  /**
+   * Waits for this much virtual time. Any number of fibers and clusters can wait concurrently, and their
+   * durations overlap.
+   */
   readonly advance: (duration: Duration.Input) => Effect.Effect<void>
 
   /**
-   * Declares that a node is expected to stop on its own, or a fiber of its `app` to die, which would otherwise fail the test. From now on, the test accepts failures whose message matches this text or pattern, such as "BinaryTooOld", on the given node or, by default, on any node. If no such failure occurs, the test fails when it ends.
+   * Declares that a node is expected to stop on its own, or a fiber of its `app` to die, which would
+   * otherwise fail the test. From now on, the test accepts failures whose message matches this text or
+   * pattern, such as "BinaryTooOld", on the given node or, by default, on any node. If no such failure
+   * occurs, the test fails when it ends.
    */
   readonly expectFailure: (matching: string | RegExp, nodeId?: string) => Effect.Effect<void>
 
-  /** What has happened so far, here and in the clusters `beside` this one. Each line is one event, and begins with its time in milliseconds. */
+  /**
+   * What has happened so far, here and in the clusters `beside` this one. Each line is one event, and begins
+   * with its time in milliseconds.
+   */
   readonly trace: () => ReadonlyArray<string>
   /** Adds a line to the trace. Inside a node's `app`, `Effect.log` does the same. */
   readonly note: (text: string) => Effect.Effect<void>
@@ -147,7 +173,9 @@ export interface ClusterControl<E = never> {
 }
 
 interface Within {
-  /** The call fails with `NotReached` after this much virtual time. Default: 10 seconds, times `timeoutScale`. */
+  /**
+   * The call fails with `NotReached` after this much virtual time. Default: 10 seconds, times `timeoutScale`.
+   */
   readonly within?: Duration.Input
 }
 
@@ -202,7 +230,10 @@ export const toSettings = Effect.fnUntraced(function* (
   return settings
 })
 
-/** Returns the id of a node that is named by its id or its address. A fault for a misspelled one would do nothing, and the test would pass. */
+/**
+ * Returns the id of a node that is named by its id or its address. A fault for a misspelled one would do
+ * nothing, and the test would pass.
+ */
 export const known = ({ addressOf, nodeIds }: AnyNodes<unknown>, name: string): string => {
   const nodeId = nodeIds.find((each) => each === name || addressOf(each) === name)
   if (nodeId !== undefined) return nodeId

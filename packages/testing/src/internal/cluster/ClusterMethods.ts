@@ -1,5 +1,6 @@
 /**
- * The methods of a state machine in a test cluster. They outlive the runs of a node: each call goes to the latest one.
+ * The methods of a state machine in a test cluster. They outlive the runs of a node: each call goes to the
+ * latest one.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -21,22 +22,29 @@ import type { Nodes, NotReached } from "./Nodes.ts"
 
 export interface ClusterMethods<State, Command, Methods> {
   /**
-   * The service of the state machine, as `yield* Bank` returns it in an application, through a running node that knows the
-   * leader. Its commands are retried and applied exactly once. Its calls advance the time.
+   * The service of the state machine, as `yield* Bank` returns it in an application, through a running node
+   * that knows the leader. Its commands are retried and applied exactly once. Its calls advance the time.
    */
   readonly client: Methods
   /** Like {@link methods}, but the calls advance the time. Default: any running node. */
   readonly at: (nodeId?: NodeId) => Methods
-  /** The methods through one node, without retries: `error.outcome` says whether a command may have been applied. */
+  /**
+   * The methods through one node, without retries: `error.outcome` says whether a command may have been
+   * applied.
+   */
   readonly methods: (nodeId: NodeId) => Methods
-  /** Like {@link at}, for the class of any version, and as in a remote client: also the state passes as bytes. */
+  /**
+   * Like {@link at}, for the class of any version, and as in a remote client: also the state passes as bytes.
+   */
   readonly remote: <Other>(
     machine: { readonly internals: { readonly makeMethods: (channel: Channel) => Other } },
     nodeId: NodeId
   ) => Other
   /** The channel below {@link methods}. */
   readonly channel: (nodeId: NodeId) => Channel
-  /** The methods through one node as an application has them, with a session that is closed with the Scope. */
+  /**
+   * The methods through one node as an application has them, with a session that is closed with the Scope.
+   */
   readonly connect: (nodeId: NodeId) => Effect.Effect<Methods, never, Scope.Scope>
   /** The services `RaftNode` and `Bank.Node` of a node's latest run. Its calls do not advance the time. */
   readonly node: (

@@ -1,4 +1,7 @@
-/** Restarts a node with a new release, and waits until it is known whether that release can run the cluster's log. */
+/**
+ * Restarts a node with a new release, and waits until it is known whether that release can run the cluster's
+ * log.
+ */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { SpecificReason } from "@effect-raft/core/RaftError"
 import type { StartError } from "@effect-raft/core/RaftNode"

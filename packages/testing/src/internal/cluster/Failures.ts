@@ -27,7 +27,9 @@ export interface Failure {
   readonly events?: ReadonlyArray<string> | undefined
 }
 
-/** A failure of one node or of its application. Unlike a violation of Raft's safety, a test may ask for it. */
+/**
+ * A failure of one node or of its application. Unlike a violation of Raft's safety, a test may ask for it.
+ */
 export interface Incident extends Failure {
   readonly address: string
 }
@@ -57,7 +59,10 @@ export class Failures {
     if (claims.length === 0 && !isInjected) this.fail(incident)
   }
 
-  /** Accepts the incidents for which `isExpected` returns true, until the returned function is called. It sees all incidents. */
+  /**
+   * Accepts the incidents for which `isExpected` returns true, until the returned function is called. It sees
+   * all incidents.
+   */
   expect(isExpected: (incident: Incident) => boolean): () => void {
     this.expectations.add(isExpected)
     return () => void this.expectations.delete(isExpected)

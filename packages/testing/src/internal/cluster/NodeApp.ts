@@ -1,4 +1,7 @@
-/** The application inside one run of a node: a Layer that is built with the node's services, and ends with the node. */
+/**
+ * The application inside one run of a node: a Layer that is built with the node's services, and ends with the
+ * node.
+ */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
@@ -15,7 +18,9 @@ export interface Options {
   readonly layer: Layer.Layer<never, unknown, unknown>
   /** The services of the test. */
   readonly context: Context.Context<never>
-  /** The services of the node. They are told whether this run has been killed, and get a seed that is its own. */
+  /**
+   * The services of the node. They are told whether this run has been killed, and get a seed that is its own.
+   */
   readonly services: (run: Run) => Effect.Effect<Context.Context<never>, never, Scope.Scope>
   readonly clock: Clock.Clock
   readonly seed: string
@@ -30,7 +35,10 @@ export interface NodeApp {
   /** Builds the layer. That may need a leader, and so other nodes and time. */
   readonly building: Fiber.Fiber<Context.Context<never>, unknown>
   readonly serve: Host["serve"]
-  /** Waits for the finalizers, while the node still runs. The wait ends if the application is killed meanwhile. */
+  /**
+   * Waits for the finalizers, while the node still runs. The wait ends if the application is killed
+   * meanwhile.
+   */
   readonly stop: Effect.Effect<void>
   /** Stops its timers and its calls. Close the node next, so that the finalizers cannot reach the cluster. */
   readonly kill: () => void
@@ -43,7 +51,8 @@ export const start = Effect.fnUntraced(function* ({ clock, context, layer, seed,
   const ended = Deferred.makeUnsafe<undefined>()
   const killed = Deferred.makeUnsafe<void>()
   const isKilled = () => Deferred.isDoneUnsafe(killed)
-  // A finalizer that waits delays the interruption of other fibers. No timer may wake those in a dead process.
+  // A finalizer that waits delays the interruption of other fibers. No timer may wake those in a dead
+  // process.
   const mortalClock = afterEachSleep(
     clock,
     Effect.suspend(() => (isKilled() ? Effect.never : Effect.void))

@@ -1,6 +1,6 @@
 /**
- * Fails a test if a node stops by itself, or its application fails, unless the test has asked for that. Otherwise the other
- * nodes would carry on, and the test would pass.
+ * Fails a test if a node stops by itself, or its application fails, unless the test has asked for that.
+ * Otherwise the other nodes would carry on, and the test would pass.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { SpecificReason } from "@effect-raft/core/RaftError"
@@ -13,7 +13,10 @@ import { AppFailures } from "./AppFailures.ts"
 import { shownEvents } from "./Failures.ts"
 import type { Testbed } from "./Testbed.ts"
 
-/** The `property` of each kind of incident. The `cause` of a breakdown is the reason with which the node has stopped. */
+/**
+ * The `property` of each kind of incident. The `cause` of a breakdown is the reason with which the node has
+ * stopped.
+ */
 export const properties = { breakdown: "Breakdown", app: "App", appStart: "App Start" } as const
 
 /** One run of a node. */
@@ -28,7 +31,10 @@ export const make = ({ failures, reviews, trace }: Testbed, addressOf: (nodeId: 
   const killed = new Set<NodeId>()
   /** The nodes whose disks the test has told to fail. */
   const failingDisks = new Set<NodeId>()
-  /** Whether a call has told the test that the application cannot be built. It usually fails on all nodes then. */
+  /**
+   * Whether a call has told the test that the application cannot be built. It usually fails on all nodes
+   * then.
+   */
   let knowsOfFailedBuild = false
   const unmet = new Set<{ readonly description: string }>()
   reviews.add((isLast) => runs.forEach(({ app }) => (isLast ? app?.conclude() : app?.review())))
@@ -88,7 +94,10 @@ export const make = ({ failures, reviews, trace }: Testbed, addressOf: (nodeId: 
 
     onFailedBuildReturned: (): void => void (knowsOfFailedBuild = true),
 
-    /** `built` is the result of building the application, if the node is a member. Elsewhere it may wait for a leader in vain. */
+    /**
+     * `built` is the result of building the application, if the node is a member. Elsewhere it may wait for a
+     * leader in vain.
+     */
     onClosed: (nodeId: NodeId, built: Exit.Exit<unknown, unknown> | undefined): void => {
       runs.get(nodeId)!.app?.conclude()
       if (built !== undefined && Exit.isFailure(built) && !knowsOfFailedBuild)

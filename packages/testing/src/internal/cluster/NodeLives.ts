@@ -1,6 +1,6 @@
 /**
- * Starts and stops the nodes of a test cluster, one change at a time for each node, because a start on a slow disk
- * takes a while. Each run of a node has its own random numbers.
+ * Starts and stops the nodes of a test cluster, one change at a time for each node, because a start on a slow
+ * disk takes a while. Each run of a node has its own random numbers.
  */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"

@@ -1,4 +1,7 @@
-/** What a test does with the nodes of its cluster, their network and their disks, and how it lets the time pass. */
+/**
+ * What a test does with the nodes of its cluster, their network and their disks, and how it lets the time
+ * pass.
+ */
 import type * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import type * as Effect from "effect/Effect"
@@ -20,8 +23,8 @@ import type { Testbed } from "./Testbed.ts"
 /**
  * An awaited condition did not hold in time.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class NotReached extends Schema.TaggedError<NotReached>()("NotReached", {
   what: Schema.String,
@@ -48,7 +51,10 @@ export interface Nodes extends AnyNodes<LocalNode.LocalNode> {
   ) => Omit<MachineService, "methods"> & { readonly channel: LocalChannel.LocalChannel }
 }
 
-/** The parts of a cluster that do not depend on what it replicates. `Handle` is what the start of a node returns. */
+/**
+ * The parts of a cluster that do not depend on what it replicates. `Handle` is what the start of a node
+ * returns.
+ */
 export interface AnyNodes<Handle> {
   readonly nodeIds: ReadonlyArray<NodeId>
   readonly testbed: Testbed
@@ -64,8 +70,8 @@ export interface AnyNodes<Handle> {
   /** Starts a stopped node with the contents of its disk. */
   readonly start: (nodeId: NodeId) => Effect.Effect<void, StartError>
   /**
-   * Advances the time until the applications of the running members are built, if a majority runs. A node whose
-   * application has failed is stopped, and the call fails with that error.
+   * Advances the time until the applications of the running members are built, if a majority runs. A node
+   * whose application has failed is stopped, and the call fails with that error.
    */
   readonly awaitApps: Effect.Effect<void, unknown>
   /** The services of a running node and of its application; `undefined` while that is being built. */
@@ -76,7 +82,10 @@ export interface AnyNodes<Handle> {
   readonly kill: (nodeId: NodeId, fate?: Fate) => Effect.Effect<void>
   /** Like `kill`, and removes the data of the node, so that its disk is empty at the next `start`. */
   readonly wipe: (nodeId: NodeId) => Effect.Effect<void>
-  /** Gives a node that is down the disk of this owner, which differs from its own in `clusterName`. Its previous disk is kept. */
+  /**
+   * Gives a node that is down the disk of this owner, which differs from its own in `clusterName`. Its
+   * previous disk is kept.
+   */
   readonly mount: (owner: StoreOwner) => void
   readonly restart: (nodeId: NodeId) => Effect.Effect<void, StartError>
   /** Whether a node was started and not stopped since, even if its start has not finished. */
@@ -92,12 +101,18 @@ export interface AnyNodes<Handle> {
 
   /** Advances the virtual time. */
   readonly advance: (duration: Duration.Input) => Effect.Effect<void>
-  /** Runs an effect and advances the time until it ends. Fails with `NotReached` after `within` of virtual time. */
+  /**
+   * Runs an effect and advances the time until it ends. Fails with `NotReached` after `within` of virtual
+   * time.
+   */
   readonly drive: <A, E, R>(
     effect: Effect.Effect<A, E, R>,
     options?: { readonly within?: Duration.Input }
   ) => Effect.Effect<A, E | NotReached, R>
-  /** Like `drive`, for an effect that must not be left half done: it continues after a failure in the testbed, and dies if it does not end. */
+  /**
+   * Like `drive`, for an effect that must not be left half done: it continues after a failure in the testbed,
+   * and dies if it does not end.
+   */
   readonly finish: <A, E>(what: string, effect: Effect.Effect<A, E>) => Effect.Effect<A, E>
   /** Advances the time until `holds` returns true. `what` describes the condition in the error. */
   readonly until: (
@@ -125,8 +140,8 @@ export interface AnyNodes<Handle> {
   /** Never succeeds. Dies at the first failure in the testbed. */
   readonly violated: Effect.Effect<never>
   /**
-   * Accepts failures of nodes and applications whose description has this text or pattern, at one node or at any. The test fails at its
-   * end if there was none.
+   * Accepts failures of nodes and applications whose description has this text or pattern, at one node or at
+   * any. The test fails at its end if there was none.
    */
   readonly expectFailure: (matching: string | RegExp, nodeId?: NodeId) => Effect.Effect<void>
 }

@@ -1,6 +1,6 @@
 /**
- * A test cluster whose nodes run `OnDiskRaft` on a storage engine of the test, with a service on top. The clock is held for all code of
- * the engine, so that it may do real I/O.
+ * A test cluster whose nodes run `OnDiskRaft` on a storage engine of the test, with a service on top. The
+ * clock is held for all code of the engine, so that it may do real I/O.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import { OnDiskRaft, OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
@@ -21,13 +21,18 @@ export type EngineCall = "apply" | "flush" | "export" | "install"
 export interface Options extends Omit<ServiceCluster.Options, "compareSnapshots"> {
   /** Built in each run of a node, with its `Disk` and the services of the caller of `make`. */
   readonly stateMachine: Layer.Layer<OnDiskStateMachine, unknown, unknown>
-  /** Runs when a call begins. The Scope closes when the call has ended; an export lasts as long as its pin. */
+  /**
+   * Runs when a call begins. The Scope closes when the call has ended; an export lasts as long as its pin.
+   */
   readonly onCall?:
     | ((nodeId: NodeId, call: EngineCall) => Effect.Effect<void, never, Scope.Scope>)
     | undefined
 }
 
-/** Starts a cluster that runs until the scope closes. A start also fails with the error of `stateMachine`, which its type does not show. */
+/**
+ * Starts a cluster that runs until the scope closes. A start also fails with the error of `stateMachine`,
+ * which its type does not show.
+ */
 export const make = ({ onCall = () => Effect.void, stateMachine, ...options }: Options) =>
   ServiceCluster.start<OnDiskRaft["Service"]>(options, (violate, tools) => {
     const { addressOf, context, finish, sessionOf, time } = tools
@@ -81,7 +86,10 @@ export const make = ({ onCall = () => Effect.void, stateMachine, ...options }: O
     }
   })
 
-/** However an engine reports that its disk has gone, the node must see a `StorageError`, which is expected of a killed node. */
+/**
+ * However an engine reports that its disk has gone, the node must see a `StorageError`, which is expected of
+ * a killed node.
+ */
 const orRefusal = <A, R>(session: Session, effect: Effect.Effect<A, unknown, R>) =>
   Effect.catchCauseIf(
     effect,

@@ -1,4 +1,7 @@
-/** A test cluster whose nodes run the `Raft` service, with a service of the test on top. `OnDiskCluster` shares all but the node. */
+/**
+ * A test cluster whose nodes run the `Raft` service, with a service of the test on top. `OnDiskCluster`
+ * shares all but the node.
+ */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -16,22 +19,28 @@ import * as TestNodes from "./TestNodes.ts"
 export type ServiceCluster = AnyNodes<Raft["Service"]>
 
 /**
- * What the test kit needs to know about a service on `Raft`, whose bytes are opaque to it. `A` is what the service's layer provides.
+ * What the test kit needs to know about a service on `Raft`, whose bytes are opaque to it. `A` is what the
+ * service's layer provides.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ServiceChecks<A = never> {
   /**
-   * An effect that fails when the service has failed on a node, such as `KvServer.use((server) => server.failure)`. The test then fails
-   * with its cause. A service needs this if it catches failures in its apply loop, which hides them from the kit.
+   * An effect that fails when the service has failed on a node, such as `KvServer.use((server) =>
+   * server.failure)`. The test then fails with its cause. A service needs this if it catches failures in its
+   * apply loop, which hides them from the kit.
    */
   readonly failure?: Effect.Effect<unknown, unknown, A> | undefined
-  /** Formats a command for the trace. Default: the command itself if it is text, such as JSON, and otherwise its size. */
+  /**
+   * Formats a command for the trace. Default: the command itself if it is text, such as JSON, and otherwise
+   * its size.
+   */
   readonly describeCommand?: ((command: Uint8Array) => string) | undefined
   /**
-   * Whether the snapshots that nodes take for the same index must be equal. `true` compares their bytes. If equal states can
-   * have different bytes, pass a function that decodes a snapshot; the failure then also names the field that differs. Default: false.
+   * Whether the snapshots that nodes take for the same index must be equal. `true` compares their bytes. If
+   * equal states can have different bytes, pass a function that decodes a snapshot; the failure then also
+   * names the field that differs. Default: false.
    */
   readonly compareSnapshots?: boolean | ((snapshot: Uint8Array) => unknown) | undefined
 }
@@ -43,7 +52,9 @@ export const checksSchema = OptionSchema.struct<ServiceChecks>()({
 })
 
 export interface Options extends TestNodes.Options, ServiceChecks {
-  /** Called for each two snapshots that were compared. Without it, a test fails at its end if there were none. */
+  /**
+   * Called for each two snapshots that were compared. Without it, a test fails at its end if there were none.
+   */
   readonly onSnapshotsCompared?: () => void
   /** How long the calls of each `Disk` take. Default: no time. */
   readonly diskDelay?: ServiceDisk.Delay | undefined

@@ -1,4 +1,7 @@
-/** A test cluster whose nodes run state machines. Beside the checks of TestNodes, their replies and states are compared. */
+/**
+ * A test cluster whose nodes run state machines. Beside the checks of TestNodes, their replies and states are
+ * compared.
+ */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -21,11 +24,14 @@ export interface Version {
 }
 
 export interface Options extends TestNodes.Options {
-  /** The files in which the nodes keep a state: of the machine that has `onDisk`, or else of the first. Default: none. */
+  /**
+   * The files in which the nodes keep a state: of the machine that has `onDisk`, or else of the first.
+   * Default: none.
+   */
   readonly states?: StateDisk | undefined
   /**
-   * Whether replies and states are compared between nodes, and a difference fails the test. Default: true. Use `false`
-   * for a machine that differs on purpose.
+   * Whether replies and states are compared between nodes, and a difference fails the test. Default: true.
+   * Use `false` for a machine that differs on purpose.
    */
   readonly isDeterministic?: boolean
   /** Checks the handlers of the state machines, which costs time for each command. Default: not. */
@@ -53,8 +59,8 @@ export type ClusterOf<
 > = Cluster<StateOf<M>, CommandOf<M>, M["Service"]>
 
 /**
- * Starts a cluster that runs until the scope closes. `versionOf` selects the state machines that a node runs from its
- * next start: other versions of those in `machines`, or only some of them.
+ * Starts a cluster that runs until the scope closes. `versionOf` selects the state machines that a node runs
+ * from its next start: other versions of those in `machines`, or only some of them.
  */
 export const make = <Self, Name extends string, State, Command, Methods>(
   machines:

@@ -1,9 +1,10 @@
 /**
- * The nodes of a cluster in memory: complete nodes with their actor, log writer and applier, over a simulated network and simulated
- * disks. Their faults are derived from a seed.
+ * The nodes of a cluster in memory: complete nodes with their actor, log writer and applier, over a simulated
+ * network and simulated disks. Their faults are derived from a seed.
  *
- * Time passes only while the test waits for it. The safety properties of the Raft paper are checked at each step of each
- * node. A violation, like any failure that the test does not expect, fails the waits in progress, and the test at its end.
+ * Time passes only while the test waits for it. The safety properties of the Raft paper are checked at each
+ * step of each node. A violation, like any failure that the test does not expect, fails the waits in
+ * progress, and the test at its end.
  */
 import * as Clock from "effect/Clock"
 import type * as Context from "effect/Context"
@@ -49,7 +50,9 @@ import { combineTracers } from "./Tracers.ts"
 export interface Options {
   /** Number of members, with the ids n1, n2, … */
   readonly size: number
-  /** Number of additional nodes, with the following ids, that are in no cluster and can be added. Default: 0. */
+  /**
+   * Number of additional nodes, with the following ids, that are in no cluster and can be added. Default: 0.
+   */
   readonly spares?: number
   /** The source of all randomness: the same seed gives the same trace. */
   readonly seed: string
@@ -59,13 +62,19 @@ export interface Options {
   readonly testbed?: Testbed.Testbed | undefined
   readonly describeCommand?: Source["describeCommand"]
   readonly config?: RaftOptions.Options["config"]
-  /** Multiplies how long `until` and `drive` wait by default, for a `config` with long timeouts. Default: 1. */
+  /**
+   * Multiplies how long `until` and `drive` wait by default, for a `config` with long timeouts. Default: 1.
+   */
   readonly timeoutScale?: number
   /** Settings of one node that differ, read at each of its starts. */
   readonly configOf?: (nodeId: NodeId) => RaftOptions.Options["config"]
-  /** Options of one node that differ, read at each of its starts, such as other members or another address. */
+  /**
+   * Options of one node that differ, read at each of its starts, such as other members or another address.
+   */
   readonly optionsOf?: (nodeId: NodeId) => Partial<RaftOptions.Options>
-  /** The initial settings of all links: `LinkFaults.reliable` (the default), `unreliable`, `longReordering`, … */
+  /**
+   * The initial settings of all links: `LinkFaults.reliable` (the default), `unreliable`, `longReordering`, …
+   */
   readonly network?: LinkSettings
   /** Whether peers are notified immediately of a broken connection. Default: true. */
   readonly notifyLost?: boolean
@@ -74,8 +83,8 @@ export interface Options {
   /** Whether the test starts the nodes itself. Default: false. */
   readonly startDown?: boolean
   /**
-   * Whether the stores already belong to a cluster. If not, the nodes create the cluster when all are connected.
-   * Default: `startDown`.
+   * Whether the stores already belong to a cluster. If not, the nodes create the cluster when all are
+   * connected. Default: `startDown`.
    */
   readonly isCreated?: boolean
   /** The disks of the nodes. Default: `MemoryDisk`. */
@@ -84,9 +93,14 @@ export interface Options {
   readonly trace?: boolean
   /** Makes a node's clock from the cluster's clock, for example one that drifts, jumps or stops. */
   readonly clockOf?: (nodeId: NodeId, clock: Clock.Clock) => Clock.Clock
-  /** The scheduler of a node's fibers, for example one that can be held up. Default: that of the fiber that starts the node. */
+  /**
+   * The scheduler of a node's fibers, for example one that can be held up. Default: that of the fiber that
+   * starts the node.
+   */
   readonly schedulerOf?: (nodeId: NodeId) => Scheduler.Scheduler
-  /** Built in each run of a node, with its services and those of the caller of `make`. See `Nodes.awaitApps`. */
+  /**
+   * Built in each run of a node, with its services and those of the caller of `make`. See `Nodes.awaitApps`.
+   */
   readonly app?: Layer.Layer<never, unknown, unknown> | undefined
   /** Replaces Raft's rules, to test the checks themselves. */
   readonly rules?: Rules
@@ -127,7 +141,8 @@ export const make = <Handle>(
 
 const makeOn = <Handle>(time: Time, options: Options, makeKind: MakeKind<Handle>) =>
   Effect.gen(function* () {
-    // The runtime preempts a fiber after a number of steps. Those that the caller has taken must not change the run.
+    // The runtime preempts a fiber after a number of steps. Those that the caller has taken must not change
+    // the run.
     yield* Effect.yieldNow
     const clock = yield* Clock.Clock
     const context = yield* Effect.context()
@@ -244,7 +259,9 @@ const makeOn = <Handle>(time: Time, options: Options, makeKind: MakeKind<Handle>
     const up = () => nodeIds.filter(isRunning)
     const waits = Waits.make({ time, testbed, timeoutScale, up, state })
 
-    /** A leader transfers its leadership before it stops, and the finalizers of an application may wait too. */
+    /**
+     * A leader transfers its leadership before it stops, and the finalizers of an application may wait too.
+     */
     const stop = (nodeId: NodeId) =>
       waits.finish(`${addressOf(nodeId)} stops`, lives.close(nodeId, Exit.void))
 
@@ -302,7 +319,10 @@ const makeOn = <Handle>(time: Time, options: Options, makeKind: MakeKind<Handle>
           Effect.flatMap(disk.storage.open(ownerOf(id)), (store) => store.saveIdentity({ storeId, cluster }))
         )
     }
-    /** Followers learn of the last commit with the next heartbeat. One that is cut off is compared as far as it got. */
+    /**
+     * Followers learn of the last commit with the next heartbeat. One that is cut off is compared as far as
+     * it got.
+     */
     const compareStates = Effect.gen(function* () {
       const haveCaughtUp = () => new Set(up().map((nodeId) => observer.appliedIndexOf(nodeId))).size <= 1
       const heartbeatMillis = options.config?.heartbeatIntervalMillis ?? 100

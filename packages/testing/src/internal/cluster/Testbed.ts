@@ -1,4 +1,7 @@
-/** What clusters that run beside each other have in common: the seed, the trace, the failures, and the addresses of their nodes. */
+/**
+ * What clusters that run beside each other have in common: the seed, the trace, the failures, and the
+ * addresses of their nodes.
+ */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -29,8 +32,8 @@ export class Testbed {
   }
 
   /**
-   * Gives a call of the test a `Random` from the seed, unless the test has provided its own. The pauses between retries are
-   * random, and they are drawn in the caller's fiber.
+   * Gives a call of the test a `Random` from the seed, unless the test has provided its own. The pauses
+   * between retries are random, and they are drawn in the caller's fiber.
    */
   readonly seeded = <A, E, R>(call: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
     Effect.updateContext(call, (own: Context.Context<R>) => Context.merge(this.random, own))

@@ -1,7 +1,8 @@
 /**
- * Records what all nodes do, in the order in which it happens, and formats it for people: one line for each event, message
- * and decision, after the node's state in columns. *Notes* come in between: the faults, the calls of a service, and what the test and the
- * service have to say. Each line begins with its time in milliseconds.
+ * Records what all nodes do, in the order in which it happens, and formats it for people: one line for each
+ * event, message and decision, after the node's state in columns. _Notes_ come in between: the faults, the
+ * calls of a service, and what the test and the service have to say. Each line begins with its time in
+ * milliseconds.
  *
  * A trace depends only on the seed, so two runs of a seed can be compared byte by byte.
  */
@@ -57,7 +58,9 @@ export class TraceLog {
     return this.recorded.slice(Math.max(0, this.recorded.length - last)).map(formatLine)
   }
 
-  /** The last `last` lines up to a time that show what a service sees: notes, and a few events of the nodes. */
+  /**
+   * The last `last` lines up to a time that show what a service sees: notes, and a few events of the nodes.
+   */
   story(last: number, untilMillis = Infinity): ReadonlyArray<string> {
     const lines: Array<string> = []
     for (let at = this.recorded.length - 1; at >= 0 && lines.length < last; at--) {

@@ -1,4 +1,7 @@
-/** The ways in which a test waits for its cluster. Each lets the time pass, and dies as soon as something has failed in the testbed. */
+/**
+ * The ways in which a test waits for its cluster. Each lets the time pass, and dies as soon as something has
+ * failed in the testbed.
+ */
 import type { NodeId } from "@effect-raft/core/Identity"
 import { Membership, NodeState, OptionSchema } from "@effect-raft/core/unstable"
 import * as Duration from "effect/Duration"
@@ -49,7 +52,8 @@ export const make = ({ state, testbed, time, timeoutScale, up }: Options): Waits
     if (!isReached) return yield* notReached(what, withinMillis)
   })
 
-  // Detached, because the end of the test would wait for a child, without letting the time pass that its finalizers need.
+  // Detached, because the end of the test would wait for a child, without letting the time pass that its
+  // finalizers need.
   const fork = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
     Effect.forkDetach(time.track(testbed.seeded(effect)), { startImmediately: true })
 

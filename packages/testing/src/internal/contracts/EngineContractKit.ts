@@ -1,4 +1,7 @@
-/** Tools for the cases of the contract of `OnDiskStateMachine`: engines at named places, their states, and crashes in their calls. */
+/**
+ * Tools for the cases of the contract of `OnDiskStateMachine`: engines at named places, their states, and
+ * crashes in their calls.
+ */
 import { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
 import * as Bytes from "effect/Bytes"
 import * as Context from "effect/Context"
@@ -55,7 +58,10 @@ export const expectSame = (what: string, actual: unknown, expected: unknown, pat
 /** Each call of a `Disk` waits, so that a crash can hit it. It needs no clock to move. */
 const awaitPromise = () => Effect.promise(() => Promise.resolve())
 
-/** Returns the function that opens the engine at a place while `use` runs. The names of the places begin with `prefix`. */
+/**
+ * Returns the function that opens the engine at a place while `use` runs. The names of the places begin with
+ * `prefix`.
+ */
 export const makeSessions = ({ observe, open }: Options, prefix: string) => {
   const volumes = new Map<string, Volume>()
   const session = Effect.fnUntraced(function* <A>(
@@ -104,7 +110,10 @@ export const makeSessions = ({ observe, open }: Options, prefix: string) => {
 
 export type Session = ReturnType<typeof makeSessions>
 
-/** Kills the process when `call` begins its wait number `wait`. Returns false if the call has ended before that. */
+/**
+ * Kills the process when `call` begins its wait number `wait`. Returns false if the call has ended before
+ * that.
+ */
 export const crashAtWait = Effect.fnUntraced(function* (
   engine: Engine,
   wait: number,

@@ -1,6 +1,6 @@
 /**
- * Write sequences for logs that begin after a snapshot, for the storage contract. Before each batch that moves the
- * beginning, the contract stores a snapshot that reaches far enough.
+ * Write sequences for logs that begin after a snapshot, for the storage contract. Before each batch that
+ * moves the beginning, the contract stores a snapshot that reaches far enough.
  */
 import type { LogIndex } from "@effect-raft/core/LogEntry"
 import {

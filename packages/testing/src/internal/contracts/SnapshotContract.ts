@@ -1,4 +1,6 @@
-/** The part of the storage contract about snapshots: their contents, replacement by newer ones, and reading. */
+/**
+ * The part of the storage contract about snapshots: their contents, replacement by newer ones, and reading.
+ */
 import * as Effect from "effect/Effect"
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
 import {

@@ -1,6 +1,6 @@
 /**
- * The part of the storage contract about writing snapshots: concurrent writers, continuing an incomplete snapshot, and
- * power failures.
+ * The part of the storage contract about writing snapshots: concurrent writers, continuing an incomplete
+ * snapshot, and power failures.
  */
 import * as Effect from "effect/Effect"
 import type { LogStore, StoreOwner } from "@effect-raft/core/RaftStorage"

@@ -1,6 +1,6 @@
 /**
- * The expected content of a store, computed in the simplest way with an array of entries. The contract compares each
- * store with it, so it shares no code with the stores.
+ * The expected content of a store, computed in the simplest way with an array of entries. The contract
+ * compares each store with it, so it shares no code with the stores.
  */
 import * as Bytes from "effect/Bytes"
 import type { HardState, RecoveredState, WriteBatch } from "@effect-raft/core/RaftStorage"

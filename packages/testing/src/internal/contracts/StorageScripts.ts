@@ -1,6 +1,6 @@
 /**
- * Write sequences for the storage contract. Each has a name, which states the requirement, and a list of batches. A
- * store passes if it returns what `StorageModel` computes from the batches.
+ * Write sequences for the storage contract. Each has a name, which states the requirement, and a list of
+ * batches. A store passes if it returns what `StorageModel` computes from the batches.
  */
 import type { HardState, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { LogEntry } from "@effect-raft/core/unstable"

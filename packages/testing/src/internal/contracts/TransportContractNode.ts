@@ -1,6 +1,6 @@
 /**
- * The nodes of the transport contract. Each opens an endpoint, records the calls of its handler, and lets a case wait
- * for them.
+ * The nodes of the transport contract. Each opens an endpoint, records the calls of its handler, and lets a
+ * case wait for them.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -23,8 +23,8 @@ import { ContractViolation } from "../../Contract.ts"
 /**
  * A slot for one open node, and the address at which its peers reach it.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Site {
   readonly transport: RaftTransport["Service"]

@@ -1,8 +1,8 @@
 /**
  * The simulated disks of a cluster. On request they lose unacknowledged writes, hang, fail or become slow.
  *
- * One object holds the disks of all nodes and outlives the nodes. `MemoryDisk` is the simple implementation, with
- * batches in memory. Another store can implement this interface to be tested under the same faults:
+ * One object holds the disks of all nodes and outlives the nodes. `MemoryDisk` is the simple implementation,
+ * with batches in memory. Another store can implement this interface to be tested under the same faults:
  * `@effect-raft/storage-file/SimulatedFiles` does it for the write-ahead log. An implementation may wait only
  * for fibers and the `Clock`.
  */
@@ -15,16 +15,17 @@ import type { RaftStorage, RecoveredState, StoreOwner } from "@effect-raft/core/
  * whole, and so is the uncommitted part of a snapshot. A file-based store may also keep some of the bytes
  * after a power failure, and must handle them.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Fate = "Lost" | "Kept"
 
 /**
- * The simulated disks of all nodes of a cluster. Implement it to test your own storage under faults. It may wait only for fibers and the `Clock`.
+ * The simulated disks of all nodes of a cluster. Implement it to test your own storage under faults. It may
+ * wait only for fibers and the `Clock`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface FaultyDisk {
   readonly storage: RaftStorage["Service"]
@@ -43,8 +44,8 @@ export interface FaultyDisk {
   /** Removes all faults: a hang, a latency, a pending failure. */
   readonly repair: (owner: StoreOwner) => Effect.Effect<void>
   /**
-   * An upcoming operation, no later than the next write or commit, fails with `IoFailed`. `fate` decides whether
-   * its data is kept. Default: "Lost".
+   * An upcoming operation, no later than the next write or commit, fails with `IoFailed`. `fate` decides
+   * whether its data is kept. Default: "Lost".
    */
   readonly failNextWrite: (owner: StoreOwner, fate?: Fate) => Effect.Effect<void>
   /** The state that the node would recover if it crashed now and lost its writes in progress. */
@@ -58,8 +59,8 @@ export interface FaultyDisk {
 /**
  * Disk events, which are counted in a simulation's summary.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type DiskEvent =
   /** A power failure preserved only part of the unsynced data. */
@@ -80,8 +81,8 @@ export type DiskEvent =
 /**
  * Makes the disks of one simulated run. Their behaviour depends only on the seed.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Make = (options: {
   readonly seed: string

@@ -1,9 +1,9 @@
 /**
  * Simulated disks in memory. On request they lose unacknowledged writes, hang, fail or become slow.
  *
- * One `MemoryDisk` holds the stores of many nodes, by owner, and outlives the nodes. So a test can stop a node,
- * crash its machine and restart it with what was stored. A slow write sleeps on the `Clock`. There are no random
- * numbers: the test decides what happens to a write in progress at a crash.
+ * One `MemoryDisk` holds the stores of many nodes, by owner, and outlives the nodes. So a test can stop a
+ * node, crash its machine and restart it with what was stored. A slow write sleeps on the `Clock`. There are
+ * no random numbers: the test decides what happens to a write in progress at a crash.
  */
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
@@ -63,8 +63,8 @@ const newDisk = (location: string): Disk => ({
 /**
  * Creates disks that keep their batches in memory: the default in clusters and simulations.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make = (): MemoryDisk["Service"] => {
   const disks = new Map<string, Disk>()

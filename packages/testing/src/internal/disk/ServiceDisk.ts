@@ -1,4 +1,7 @@
-/** The simulated disk on which a service or a storage engine keeps its own data. It crashes, and is wiped, together with the log's disk. */
+/**
+ * The simulated disk on which a service or a storage engine keeps its own data. It crashes, and is wiped,
+ * together with the log's disk.
+ */
 import { IoFailed, StorageError, type StoreOwner } from "@effect-raft/core/RaftStorage"
 import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
@@ -11,14 +14,14 @@ import type { Fate, FaultyDisk } from "./FaultyDisk.ts"
 /**
  * The read operations of a {@link Disk}, or of one of its snapshots.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface DiskReader {
   readonly get: (key: string) => Effect.Effect<Uint8Array | undefined, StorageError>
   /**
-   * The rows from the key `gte` up to, but not including, `lt`, in the order of JavaScript's `<`. Default: all rows. It reads a few rows at a
-   * time, so it sees concurrent writes, unless it scans a `snapshot`.
+   * The rows from the key `gte` up to, but not including, `lt`, in the order of JavaScript's `<`. Default:
+   * all rows. It reads a few rows at a time, so it sees concurrent writes, unless it scans a `snapshot`.
    */
   readonly scan: (range?: {
     readonly gte?: string | undefined
@@ -27,12 +30,13 @@ export interface DiskReader {
 }
 
 /**
- * The simulated disk of one node, as a small ordered key-value store. A service and a state machine layer can ask for it in
- * `makeService`, `makeOnDisk` and their simulations.
+ * The simulated disk of one node, as a small ordered key-value store. A service and a state machine layer can
+ * ask for it in `makeService`, `makeOnDisk` and their simulations.
  *
- * Its data survives a restart and a process crash, but a power failure loses every write since the last `flush`. It is wiped
- * together with the node's log, and each cluster and each simulated run has new disks. In a simulation its calls take
- * time, so that crashes happen in the middle of your code. They fail only in a process that has been killed.
+ * Its data survives a restart and a process crash, but a power failure loses every write since the last
+ * `flush`. It is wiped together with the node's log, and each cluster and each simulated run has new disks.
+ * In a simulation its calls take time, so that crashes happen in the middle of your code. They fail only in a
+ * process that has been killed.
  *
  * **Example**
  *
@@ -42,20 +46,24 @@ export interface DiskReader {
  *
  * const save = Effect.fnUntraced(function* (index: Uint8Array, total: Uint8Array) {
  *   const disk = yield* RaftTest.Disk
- *   yield* disk.write([["index", index], ["total", total]])
+ *   yield* disk.write([
+ *     ["index", index],
+ *     ["total", total]
+ *   ])
  *   yield* disk.flush
  * })
  * ```
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class Disk extends Context.Service<
   Disk,
   DiskReader & {
     /**
-     * A name such as `default-n1-disk1`, which a real engine can use for its directory. It stays the same across restarts, and changes
-     * when the disk is wiped. Every cluster uses the same names, so give each cluster its own parent directory.
+     * A name such as `default-n1-disk1`, which a real engine can use for its directory. It stays the same
+     * across restarts, and changes when the disk is wiped. Every cluster uses the same names, so give each
+     * cluster its own parent directory.
      */
     readonly name: string
     /** Writes all rows atomically, in order. A value of `undefined` deletes the key. */
@@ -71,13 +79,19 @@ export class Disk extends Context.Service<
 
 type Call = "Read" | "Scan" | "Write"
 
-/** The wait before a read or a page of a scan, and both before and after the moment at which a write or a flush takes effect. */
+/**
+ * The wait before a read or a page of a scan, and both before and after the moment at which a write or a
+ * flush takes effect.
+ */
 export type Delay = (call: Call) => Effect.Effect<void>
 
 /** One process's use of a volume. */
 export interface Session {
   readonly disk: Disk["Service"]
-  /** The error with which a call was refused because the process is dead. Whatever fails in that process afterwards follows from it. */
+  /**
+   * The error with which a call was refused because the process is dead. Whatever fails in that process
+   * afterwards follows from it.
+   */
   readonly refusal: () => StorageError | undefined
 }
 
@@ -164,7 +178,10 @@ export class Volume {
 /** A real disk shares no memory with its user. */
 const copy = (value: Uint8Array | undefined) => value && new Uint8Array(value)
 
-/** Gives each of the disks in `logs` a volume. The returned `disk` passes its crashes and wipes on to that volume. */
+/**
+ * Gives each of the disks in `logs` a volume. The returned `disk` passes its crashes and wipes on to that
+ * volume.
+ */
 export const beside = (logs: FaultyDisk) => {
   const volumes = new Map<string, Volume>()
   const counts = new Map<string, number>()

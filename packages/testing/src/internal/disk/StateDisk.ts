@@ -1,9 +1,10 @@
 /**
  * Simulated files of states on disk (the module `OnDisk` of the core), in memory and on the `Clock`.
  *
- * Simulates the worst behaviour that `OnDisk` permits: a power failure keeps any commit since the last flush, an installation without
- * its switch leaves either state, a copy has the last commit before it is pinned, and a flush after a failed one makes nothing durable.
- * They also report a node that breaks its side of the port.
+ * Simulates the worst behaviour that `OnDisk` permits: a power failure keeps any commit since the last flush,
+ * an installation without its switch leaves either state, a copy has the last commit before it is pinned, and
+ * a flush after a failed one makes nothing durable. They also report a node that breaks its side of the
+ * port.
  */
 import type { Copy, Files, OnDisk } from "@effect-raft/core/unstable"
 import { messageOf } from "@effect-raft/core/RaftError"
@@ -19,8 +20,8 @@ import type { Fate } from "./FaultyDisk.ts"
 /**
  * Events involving on-disk state, which are counted in a simulation's summary.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type StateEvent =
   /** A node found a commit at startup. */
@@ -95,7 +96,9 @@ export class Directory {
   /** Written by an installation whose switch has not been called. */
   installed: Commit | undefined
   session: Session | undefined
-  /** False from a crash to the next start, so that a start that began before the crash cannot open the files. */
+  /**
+   * False from a crash to the next start, so that a start that began before the crash cannot open the files.
+   */
   hasPower = true
   latencyMillis = 0
   flakiness: number

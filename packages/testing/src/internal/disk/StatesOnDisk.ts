@@ -1,6 +1,6 @@
 /**
- * Keeps the state of any machine in the simulated files of a `StateDisk`, which share the faults of the node's disk. The
- * machine's snapshots are the contents of the files.
+ * Keeps the state of any machine in the simulated files of a `StateDisk`, which share the faults of the
+ * node's disk. The machine's snapshots are the contents of the files.
  */
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
 import { type Machine, intercept, type StateBackend } from "@effect-raft/core/unstable"
@@ -59,8 +59,8 @@ interface Link {
 }
 
 /**
- * The machines, of which one has its state in `states`: the one that has `onDisk`, or else the first. Their nodes need the
- * storage of {@link disks}.
+ * The machines, of which one has its state in `states`: the one that has `onDisk`, or else the first. Their
+ * nodes need the storage of {@link disks}.
  */
 export const machines = (all: ReadonlyArray<Machine>, states: StateDisk): ReadonlyArray<Machine> => {
   const selected = all.find(({ onDisk }) => onDisk !== undefined) ?? all[0]

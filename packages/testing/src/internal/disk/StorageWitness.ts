@@ -1,10 +1,10 @@
 /**
  * Checks that a store keeps exactly what it has acknowledged, whatever happens before it is opened again.
  *
- * The witness wraps a node's storage and records requests and acknowledgements. At each opening the store must contain
- * all acknowledged batches, and may contain the one batch whose result is unknown. It must also have the newest
- * committed snapshot, or one whose commit was in progress. So no acknowledged entry or vote is lost, and no removed
- * entry returns. A store that violates this dies with {@link StorageBroken}.
+ * The witness wraps a node's storage and records requests and acknowledgements. At each opening the store
+ * must contain all acknowledged batches, and may contain the one batch whose result is unknown. It must also
+ * have the newest committed snapshot, or one whose commit was in progress. So no acknowledged entry or vote
+ * is lost, and no removed entry returns. A store that violates this dies with {@link StorageBroken}.
  */
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
@@ -31,10 +31,11 @@ export class StorageBroken extends Error {
 }
 
 /**
- * A storage that is checked each time it is opened, with a record of what it has acknowledged. Useful for implementing a `FaultyDisk`.
+ * A storage that is checked each time it is opened, with a record of what it has acknowledged. Useful for
+ * implementing a `FaultyDisk`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface StorageWitness {
   /** The wrapped storage. */
@@ -45,7 +46,10 @@ export interface StorageWitness {
   readonly savedIdentity: (owner: StoreOwner) => StoredIdentity | undefined
   /** Number of acknowledged batches, including those from before the store was reopened. */
   readonly acknowledgedWrites: (owner: StoreOwner) => number
-  /** Must be called when a store is removed on purpose. The store is then expected to be empty when it is next opened. */
+  /**
+   * Must be called when a store is removed on purpose. The store is then expected to be empty when it is next
+   * opened.
+   */
   readonly forget: (owner: StoreOwner) => void
 }
 
@@ -57,11 +61,14 @@ interface StoreRecord {
   pending: WriteBatch | undefined
   snapshot: SnapshotMeta | undefined
   identity: StoredIdentity | undefined
-  /** Requested but not acknowledged. A node continues after some failed saves, so the store may contain any of them. */
+  /**
+   * Requested but not acknowledged. A node continues after some failed saves, so the store may contain any of
+   * them.
+   */
   pendingIdentities: Array<StoredIdentity>
   /**
-   * Snapshots whose commit did not finish, or that another of the same index replaced. The store may contain any of
-   * them.
+   * Snapshots whose commit did not finish, or that another of the same index replaced. The store may contain
+   * any of them.
    */
   readonly pendingSnapshots: Set<SnapshotMeta>
   writes: number
@@ -81,8 +88,8 @@ const newRecord = (nodeId: NodeId): StoreRecord => ({
 /**
  * Wraps a storage, and dies if a reopened store does not contain exactly what it acknowledged.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make = (storage: RaftStorage.RaftStorage["Service"]): StorageWitness => {
   const records = new Map<string, StoreRecord>()
@@ -200,8 +207,8 @@ const recordCommits = (record: StoreRecord, snapshots: SnapshotStore): SnapshotS
         return Effect.map(writer.commit, () => {
           const { snapshot } = record
           record.pendingSnapshots.delete(options.meta)
-          // The node's own snapshot and the leader's may cover the same entries and be committed at the same time.
-          // Either may be the newest.
+          // The node's own snapshot and the leader's may cover the same entries and be committed at the same
+          // time. Either may be the newest.
           if (snapshot?.lastIndex === options.meta.lastIndex) record.pendingSnapshots.add(snapshot)
           if (options.meta.lastIndex >= (snapshot?.lastIndex ?? 0)) record.snapshot = options.meta
         })

@@ -75,8 +75,8 @@ const partsOf = (one: unknown, other: unknown): Iterable<Part> | undefined => {
 const isList = (value: object): value is Iterable<unknown> => Array.isArray(value) || Chunk.isChunk(value)
 
 /**
- * Whether an object is described by its own fields. Its class does not matter, because a snapshot of a Struct has none.
- * Effect's own data types have caches among their fields.
+ * Whether an object is described by its own fields. Its class does not matter, because a snapshot of a Struct
+ * has none. Effect's own data types have caches among their fields.
  */
 const isStruct = (value: object): boolean =>
   !Equal.isEqual(value) && /^\[object (Object|Error)]$/.test(Object.prototype.toString.call(value))

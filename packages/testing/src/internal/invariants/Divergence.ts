@@ -1,7 +1,7 @@
 /**
- * Checks that the state machine is deterministic: the same commands in the same order must give the same replies and
- * states on all nodes. A machine that depends on a clock, on random numbers or on other data that is not replicated is
- * detected at the first index where the replies or state digests of two nodes differ.
+ * Checks that the state machine is deterministic: the same commands in the same order must give the same
+ * replies and states on all nodes. A machine that depends on a clock, on random numbers or on other data that
+ * is not replicated is detected at the first index where the replies or state digests of two nodes differ.
  */
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
 import { encodeReply, EntryResult, parseEntry, type RaftTrace, PeerMessage } from "@effect-raft/core/unstable"
@@ -116,7 +116,8 @@ export const makeTracer = (
 }
 
 /**
- * Stores short byte strings by number in one buffer. Separate objects would cause most of a run's garbage collection.
+ * Stores short byte strings by number in one buffer. Separate objects would cause most of a run's garbage
+ * collection.
  */
 
 class ByteStrings {

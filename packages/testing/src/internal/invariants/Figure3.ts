@@ -23,8 +23,8 @@ export const electionSafety = (): Invariant => {
 }
 
 /**
- * Leader Append-Only: "a leader never overwrites or deletes entries in its log; it only appends new entries" (paper,
- * figure 3).
+ * Leader Append-Only: "a leader never overwrites or deletes entries in its log; it only appends new entries"
+ * (paper, figure 3).
  */
 
 export const leaderAppendOnly = (): Invariant => {
@@ -45,9 +45,9 @@ export const leaderAppendOnly = (): Invariant => {
 }
 
 /**
- * Leader Completeness: "if a log entry is committed in a given term, then that entry will be present in the logs of the
- * leaders for all higher-numbered terms" (paper, figure 3 and section 5.4). Because of Log Matching it is enough to
- * check the last entry committed in each earlier term.
+ * Leader Completeness: "if a log entry is committed in a given term, then that entry will be present in the
+ * logs of the leaders for all higher-numbered terms" (paper, figure 3 and section 5.4). Because of Log
+ * Matching it is enough to check the last entry committed in each earlier term.
  */
 
 export const leaderCompleteness = (): Invariant => {
@@ -90,9 +90,10 @@ interface Seen {
 }
 
 /**
- * Log Matching: "if two logs contain an entry with the same index and term, then the logs are identical in all entries up
- * through the given index" (paper, figure 3 and section 5.3). As in the paper's proof, it is enough that two entries with
- * the same index and term have the same content and follow entries of the same term.
+ * Log Matching: "if two logs contain an entry with the same index and term, then the logs are identical in
+ * all entries up through the given index" (paper, figure 3 and section 5.3). As in the paper's proof, it is
+ * enough that two entries with the same index and term have the same content and follow entries of the same
+ * term.
  */
 export const logMatching = (): Invariant => {
   const property = "Log Matching"
@@ -144,9 +145,9 @@ const holdSame = (one: LogEntry.EntryBlock, other: LogEntry.EntryBlock, index: L
   one === other || sameEntry(LogEntry.entryAt(one, index), LogEntry.entryAt(other, index))
 
 /**
- * State Machine Safety: "if a server has applied a log entry at a given index to its state machine, no other server
- * will ever apply a different log entry for the same index" (paper, figure 3, section 5.4.3). A node applies entries in
- * order, each once per run.
+ * State Machine Safety: "if a server has applied a log entry at a given index to its state machine, no other
+ * server will ever apply a different log entry for the same index" (paper, figure 3, section 5.4.3). A node
+ * applies entries in order, each once per run.
  */
 
 export const stateMachineSafety = (): Invariant => {

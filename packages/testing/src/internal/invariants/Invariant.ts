@@ -1,8 +1,8 @@
 /**
  * The interface of a safety property that is checked while a cluster runs.
  *
- * An invariant receives each start and each turn of every node, stores what it needs, and throws a {@link Violation} as
- * soon as the property does not hold.
+ * An invariant receives each start and each turn of every node, stores what it needs, and throws a
+ * {@link Violation} as soon as the property does not hold.
  */
 import * as Bytes from "effect/Bytes"
 import type { NodeState, RaftTrace } from "@effect-raft/core/unstable"

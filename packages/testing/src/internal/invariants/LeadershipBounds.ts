@@ -1,6 +1,6 @@
 /**
- * Lease Safety: a lease read sees everything that any leader has committed before (thesis, section 6.4.1). So the lease
- * must end before another leader can be elected.
+ * Lease Safety: a lease read sees everything that any leader has committed before (thesis, section 6.4.1). So
+ * the lease must end before another leader can be elected.
  */
 import { LogIndex } from "@effect-raft/core/unstable"
 import { type Invariant, Violation } from "./Invariant.ts"
@@ -24,9 +24,9 @@ export const leaseSafety = (): Invariant => {
 }
 
 /**
- * Read Rounds: a leader confirms its leadership with a round of heartbeats, and counts only replies to a round that it
- * has started in this term (paper, section 8; thesis, section 6.4). Otherwise it would answer reads without a
- * confirmation, which clients notice only in rare cases.
+ * Read Rounds: a leader confirms its leadership with a round of heartbeats, and counts only replies to a
+ * round that it has started in this term (paper, section 8; thesis, section 6.4). Otherwise it would answer
+ * reads without a confirmation, which clients notice only in rare cases.
  */
 
 export const readRounds = (): Invariant => {
@@ -45,8 +45,9 @@ export const readRounds = (): Invariant => {
 }
 
 /**
- * Transfer Bound: during a leadership transfer a leader accepts no commands, so it cancels the transfer after an
- * election timeout (thesis, section 3.10). No transfer may remain at the first heartbeat after the deadline.
+ * Transfer Bound: during a leadership transfer a leader accepts no commands, so it cancels the transfer after
+ * an election timeout (thesis, section 3.10). No transfer may remain at the first heartbeat after the
+ * deadline.
  */
 
 export const transferBound = (): Invariant => {

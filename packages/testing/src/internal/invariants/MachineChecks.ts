@@ -1,6 +1,6 @@
 /**
- * The checks of a `StateMachine` in a test cluster: the mistakes of its handlers, the test's own invariant, and that all
- * nodes have the same state after the same command.
+ * The checks of a `StateMachine` in a test cluster: the mistakes of its handlers, the test's own invariant,
+ * and that all nodes have the same state after the same command.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { ApplyMeta, Class } from "@effect-raft/core/StateMachine"
@@ -21,8 +21,8 @@ export type Internals = Class<unknown, string, unknown, unknown, unknown>["inter
 /**
  * A condition on the state of one machine; see `RaftTest.invariant`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Invariant {
   readonly machine: { readonly key: string }
@@ -173,7 +173,9 @@ const makeForMachine = (
   }
 
   const lastMigration = internals.machine.migrations?.list.length ?? 0
-  /** The invariants are written for the schema of the newest release, which a database has after this entry. */
+  /**
+   * The invariants are written for the schema of the newest release, which a database has after this entry.
+   */
   let migratedIndex = lastMigration === 0 ? 0 : Infinity
 
   return {

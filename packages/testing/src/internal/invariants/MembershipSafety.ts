@@ -1,9 +1,11 @@
 /**
- * Membership Safety: a membership change never allows two disjoint majorities (paper, section 6; thesis, section 4.1).
+ * Membership Safety: a membership change never allows two disjoint majorities (paper, section 6; thesis,
+ * section 4.1).
  *
  * The conditions for it are checked separately. A log has at most one uncommitted configuration. Consecutive
- * configurations have overlapping majorities, and a joint configuration is followed by its own new voters. A leader
- * appends a configuration only after an entry of its own term is committed. No removed node is elected.
+ * configurations have overlapping majorities, and a joint configuration is followed by its own new voters. A
+ * leader appends a configuration only after an entry of its own term is committed. No removed node is
+ * elected.
  */
 import { Configurations, Membership, type NodeState } from "@effect-raft/core/unstable"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
@@ -82,10 +84,15 @@ export const membershipSafety = (): Invariant => {
   }
 }
 
-/** False for the members of a node without a cluster, and for those of a restored snapshot, which the creation completes. */
+/**
+ * False for the members of a node without a cluster, and for those of a restored snapshot, which the creation
+ * completes.
+ */
 const namesStores = ({ voters }: Membership.Membership): boolean => voters[0]?.storeId !== undefined
 
-/** Whether a leader changes the membership before an entry of its own term is committed (thesis, section 4.1). */
+/**
+ * Whether a leader changes the membership before an entry of its own term is committed (thesis, section 4.1).
+ */
 const isTooEarly = (before: NodeState.NodeState, after: NodeState.NodeState): boolean =>
   before.role._tag === "Leader" &&
   after.role._tag === "Leader" &&
@@ -95,8 +102,8 @@ const isTooEarly = (before: NodeState.NodeState, after: NodeState.NodeState): bo
   after.commitIndex < after.role.termStartIndex
 
 /**
- * Whether the node is a member, or a previous voter whose removal is not committed as far as it knows (thesis, section
- * 4.2.2).
+ * Whether the node is a member, or a previous voter whose removal is not committed as far as it knows
+ * (thesis, section 4.2.2).
  */
 const isEligible = ({ self, membership, configurations, commitIndex }: NodeState.NodeState): boolean =>
   Membership.isMember(membership, self) ||
@@ -132,8 +139,9 @@ const differing = (one: ReadonlyArray<Voter>, other: ReadonlyArray<Voter>): numb
 }
 
 /**
- * Snapshot Membership: a snapshot has "the latest configuration in the log as of last included index" (paper, section
- * 7). A later one could still be removed from the log, and the majorities of an older one are no longer valid.
+ * Snapshot Membership: a snapshot has "the latest configuration in the log as of last included index" (paper,
+ * section 7). A later one could still be removed from the log, and the majorities of an older one are no
+ * longer valid.
  */
 
 export const snapshotMembership = (): Invariant => {

@@ -1,11 +1,11 @@
 /**
- * Permanence: "Raft guarantees that committed entries are durable" (paper, section 5.3). A conflict deletes entries,
- * and a snapshot can replace a log, but no node may lose a committed entry unless a snapshot covers it. The entries
- * covered by a snapshot are committed (section 7), which a node knows from its start.
+ * Permanence: "Raft guarantees that committed entries are durable" (paper, section 5.3). A conflict deletes
+ * entries, and a snapshot can replace a log, but no node may lose a committed entry unless a snapshot covers
+ * it. The entries covered by a snapshot are committed (section 7), which a node knows from its start.
  *
- * A node in an earlier term than the leader that committed an entry may still drop it: it was not part of that quorum, and
- * follows an old leader whose messages were delayed. Because of Log Matching it is enough to check the last committed
- * entry of a log.
+ * A node in an earlier term than the leader that committed an entry may still drop it: it was not part of
+ * that quorum, and follows an old leader whose messages were delayed. Because of Log Matching it is enough to
+ * check the last committed entry of a log.
  */
 import { LogIndex, type NodeState, RaftLog } from "@effect-raft/core/unstable"
 import type { NodeId, StoreId } from "@effect-raft/core/Identity"
@@ -63,8 +63,9 @@ export const permanence = (): Invariant => {
 }
 
 /**
- * Monotonicity: a node's term never decreases, even after a restart (paper, section 5.1: "current term numbers increase
- * monotonically"), it votes once in a term (section 5.2), and its commit index does not decrease while it runs.
+ * Monotonicity: a node's term never decreases, even after a restart (paper, section 5.1: "current term
+ * numbers increase monotonically"), it votes once in a term (section 5.2), and its commit index does not
+ * decrease while it runs.
  */
 
 export const monotonicity = (): Invariant => {

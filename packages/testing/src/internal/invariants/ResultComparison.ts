@@ -1,6 +1,6 @@
 /**
- * Compares the results that storage engines return for each command. Only the leader's result reaches a client, so without this check a
- * follower whose state is wrong would go unnoticed until it leads.
+ * Compares the results that storage engines return for each command. Only the leader's result reaches a
+ * client, so without this check a follower whose state is wrong would go unnoticed until it leads.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftTrace } from "@effect-raft/core/unstable"

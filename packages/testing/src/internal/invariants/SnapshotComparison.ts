@@ -1,6 +1,7 @@
 /**
- * Compares the snapshots that the services of different nodes hand in for one index. They have applied the same commands, so a
- * difference means that the service is not deterministic, or that its snapshots lack a part of its state.
+ * Compares the snapshots that the services of different nodes hand in for one index. They have applied the
+ * same commands, so a difference means that the service is not deterministic, or that its snapshots lack a
+ * part of its state.
  */
 import type { Raft } from "@effect-raft/core/Raft"
 import * as Effect from "effect/Effect"

@@ -1,6 +1,6 @@
 /**
- * Describes a history without a valid order: the longest order found, the state after it, and the operations that do
- * not fit. The numbers in brackets are the times of call and return in milliseconds, as in a trace.
+ * Describes a history without a valid order: the longest order found, the state after it, and the operations
+ * that do not fit. The numbers in brackets are the times of call and return in milliseconds, as in a trace.
  */
 import type { Operation } from "./History.ts"
 import { type Model, Unknown } from "./Model.ts"
@@ -13,7 +13,10 @@ const shownPlaced = 12
 const shownNext = 5
 
 export interface Counterexample<State, Input, Output> extends DeadEnd<State, Input, Output> {
-  /** The first of the remaining successful operations. The search looks ahead, so the wrong answer may be one of these. */
+  /**
+   * The first of the remaining successful operations. The search looks ahead, so the wrong answer may be one
+   * of these.
+   */
   readonly next: ReadonlyArray<Operation<Input, Output>>
 }
 
@@ -61,17 +64,20 @@ const describe = <State, Input, Output>(
   return `${`client ${client}`.padEnd(10)} ${what}  ${when}`
 }
 
-/** Nanoseconds are shown only if there are any. Under a virtual clock, they give the order within one moment. */
+/**
+ * Nanoseconds are shown only if there are any. Under a virtual clock, they give the order within one moment.
+ */
 const formatMillis = (nanos: number): string => (nanos / 1_000_000).toFixed(6).replace(/000$/, "")
 
 // --- checking a proposed order -------------------------------------------------------------------------
 
 /**
- * Whether `order` proves that `operations` are linearizable (Herlihy and Wing, 1990): it contains every successful
- * operation, each result fits the state, and no operation comes after one that was called only after it had returned.
+ * Whether `order` proves that `operations` are linearizable (Herlihy and Wing, 1990): it contains every
+ * successful operation, each result fits the state, and no operation comes after one that was called only
+ * after it had returned.
  *
- * Checking an order is easy, finding one is hard, and a test often knows the likely order from a revision or a log
- * index. If `order` is not valid there may be another, which the search looks for.
+ * Checking an order is easy, finding one is hard, and a test often knows the likely order from a revision or
+ * a log index. If `order` is not valid there may be another, which the search looks for.
  */
 export const isWitness = <State, Input, Output>(
   model: Model<State, Input, Output>,

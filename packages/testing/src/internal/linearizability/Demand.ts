@@ -1,9 +1,9 @@
 /**
  * Tracks which states are still needed, and whether they can still occur.
  *
- * A read needs the state with the value that it returned. While it has no place in the order, the search must not leave
- * that state if no remaining operation can restore it. Without this rule a wrong order is detected only when the read
- * has returned, after all orders of the operations in between were tried.
+ * A read needs the state with the value that it returned. While it has no place in the order, the search must
+ * not leave that state if no remaining operation can restore it. Without this rule a wrong order is detected
+ * only when the read has returned, after all orders of the operations in between were tried.
  *
  * "Lost" is certain. States for which the model does not say how they occur count as reachable.
  */

@@ -1,11 +1,14 @@
 /**
- * Records client operations with their times and results, for checks that know nothing of the cluster's internals.
+ * Records client operations with their times and results, for checks that know nothing of the cluster's
+ * internals.
  *
- * A history has one record for each client operation, with the times between which it took effect, if it did. A
- * recorder writes it while a workload runs, `Linearizability` checks it, and `KvModel` converts it to and from text.
+ * A history has one record for each client operation, with the times between which it took effect, if it did.
+ * A recorder writes it while a workload runs, `Linearizability` checks it, and `KvModel` converts it to and
+ * from text.
  *
- * Times are nanoseconds since the start of the recorder, or under a `TestClock` since the start of that, like those of a trace. No two times of a recorder are equal, so the order of events
- * is preserved even if the clock does not move, as in a test between two steps.
+ * Times are nanoseconds since the start of the recorder, or under a `TestClock` since the start of that, like
+ * those of a trace. No two times of a recorder are equal, so the order of events is preserved even if the
+ * clock does not move, as in a test between two steps.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -24,8 +27,8 @@ export type Outcome<Output> =
 /**
  * One operation by one client.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Operation<Input, Output> {
   readonly client: number
@@ -47,19 +50,22 @@ export interface Asked<Input, Output, A, E> {
 /**
  * Records client operations, with their times and outcomes.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Recorder<Input, Output> {
   /**
-   * Runs and records one operation. The outcome is `Ok` if the effect succeeds, `Fail` if it fails with an error for
-   * which `didNotHappen` returns true, and `Unknown` otherwise: after another error, a defect or an interruption.
+   * Runs and records one operation. The outcome is `Ok` if the effect succeeds, `Fail` if it fails with an
+   * error for which `didNotHappen` returns true, and `Unknown` otherwise: after another error, a defect or an
+   * interruption.
    */
   readonly record: <A, E, R>(
     effect: Effect.Effect<A, E, R>,
     asked: Asked<Input, Output, A, E>
   ) => Effect.Effect<A, E, R>
-  /** Records an operation from non-Effect code: it starts now and ends when the returned function is called. */
+  /**
+   * Records an operation from non-Effect code: it starts now and ends when the returned function is called.
+   */
   readonly begin: <A, E>(asked: Asked<Input, Output, A, E>) => (exit: Exit.Exit<A, E>) => Outcome<Output>
   /** All operations so far, in call order. Those still in flight are `Unknown`. */
   readonly operations: Effect.Effect<ReadonlyArray<Operation<Input, Output>>>
@@ -82,8 +88,8 @@ const unknown: Outcome<never> = { _tag: "Unknown" }
 /**
  * Makes a recorder that uses the current `Clock` and stores all operations.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make = <Input, Output>(): Effect.Effect<Recorder<Input, Output>> =>
   Clock.clockWith((clock) =>

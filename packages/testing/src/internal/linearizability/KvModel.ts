@@ -1,11 +1,11 @@
 /**
- * The model of a key-value store for the linearizability checker. Each key is an independent object with a text as its
- * value.
+ * The model of a key-value store for the linearizability checker. Each key is an independent object with a
+ * text as its value.
  *
- * The narrowed model makes long histories feasible. Only an append changes a value without replacing it, and it adds at
- * the end. So a value that is not the beginning of any value in a result can never be observed, and all such values are
- * combined into one state, `Unseen`. An unknown write that leads to it is ignored, unless the result of some operation
- * only says what the value is *not*.
+ * The narrowed model makes long histories feasible. Only an append changes a value without replacing it, and
+ * it adds at the end. So a value that is not the beginning of any value in a result can never be observed,
+ * and all such values are combined into one state, `Unseen`. An unknown write that leads to it is ignored,
+ * unless the result of some operation only says what the value is _not_.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -18,8 +18,8 @@ import { type Model, type Need, type Part, Unknown } from "./Model.ts"
 /**
  * An operation on one key.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type KvInput =
   | { readonly op: "get"; readonly key: string }
@@ -31,19 +31,19 @@ export type KvInput =
   | { readonly op: "delete"; readonly key: string }
 
 /**
- * `get`: the value, or `null` if there is none. `cas`: whether the value was replaced. `delete`: whether the key
- * existed, or `null` if unknown. `put` and `append`: ignored.
+ * `get`: the value, or `null` if there is none. `cas`: whether the value was replaced. `delete`: whether the
+ * key existed, or `null` if unknown. `put` and `append`: ignored.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type KvOutput = string | boolean | null
 
 /**
  * A recorded operation on one key.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type KvOperation = Operation<KvInput, KvOutput>
 
@@ -53,16 +53,16 @@ const Unseen: unique symbol = Symbol("Unseen")
 /**
  * The value of one key; `null` if there is none.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type KvState = string | null | typeof Unseen
 
 /**
  * One model for every key; `check` splits the history by key.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const KvModel: Model<KvState, KvInput, KvOutput> = {
   initial: null,
@@ -213,7 +213,8 @@ const describe = (input: KvInput, output: KvOutput | Unknown): string => {
 // --- histories as text ---------------------------------------------------------------------------------
 
 /**
- * A history as text has one JSON object per line for each operation. `docs/concepts/linearizability.md` describes the fields.
+ * A history as text has one JSON object per line for each operation. `docs/concepts/linearizability.md`
+ * describes the fields.
  *
  * ```text
  * {"client":1,"op":"cas","key":"k","value":"v","expected":"e","output":true,"call_ns":1,"return_ns":2,"status":"ok"}
@@ -252,8 +253,8 @@ const Line = Schema.Struct({
   /** For cas: the expected value; `null` or absent means that the key must not exist. */
   expected: Schema.optionalKey(Schema.NullOr(Schema.String)),
   /**
-   * For a successful get: the value or `null`. For cas: whether the value was replaced. For delete: whether the key
-   * existed.
+   * For a successful get: the value or `null`. For cas: whether the value was replaced. For delete: whether
+   * the key existed.
    */
   output: Schema.optionalKey(Schema.NullOr(Schema.Union([Schema.String, Schema.Boolean]))),
   call_ns: Schema.Finite,
@@ -302,8 +303,8 @@ const toLine = ({ client, input, outcome, callNanos, returnNanos }: KvOperation)
 /**
  * Converts a line to an operation and back.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const FromLine = Line.pipe(
   Schema.decodeTo(
@@ -315,8 +316,8 @@ export const FromLine = Line.pipe(
 /**
  * A line of a history that cannot be decoded.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class MalformedLine extends Schema.TaggedError<MalformedLine>()("MalformedLine", {
   /** The line number, starting at 1. */
@@ -329,10 +330,11 @@ export class MalformedLine extends Schema.TaggedError<MalformedLine>()("Malforme
 }
 
 /**
- * Converts a history to text, with a line feed after each line. Fails with the first line that cannot be encoded.
+ * Converts a history to text, with a line feed after each line. Fails with the first line that cannot be
+ * encoded.
  *
- * @category encoding
  * @since 0.1.0
+ * @category encoding
  */
 export const encode = (operations: ReadonlyArray<KvOperation>): Effect.Effect<string, Schema.SchemaError> =>
   Stream.fromIterable(operations).pipe(
@@ -345,8 +347,8 @@ export const encode = (operations: ReadonlyArray<KvOperation>): Effect.Effect<st
 /**
  * Parses a history. Empty lines are rejected, except after the last line feed.
  *
- * @category encoding
  * @since 0.1.0
+ * @category encoding
  */
 export const decode = (text: string): Effect.Effect<ReadonlyArray<KvOperation>, MalformedLine> =>
   Effect.suspend(() => {

@@ -1,6 +1,6 @@
 /**
- * Checks whether a history is linearizable: whether each operation could have taken effect at one moment between its
- * call and its return (Herlihy and Wing, 1990).
+ * Checks whether a history is linearizable: whether each operation could have taken effect at one moment
+ * between its call and its return (Herlihy and Wing, 1990).
  *
  * The problem is NP-complete, so the number of steps is limited, and the verdict is `TooHard` at the limit.
  * `linearizability/Search` describes the search; a `Model`, such as `KvModel`, describes the object.
@@ -21,8 +21,8 @@ export type { Model } from "./Model.ts"
 /**
  * The result of a check. `TooHard` is not a pass: the search reached its step limit.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Verdict<State, Input, Output> =
   | { readonly _tag: "Linearizable"; readonly steps: number }
@@ -43,13 +43,13 @@ export type Verdict<State, Input, Output> =
 
 export interface Options<Input = never, Output = never> {
   /**
-   * A proposed order of the operations that took effect. If it is valid, no search is needed; otherwise it has no
-   * influence on the verdict (see `isWitness`).
+   * A proposed order of the operations that took effect. If it is valid, no search is needed; otherwise it
+   * has no influence on the verdict (see `isWitness`).
    */
   readonly order?: ReadonlyArray<Operation<Input, Output>>
   /**
-   * Maximum number of model steps for each part. Default: 5,000,000, which takes a few seconds and in the worst case
-   * about 1 GB of memory.
+   * Maximum number of model steps for each part. Default: 5,000,000, which takes a few seconds and in the
+   * worst case about 1 GB of memory.
    */
   readonly maxSteps?: number
 }
@@ -63,9 +63,9 @@ const schema = OptionSchema.struct<Options>()({
 })
 
 /**
- * Checks all parts of a history. Operations with the outcome `Fail` are ignored; `Unknown` ones can take effect at any
- * time after their call, or never. `NotLinearizable` takes precedence over `TooHard`. Throws a `RangeError` if an
- * operation returns before its call.
+ * Checks all parts of a history. Operations with the outcome `Fail` are ignored; `Unknown` ones can take
+ * effect at any time after their call, or never. `NotLinearizable` takes precedence over `TooHard`. Throws a
+ * `RangeError` if an operation returns before its call.
  *
  * **Example**
  *
@@ -73,11 +73,14 @@ const schema = OptionSchema.struct<Options>()({
  * import { Linearizability } from "@effect-raft/testing"
  *
  * const explain = (history: ReadonlyArray<Linearizability.KvOperation>): string =>
- *   Linearizability.render(Linearizability.KvModel, Linearizability.check(Linearizability.KvModel, history))
+ *   Linearizability.render(
+ *     Linearizability.KvModel,
+ *     Linearizability.check(Linearizability.KvModel, history)
+ *   )
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const check = <State, Input, Output>(
   model: Model<State, Input, Output>,
@@ -111,8 +114,8 @@ export const check = <State, Input, Output>(
 /**
  * Describes a verdict, for the message of a failing test.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const render = <State, Input, Output>(
   model: Model<State, Input, Output>,
@@ -160,8 +163,9 @@ const decide = <State, Input, Output>(
 }
 
 /**
- * Describes the failure at an operation that fits nowhere: finds an order of all operations called before it, where
- * those that had not returned may have taken effect or not. If there is no such order, that is the failure.
+ * Describes the failure at an operation that fits nowhere: finds an order of all operations called before it,
+ * where those that had not returned may have taken effect or not. If there is no such order, that is the
+ * failure.
  */
 const upTo = <State, Input, Output>(
   model: Model<State, Input, Output>,

@@ -1,11 +1,14 @@
-/** Describes an object to the checker: its sequential behaviour, and optional hints that make the search faster. */
+/**
+ * Describes an object to the checker: its sequential behaviour, and optional hints that make the search
+ * faster.
+ */
 import type { Operation } from "./History.ts"
 
 /**
  * The output of an operation with an unknown outcome.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Unknown: unique symbol = Symbol("Unknown")
 export type Unknown = typeof Unknown
@@ -14,7 +17,10 @@ export type Unknown = typeof Unknown
 export type Need<State> =
   /** Possible in every state, always with the same state after it. */
   | { readonly _tag: "Nothing" }
-  /** Requires exactly this state. In any other it is impossible or, if its outcome is unknown, changes nothing. */
+  /**
+   * Requires exactly this state. In any other it is impossible or, if its outcome is unknown, changes
+   * nothing.
+   */
   | { readonly _tag: "State"; readonly state: State }
   /** The requirement is not known. */
   | { readonly _tag: "Anything" }
@@ -26,17 +32,19 @@ export interface Part<Input, Output> {
 }
 
 /**
- * The sequential behaviour of an object. Only `initial`, `step` and `key` are required; the rest makes the search faster.
+ * The sequential behaviour of an object. Only `initial`, `step` and `key` are required; the rest makes the
+ * search faster.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Model<State, Input, Output> {
   readonly initial: State
 
   /**
-   * Returns the state after an operation, or `undefined` if the operation cannot have this output in this state. Must
-   * be deterministic and must not mutate the state or the input. With `Unknown` every output is possible.
+   * Returns the state after an operation, or `undefined` if the operation cannot have this output in this
+   * state. Must be deterministic and must not mutate the state or the input. With `Unknown` every output is
+   * possible.
    */
   readonly step: (state: State, input: Input, output: Output | Unknown) => State | undefined
 
@@ -61,14 +69,14 @@ export interface Model<State, Input, Output> {
   readonly needs?: (input: Input, output: Output | Unknown) => Need<State>
 
   /**
-   * The state after an operation with this output, if it is the same for all states in which the operation is possible
-   * and has an effect. Default: unknown.
+   * The state after an operation with this output, if it is the same for all states in which the operation is
+   * possible and has an effect. Default: unknown.
    */
   readonly result?: (input: Input, output: Output | Unknown) => State | undefined
 
   /**
-   * For operations without a `result`, such as an append: `canGrow` tells whether a series of them can lead from one
-   * state to another, `canComplete` whether one of them can result in `to`. Default: yes.
+   * For operations without a `result`, such as an append: `canGrow` tells whether a series of them can lead
+   * from one state to another, `canComplete` whether one of them can result in `to`. Default: yes.
    */
   readonly canGrow?: (from: State, to: State) => boolean
   readonly canComplete?: (input: Input, to: State) => boolean

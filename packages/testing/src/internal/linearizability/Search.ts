@@ -1,10 +1,11 @@
 /**
- * Searches for a valid order: the algorithm of Wing and Gong with Lowe's cache, and five rules that avoid unnecessary
- * work.
+ * Searches for a valid order: the algorithm of Wing and Gong with Lowe's cache, and five rules that avoid
+ * unnecessary work.
  *
- * A configuration consists of the operations without a place, the object's state, and the unknown operations already
- * used. The next operation to take effect can be any that was called before the first remaining return. The search is
- * depth-first with its own stack, and goes back when an operation has returned without a place.
+ * A configuration consists of the operations without a place, the object's state, and the unknown operations
+ * already used. The next operation to take effect can be any that was called before the first remaining
+ * return. The search is depth-first with its own stack, and goes back when an operation has returned without
+ * a place.
  *
  * 1. An operation that changes nothing is placed as soon as it fits, because a later place has no advantage.
  * 2. Unknown operations are tried after all others, and only if they matter to the next operation.
@@ -12,9 +13,9 @@
  * 4. A configuration is skipped if one that used fewer unknown operations has failed (see `Visited`).
  * 5. A configuration is skipped if a state that is still needed can no longer occur (see `Demand`).
  *
- * Each rule is sound: an order that breaks it can be rewritten into one that follows it. The operations without a place
- * are determined by the few candidates, so the size of a configuration's key depends on the concurrency and not on the
- * length of the history.
+ * Each rule is sound: an order that breaks it can be rewritten into one that follows it. The operations
+ * without a place are determined by the few candidates, so the size of a configuration's key depends on the
+ * concurrency and not on the length of the history.
  *
  * Wing, Gong: "Testing and verifying concurrent objects" (1993). Lowe: "Testing for linearizability" (2016).
  */
@@ -126,8 +127,8 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * Places read-only operations, and then opens the configuration unless it is known or cannot succeed. Returns true if
-   * all operations are placed.
+   * Places read-only operations, and then opens the configuration unless it is known or cannot succeed.
+   * Returns true if all operations are placed.
    */
   private enter({ left, state, used }: Entered<State>): boolean {
     if (left !== undefined && this.demand.isLost(left, state, used)) return false
@@ -226,8 +227,8 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * Whether the result of one of `followers` depends on a change from `before` to another state. Otherwise the unknown
-   * operation that causes the change can be ignored.
+   * Whether the result of one of `followers` depends on a change from `before` to another state. Otherwise
+   * the unknown operation that causes the change can be ignored.
    */
   private isRelevantFrom(
     before: State,

@@ -1,6 +1,6 @@
 /**
- * Prepares a history for the search: the operations that must have a place in the order, those that may have one, and
- * the model's hints for each.
+ * Prepares a history for the search: the operations that must have a place in the order, those that may have
+ * one, and the model's hints for each.
  */
 import type { Operation } from "./History.ts"
 import { type Model, type Need, Unknown } from "./Model.ts"

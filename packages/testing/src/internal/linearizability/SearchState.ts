@@ -1,9 +1,9 @@
 /**
- * The calls and returns of a history as one list, ordered by time. Operations are removed when they are placed, and
- * restored when the search goes back.
+ * The calls and returns of a history as one list, ordered by time. Operations are removed when they are
+ * placed, and restored when the search goes back.
  *
- * It uses Knuth's dancing links like Lowe ("Testing for linearizability", section 3): removing and restoring take
- * constant time. Operations are identified by their index in the original array.
+ * It uses Knuth's dancing links like Lowe ("Testing for linearizability", section 3): removing and restoring
+ * take constant time. Operations are identified by their index in the original array.
  */
 import type { Operation } from "./History.ts"
 
@@ -41,8 +41,8 @@ export class EntryList {
   }
 
   /**
-   * The operations that can take effect next: those called before the first return. `returnsFirst` is the one that
-   * returns first, and so must be placed before any later call.
+   * The operations that can take effect next: those called before the first return. `returnsFirst` is the one
+   * that returns first, and so must be placed before any later call.
    */
   candidates(): { readonly ids: Array<number>; readonly returnsFirst: number } {
     const ids: Array<number> = []
@@ -108,10 +108,10 @@ const isSubset = (a: BitSet, b: BitSet): boolean => {
 }
 
 /**
- * The configurations that have failed. This is Lowe's cache with one addition. If two configurations differ only in the
- * unknown operations that they have used, the one with fewer can do everything that the other can. So only the smallest
- * sets are stored for each key, and a configuration with a larger set is skipped. Without this, n unknown writes would
- * turn one configuration into 2ⁿ.
+ * The configurations that have failed. This is Lowe's cache with one addition. If two configurations differ
+ * only in the unknown operations that they have used, the one with fewer can do everything that the other
+ * can. So only the smallest sets are stored for each key, and a configuration with a larger set is skipped.
+ * Without this, n unknown writes would turn one configuration into 2ⁿ.
  */
 export class Visited {
   private readonly smallest = new Map<string, Array<BitSet>>()

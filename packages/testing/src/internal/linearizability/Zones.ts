@@ -1,18 +1,20 @@
 /**
- * A fast proof that no valid order exists, for the most common violation: a value is read after it was replaced.
+ * A fast proof that no valid order exists, for the most common violation: a value is read after it was
+ * replaced.
  *
- * If only one operation can produce a state, that state exists once and without interruption. It exists at least from
- * the first return of an operation that wrote or read it until the last call of one that read it. No operation that
- * changes the state fits into this zone, no two zones overlap, and no other unique state can occur completely within it
- * (the zones of Gibbons and Korach, "Testing shared memories", 1997). The search would find the same, but only after
- * trying all orders of the earlier operations.
+ * If only one operation can produce a state, that state exists once and without interruption. It exists at
+ * least from the first return of an operation that wrote or read it until the last call of one that read it.
+ * No operation that changes the state fits into this zone, no two zones overlap, and no other unique state
+ * can occur completely within it (the zones of Gibbons and Korach, "Testing shared memories", 1997). The
+ * search would find the same, but only after trying all orders of the earlier operations.
  */
 import type { Unique } from "./Demand.ts"
 import type { SearchInput } from "./SearchInput.ts"
 
 /**
- * The time in which a unique state must exist, and the operation that read it last. If `toNanos` is before `fromNanos`,
- * all operations that wrote or read it overlap, and it may have existed only for a moment at any time between them.
+ * The time in which a unique state must exist, and the operation that read it last. If `toNanos` is before
+ * `fromNanos`, all operations that wrote or read it overlap, and it may have existed only for a moment at any
+ * time between them.
  */
 interface Zone {
   readonly fromNanos: number

@@ -1,8 +1,8 @@
 /**
  * The faults that a link can cause to a message, and the random numbers that select them.
  *
- * The random numbers for a message depend only on the network's seed, the link and the message's number on the link. So
- * a run can be repeated from its seed.
+ * The random numbers for a message depend only on the network's seed, the link and the message's number on
+ * the link. So a run can be repeated from its seed.
  */
 import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
@@ -34,8 +34,8 @@ export interface LinkSettings {
   /** Whether messages arrive in order, as over TCP: a delay then also delays the later messages. */
   readonly inOrder: boolean
   /**
-   * Bandwidth in bytes per second. A message arrives when it has been transmitted completely, after the messages before
-   * it. Default: unlimited.
+   * Bandwidth in bytes per second. A message arrives when it has been transmitted completely, after the
+   * messages before it. Default: unlimited.
    */
   readonly bytesPerSecond?: number
 }
@@ -77,8 +77,8 @@ export const hashText = (text: string): number => {
 /**
  * A small random number generator (mulberry32). The same seed gives the same numbers on every machine.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export class Rng {
   private state = 0
@@ -121,8 +121,8 @@ export class Rng {
 /**
  * Creates the random number generator for a seed.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const makeRng = (seed: string | number): Rng => {
   const rng = new Rng()
@@ -147,7 +147,10 @@ export const drawDelay = (rng: Rng, settings: LinkSettings, reply: boolean): num
 /** Calls `onTime` once, after `afterMillis`. */
 export type SetTimer = (afterMillis: number, onTime: () => void) => void
 
-/** The timers of the runtime, which cost less than a sleeping fiber for each message; `undefined` if it has none. */
+/**
+ * The timers of the runtime, which cost less than a sleeping fiber for each message; `undefined` if it has
+ * none.
+ */
 export const Timers = Context.Reference<SetTimer | undefined>("@effect-raft/testing/Alarm/Timers", {
   defaultValue: () => undefined
 })
@@ -221,8 +224,8 @@ export interface Direction {
 }
 
 /**
- * Which nodes can reach each other. A link has one direction, so a test can break one and keep the other. Partitions,
- * isolated nodes and single cuts add up; `heal` removes all of them.
+ * Which nodes can reach each other. A link has one direction, so a test can break one and keep the other.
+ * Partitions, isolated nodes and single cuts add up; `heal` removes all of them.
  */
 export class Topology {
   private readonly cuts = new Set<string>()
@@ -230,8 +233,8 @@ export class Topology {
   private groups: ReadonlyMap<NodeId, number> | undefined
 
   /**
-   * Whether messages from `from` to `to` are lost. An `outsider` is the end that is not one of the nodes, such as a client. It
-   * reaches all sides of a partition that does not name it.
+   * Whether messages from `from` to `to` are lost. An `outsider` is the end that is not one of the nodes,
+   * such as a client. It reaches all sides of a partition that does not name it.
    */
   isCut(direction: Direction, outsider?: string): boolean {
     const groups = outsider === undefined || this.groups?.has(outsider) ? this.groups : undefined

@@ -1,12 +1,12 @@
 /**
  * A simulated network with faults that can be repeated.
  *
- * Clusters run over it under a test's clock or a simulator's. The delay, loss or duplication of a message depends only
- * on the seed, the link and the message's number on it. So a run can be repeated from its seed, in whatever order the
- * fibers of the nodes run. `LinkFaults` has the settings and the partitions.
+ * Clusters run over it under a test's clock or a simulator's. The delay, loss or duplication of a message
+ * depends only on the seed, the link and the message's number on it. So a run can be repeated from its seed,
+ * in whatever order the fibers of the nodes run. `LinkFaults` has the settings and the partitions.
  *
- * Messages that arrive in the same millisecond share one timer. So there are at most as many timers as the longest
- * delay has milliseconds, and a message costs one look-up in a map.
+ * Messages that arrive in the same millisecond share one timer. So there are at most as many timers as the
+ * longest delay has milliseconds, and a message costs one look-up in a map.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -50,8 +50,8 @@ export interface MemoryNetworkOptions {
   /** The initial settings of all links. Default: reliable, without delay. */
   readonly settings?: LinkSettings
   /**
-   * Whether peers are notified when a node opens or closes, as by a TCP connection, and no longer send to a closed
-   * node. Default: true.
+   * Whether peers are notified when a node opens or closes, as by a TCP connection, and no longer send to a
+   * closed node. Default: true.
    */
   readonly notifyLost?: boolean
   /** Called for each event of a message, within `send`. Must be fast and must not throw. */
@@ -85,11 +85,14 @@ export interface MemoryNetwork {
   /** Like a power failure: messages from the node are lost until it opens again. */
   readonly silence: (node: NodeId) => void
   /**
-   * Delivers a message from a process that is not a node of this network to `to`, if that is open. The process
-   * introduces itself like `to`, and so as a member of the same cluster.
+   * Delivers a message from a process that is not a node of this network to `to`, if that is open. The
+   * process introduces itself like `to`, and so as a member of the same cluster.
    */
   readonly inject: (from: NodeId, to: NodeId, message: RaftMessage.RaftMessage) => void
-  /** The state of a link, for the calls of a service (see `Rpc`). One of its ends may be an `outsider`, which is no node of this network. */
+  /**
+   * The state of a link, for the calls of a service (see `Rpc`). One of its ends may be an `outsider`, which
+   * is no node of this network.
+   */
   readonly isCut: (direction: Direction, outsider?: string) => boolean
   readonly settingsOf: (direction: Direction) => LinkSettings
   /** Whether `configureLink` was called for it. */
@@ -127,7 +130,9 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
     const senders = new Map<MemoryTransport.MemoryPeer, Sender>()
     const open = new Set<MemoryTransport.MemoryPeer>()
     const held = new Map<NodeId, Array<() => void>>()
-    /** Paused nodes during whose pause a node has opened or a link has changed. They connect when they resume. */
+    /**
+     * Paused nodes during whose pause a node has opened or a link has changed. They connect when they resume.
+     */
     const mayLackConnections = new Set<NodeId>()
     const due = new Map<number, Array<Transmission>>()
     let settings = options.settings ?? reliable
@@ -269,7 +274,8 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       const reply = RaftMessage.isReply(message._tag)
       rng.reset(link.seed, number)
       const delayMillis = drawDelay(rng, link.settings, reply)
-      // The duplicate is drawn before the delivery, because a delivery may send messages and so reset the generator.
+      // The duplicate is drawn before the delivery, because a delivery may send messages and so reset the
+      // generator.
       const isDuplicated = rng.happens(link.settings.duplication)
       const duplicateDelayMillis = isDuplicated ? drawDelay(rng, link.settings, reply) : lost
       const dueMillis = link.cut || delayMillis === lost ? undefined : dueMillisOf(transmission, delayMillis)

@@ -2,10 +2,11 @@
 import type * as Duration from "effect/Duration"
 
 /**
- * How a link treats messages. Probabilities are from 0 to 1. By default nothing is delayed, lost or duplicated.
+ * How a link treats messages. Probabilities are from 0 to 1. By default nothing is delayed, lost or
+ * duplicated.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface LinkSettings {
   /** Each request is delayed by a random time in this range. */
@@ -21,30 +22,34 @@ export interface LinkSettings {
   readonly heldReplies?: number | undefined
   /** Default: 200 to 2,200 ms. */
   readonly holdTime?: readonly [min: Duration.Input, max: Duration.Input] | undefined
-  /** Whether messages arrive in order, as over TCP: a delay then also delays the later messages. Default: false. */
+  /**
+   * Whether messages arrive in order, as over TCP: a delay then also delays the later messages. Default:
+   * false.
+   */
   readonly inOrder?: boolean | undefined
 }
 
 /**
  * No delay, no loss.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const reliable: LinkSettings = {}
 
 /**
- * The unreliable network of the MIT 6.5840 labs: requests are delayed by up to 26 ms, and a tenth of all messages are lost.
+ * The unreliable network of the MIT 6.5840 labs: requests are delayed by up to 26 ms, and a tenth of all
+ * messages are lost.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const unreliable: LinkSettings = { requestDelay: [0, "26 millis"], requestLoss: 0.1, replyLoss: 0.1 }
 
 /**
  * The labs' long reordering mode: their unreliable network, which also holds back two thirds of the replies.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const longReordering: LinkSettings = { ...unreliable, heldReplies: 2 / 3 }

@@ -1,8 +1,10 @@
 /**
- * The calls of a service over the simulated network, from its clients and between its nodes: `labrpc` in the MIT 6.824 labs.
+ * The calls of a service over the simulated network, from its clients and between its nodes: `labrpc` in the
+ * MIT 6.824 labs.
  *
- * A request and its reply each cross one link, which may delay or lose them. Unlike a message of Raft, a request is never duplicated:
- * a caller who has sent it once may rely on that. It is delivered even if its caller has given up meanwhile.
+ * A request and its reply each cross one link, which may delay or lose them. Unlike a message of Raft, a
+ * request is never duplicated: a caller who has sent it once may rely on that. It is delivered even if its
+ * caller has given up meanwhile.
  */
 import { fromReason, OutcomeUnknown, type RaftError, Unreachable } from "@effect-raft/core/RaftError"
 import * as Cause from "effect/Cause"
@@ -17,8 +19,8 @@ import { drawDelay, type LinkSettings, lost, makeRng, type Rng } from "./LinkFau
 /**
  * The methods of a service that return an Effect, as a caller on another machine sees them.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Remote<Service> = {
   readonly [
@@ -31,22 +33,24 @@ export type Remote<Service> = {
 }
 
 /**
- * The simulated network, as one caller sees it: `labrpc` in the MIT 6.824 labs. Each node of `makeService` and `simulateService`
- * provides it to its service. A test gets one from `cluster.client(name)`.
+ * The simulated network, as one caller sees it: `labrpc` in the MIT 6.824 labs. Each node of `makeService`
+ * and `simulateService` provides it to its service. A test gets one from `cluster.client(name)`.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class Network extends Context.Service<
   Network,
   {
     /**
-     * The methods of a service on the node at `address`, which is `n1`, or `g1/n1` in a cluster with the `groupId` g1. A call takes at
-     * least a millisecond in each direction, and does not advance the clock: pass it to `drive`.
+     * The methods of a service on the node at `address`, which is `n1`, or `g1/n1` in a cluster with the
+     * `groupId` g1. A call takes at least a millisecond in each direction, and does not advance the clock:
+     * pass it to `drive`.
      *
-     * The request and the reply are subject to partitions and link settings. If either is lost, the call fails with
-     * `OutcomeUnknown` 100 ms later. It fails the same way if the node stops before it answers. If the node is down, it fails with `Unreachable`.
-     * Arrays, plain objects, Maps, Sets and bytes in arguments and results are copied.
+     * The request and the reply are subject to partitions and link settings. If either is lost, the call
+     * fails with `OutcomeUnknown` 100 ms later. It fails the same way if the node stops before it answers. If
+     * the node is down, it fails with `Unreachable`. Arrays, plain objects, Maps, Sets and bytes in arguments
+     * and results are copied.
      */
     readonly connect: <Id, Service>(service: Context.Key<Id, Service>, address: string) => Remote<Service>
   }
@@ -54,13 +58,18 @@ export class Network extends Context.Service<
 
 /** A node, as the end of a call. */
 export interface Host {
-  /** Whether its cluster's partitions separate it from the node or client at this address, in one direction. */
+  /**
+   * Whether its cluster's partitions separate it from the node or client at this address, in one direction.
+   */
   readonly isCut: (other: string, direction: "To" | "From") => boolean
   readonly settingsOf: (other: string, direction: "To" | "From") => LinkSettings
   readonly hasOwnSettings: (other: string, direction: "To" | "From") => boolean
   /** Waits while the node is paused. */
   readonly awake: Effect.Effect<void>
-  /** Runs a handler in the node's application. `undefined` if that is not running. The exit is `undefined` if the handler is cut short. */
+  /**
+   * Runs a handler in the node's application. `undefined` if that is not running. The exit is `undefined` if
+   * the handler is cut short.
+   */
   readonly serve: <A, E>(
     handler: (services: Context.Context<never>) => Effect.Effect<A, E>
   ) => Effect.Effect<Exit.Exit<A, E> | undefined> | undefined
@@ -156,7 +165,8 @@ export const make = ({ from, hosts, isKilled, note, runFork, seed }: Options): N
     })
 
   return {
-    // The methods are not known yet: the node may be down. Without `then`, a promise does not take the proxy for a promise.
+    // The methods are not known yet: the node may be down. Without `then`, a promise does not take the proxy
+    // for a promise.
     connect: <Id, Service>(service: Context.Key<Id, Service>, address: string) =>
       new Proxy({} as Remote<Service>, {
         get: (_, method) =>
@@ -186,8 +196,9 @@ const describeExit = (exit: Exit.Exit<unknown, unknown>): string =>
     : `fails with ${String(Cause.squash(exit.cause))}`
 
 /**
- * Two machines share no memory, and a service that sends a part of its state must not see later changes to it. Instances of other
- * classes are passed as they are: `structuredClone` would drop their methods, and those of Effect are immutable.
+ * Two machines share no memory, and a service that sends a part of its state must not see later changes to
+ * it. Instances of other classes are passed as they are: `structuredClone` would drop their methods, and
+ * those of Effect are immutable.
  */
 const copy = <A>(value: A): A => {
   if (Array.isArray(value)) return value.map(copy) as A

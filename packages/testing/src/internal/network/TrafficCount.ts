@@ -53,8 +53,8 @@ const numberBytes = 8
 const lengthBytes = 4
 
 /**
- * The approximate encoded size of `message` with its frame. The binary codec belongs to the TCP transport; this
- * estimate is enough to check that entries are sent about once.
+ * The approximate encoded size of `message` with its frame. The binary codec belongs to the TCP transport;
+ * this estimate is enough to check that entries are sent about once.
  */
 export const raftMessageSize = (message: RaftMessage.RaftMessage): number =>
   frameHeaderBytes + bodyBytes(message)

@@ -1,6 +1,7 @@
 /**
- * Takes backups under faults, and restores each into a new cluster of one node, which then loses its power. That node must
- * have the same machines, sessions and schedules as a replay of the log up to the backup's index and of its own entries.
+ * Takes backups under faults, and restores each into a new cluster of one node, which then loses its power.
+ * That node must have the same machines, sessions and schedules as a replay of the log up to the backup's
+ * index and of its own entries.
  */
 import { ClusterName, NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry, SnapshotMeta } from "@effect-raft/core/LogEntry"

@@ -1,6 +1,7 @@
 /**
- * The clients of a simulated cluster. Each makes one request after the other, at a node and a machine that it selects, and records
- * the results. A request is cancelled after a timeout, because a leader without a quorum does not answer.
+ * The clients of a simulated cluster. Each makes one request after the other, at a node and a machine that it
+ * selects, and records the results. A request is cancelled after a timeout, because a leader without a quorum
+ * does not answer.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -147,8 +148,8 @@ const runClient = (options: Options, client: number): Effect.Effect<void> =>
   }).pipe(Effect.scoped, Random.withSeed(`${options.plan.seed}/client/${client}`))
 
 /**
- * Cancels a client's request after a timeout. One timer serves all requests of a client: most are answered early, and a
- * timer for each request would keep its data in memory until it fires.
+ * Cancels a client's request after a timeout. One timer serves all requests of a client: most are answered
+ * early, and a timer for each request would keep its data in memory until it fires.
  */
 
 class RequestTimeout {

@@ -48,7 +48,10 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   messagesDropped: number
   /** Commands that arrived after their client had given up, and were not applied. */
   lateCopies: number
-  /** Members whose disk was replaced by an empty one, those that joined again with it, and those that got an earlier disk back. */
+  /**
+   * Members whose disk was replaced by an empty one, those that joined again with it, and those that got an
+   * earlier disk back.
+   */
   wipedDisks: number
   wipedNodesAdded: number
   oldDisks: number
@@ -57,9 +60,15 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   jobsDone: number
   /** Entries for a scheduled item that had no effect, because it was gone or not due. */
   firingsSuppressed: number
-  /** Commands of a SQL machine whose entry had no effect, because they were not evaluated on the state before it. */
+  /**
+   * Commands of a SQL machine whose entry had no effect, because they were not evaluated on the state before
+   * it.
+   */
   staleEvaluations: number
-  /** Starts at which a state on disk was ahead of the snapshot, so that the log was replayed for the other machines. */
+  /**
+   * Starts at which a state on disk was ahead of the snapshot, so that the log was replayed for the other
+   * machines.
+   */
   replays: number
   /** Of `snapshotsInstalled`, those with several machines. */
   mixedSnapshotsInstalled: number
@@ -73,11 +82,16 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   slowHandlers: number
   /** Acknowledgements in which a follower asked for no more entries. */
   fullFollowers: number
-  /** Calls in a load spike that were answered in time and whose callers gave up, and the renewals of holders. */
+  /**
+   * Calls in a load spike that were answered in time and whose callers gave up, and the renewals of holders.
+   */
   rushCallsAnswered: number
   rushCallsAbandoned: number
   renewals: number
-  /** Crashes and power failures that hit a node in this call of its `OnDiskStateMachine`. An export lasts until its Scope closes. */
+  /**
+   * Crashes and power failures that hit a node in this call of its `OnDiskStateMachine`. An export lasts
+   * until its Scope closes.
+   */
   crashesInApply: number
   crashesInFlush: number
   crashesInExport: number

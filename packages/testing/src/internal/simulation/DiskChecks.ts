@@ -1,7 +1,7 @@
 /**
- * Checks that a leader commits an entry only if it is "stored on a majority of the servers" (paper, section 5.3), on
- * their disks, and of its own term, because "only log entries from the leader's current term are committed by counting
- * replicas" (section 5.4.2).
+ * Checks that a leader commits an entry only if it is "stored on a majority of the servers" (paper, section
+ * 5.3), on their disks, and of its own term, because "only log entries from the leader's current term are
+ * committed by counting replicas" (section 5.4.2).
  */
 import type { HardState } from "@effect-raft/core/RaftStorage"
 import { LogEntry, Membership, type NodeState, RaftLog, type RaftTrace } from "@effect-raft/core/unstable"
@@ -19,7 +19,8 @@ export const commitmentTracer =
     onStep: ({ before, after }) => {
       const { role, currentTerm, commitIndex, log } = after
       if (role._tag !== "Leader" || commitIndex === before.commitIndex) return
-      // The transfer of a snapshot that began before the election can end after it. What a snapshot contains is committed.
+      // The transfer of a snapshot that began before the election can end after it. What a snapshot contains
+      // is committed.
       if (commitIndex === after.snapshot?.lastIndex) return
       const entry = { index: commitIndex, term: RaftLog.termAt(log, commitIndex) }
       const report = (how: string) =>
@@ -72,9 +73,9 @@ export const of = (cluster: () => Pick<Nodes, "disk">, stores: Stores): Disks =>
 // --- durability of messages ----------------------------------------------------------------------------
 
 /**
- * Checks that "persistent state is updated on stable storage before responding to RPCs" (paper, figure 2). A vote, for
- * another node or for itself, and an acknowledgement must be on the disk when the node sends them. Calls `onMissing`
- * with a description if one is not.
+ * Checks that "persistent state is updated on stable storage before responding to RPCs" (paper, figure 2). A
+ * vote, for another node or for itself, and an acknowledgement must be on the disk when the node sends them.
+ * Calls `onMissing` with a description if one is not.
  */
 export const durabilityTracer =
   (disks: Disks, onMissing: (what: string) => void) =>
@@ -137,9 +138,10 @@ const missingVote = (
 // --- votes ---------------------------------------------------------------------------------------------
 
 /**
- * Checks that "a candidate wins an election if it receives votes from a majority of the servers in the full cluster for
- * the same term" (paper, section 5.2). When a node becomes leader, these votes must be on the voters' disks, unless a
- * voter has since moved to a later term. Calls `onUnelected` with a description otherwise.
+ * Checks that "a candidate wins an election if it receives votes from a majority of the servers in the full
+ * cluster for the same term" (paper, section 5.2). When a node becomes leader, these votes must be on the
+ * voters' disks, unless a voter has since moved to a later term. Calls `onUnelected` with a description
+ * otherwise.
  */
 export const votesTracer =
   (disks: Disks, onUnelected: (what: string) => void) =>

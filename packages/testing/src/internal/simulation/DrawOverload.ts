@@ -1,8 +1,9 @@
 /**
  * Derives plans in which a cluster is overloaded or slow, and not broken.
  *
- * A *scenario* does one such thing to a cluster that is otherwise healthy, so the plan can say how well the cluster must serve
- * during it and after it. Among other faults nothing like that is certain, and a run checks only safety and liveness.
+ * A _scenario_ does one such thing to a cluster that is otherwise healthy, so the plan can say how well the
+ * cluster must serve during it and after it. Among other faults nothing like that is certain, and a run
+ * checks only safety and liveness.
  */
 import { NodeId } from "@effect-raft/core/Identity"
 import { makeRng, type Rng } from "../network/LinkFaults.ts"
@@ -76,7 +77,10 @@ const rush =
 const withHandlers = (untilMillis: number, handlerMillis: number): ScheduledFault =>
   during(0, untilMillis, { _tag: "SlowHandler", node: "all", handlerMillis })
 
-/** Callers without a deadline at every entry point, who wait for longer than the request timeout, and a few others who keep giving up. */
+/**
+ * Callers without a deadline at every entry point, who wait for longer than the request timeout, and a few
+ * others who keep giving up.
+ */
 const mixedCallers = (rng: Rng): Script => {
   const untilMillis = startMillis + 8_000
   const workers = (
@@ -103,7 +107,10 @@ const mixedCallers = (rng: Rng): Script => {
   }
 }
 
-/** During a long load spike, a follower is cut off for a while. It must catch up if it is as fast as the others, and else be left behind. */
+/**
+ * During a long load spike, a follower is cut off for a while. It must catch up if it is as fast as the
+ * others, and else be left behind.
+ */
 const followerInRush =
   (isSlow: boolean) =>
   (rng: Rng): Script => {
@@ -145,7 +152,10 @@ const commonPauses = (rng: Rng, size: number): Script => {
   return { faults, endMillis: atMillis, expectations: [noElection(atMillis)] }
 }
 
-/** The others replace a paused leader. When it returns it may not hear of that at once, and must not trust its lease. */
+/**
+ * The others replace a paused leader. When it returns it may not hear of that at once, and must not trust its
+ * lease.
+ */
 const pausedLeader = (rng: Rng): Script => {
   const faults: Array<ScheduledFault> = []
   const expectations: Array<ScheduledExpectation> = []
@@ -163,7 +173,10 @@ const pausedLeader = (rng: Rng): Script => {
   return { faults, expectations, endMillis: atMillis, config: { leaseReads: true } }
 }
 
-/** Callers that the cluster has the capacity for. Unlike the plan's clients, they are not held up by a slow node. */
+/**
+ * Callers that the cluster has the capacity for. Unlike the plan's clients, they are not held up by a slow
+ * node.
+ */
 const lightRush = (at: Rush["at"], perSecond: number, timeoutMillis = 1_000): Fault => ({
   _tag: "Rush",
   at,
@@ -232,7 +245,10 @@ export type Scenario = keyof typeof scripts
 
 export const scenarios = Object.keys(scripts) as ReadonlyArray<Scenario>
 
-/** Adds a scenario to a plan without faults that has at least three nodes. The scenario decides its duration and its load. */
+/**
+ * Adds a scenario to a plan without faults that has at least three nodes. The scenario decides its duration
+ * and its load.
+ */
 export const withScenario = (healthy: Plan, scenario: Scenario): Plan => {
   const rng = makeRng(`${healthy.seed}/scenario`)
   const { config, endMillis, expectations, faults } = scripts[scenario](rng, healthy.size)

@@ -14,9 +14,14 @@ export interface Bounds {
   readonly operationsPerSecond?: number | undefined
   /** Interval of heartbeats. The election timeout becomes at least five times as long. */
   readonly heartbeatIntervalMillis?: number | undefined
-  /** "swarm", the default, selects random faults; "overload" load spikes, pauses and slowness; "none" a cluster without faults. */
+  /**
+   * "swarm", the default, selects random faults; "overload" load spikes, pauses and slowness; "none" a
+   * cluster without faults.
+   */
   readonly faults?: "swarm" | "overload" | "none" | undefined
-  /** Whether the nodes keep their states in simulated files. Default: in a quarter of the runs with faults. */
+  /**
+   * Whether the nodes keep their states in simulated files. Default: in a quarter of the runs with faults.
+   */
   readonly stateOnDisk?: boolean | undefined
   /** Whether wall clocks are wrong by up to a year. Default: in a tenth of the runs with faults. */
   readonly wrongClocks?: boolean | undefined
@@ -91,7 +96,10 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
   return withWrongClocks(withBackups(withRestarts(withOutsiders(withOperators(plan, bounds)))), bounds)
 }
 
-/** Without pre-vote and check-quorum, elections are frequent; with small appends a log is repaired entry by entry. */
+/**
+ * Without pre-vote and check-quorum, elections are frequent; with small appends a log is repaired entry by
+ * entry.
+ */
 const drawConfig = (rng: Rng): Plan["config"] => ({
   preVote: rng.happens(0.6),
   checkQuorum: rng.happens(0.6),
@@ -102,13 +110,19 @@ const drawConfig = (rng: Rng): Plan["config"] => ({
   snapshotChunkBytes: rng.oneOf([100, 1_000, 65_536])
 })
 
-/** In half of the runs fibers are preempted after a few steps, so that a switch can happen between any two effects. */
+/**
+ * In half of the runs fibers are preempted after a few steps, so that a switch can happen between any two
+ * effects.
+ */
 const drawPreemption = (seed: string): number => {
   const rng = makeRng(`${seed}/preemption`)
   return rng.happens(0.5) ? defaultPreemptAfterSteps : rng.within([4, 100])
 }
 
-/** Half of the runs use sessions. Short timeouts make sessions expire, and low limits make the cluster refuse some. */
+/**
+ * Half of the runs use sessions. Short timeouts make sessions expire, and low limits make the cluster refuse
+ * some.
+ */
 const drawSessions = (seed: string): Plan["sessions"] => {
   const rng = makeRng(`${seed}/sessions`)
   if (rng.happens(0.5)) return null
@@ -243,8 +257,8 @@ const drawGroups = (rng: Rng, nodes: ReadonlyArray<NodeId>): ReadonlyArray<Reado
 }
 
 /**
- * A plan without faults: links take a millisecond, disks are fast, clocks agree. Only the clients' requests depend on
- * the seed. It shows how fast the simulation itself is.
+ * A plan without faults: links take a millisecond, disks are fast, clocks agree. Only the clients' requests
+ * depend on the seed. It shows how fast the simulation itself is.
  */
 export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
   seed,
@@ -283,8 +297,8 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
 // --- operators -----------------------------------------------------------------------------------------
 
 /**
- * Adds an operator's actions to the plan: in some runs membership changes and leadership transfers, in some reads by
- * lease. They are drawn separately, so that the rest of the plan does not change.
+ * Adds an operator's actions to the plan: in some runs membership changes and leadership transfers, in some
+ * reads by lease. They are drawn separately, so that the rest of the plan does not change.
  */
 const withOperators = (plan: Plan, bounds: Bounds): Plan => {
   const rng = makeRng(`${plan.seed}/operators`)
@@ -354,8 +368,8 @@ const withBackups = (plan: Plan): Plan => {
 const hourMillis = 3_600_000
 
 /**
- * Sets the clocks of one or more nodes so wrong that voters refuse candidates. Half of them are never corrected, and the
- * cluster must recover all the same.
+ * Sets the clocks of one or more nodes so wrong that voters refuse candidates. Half of them are never
+ * corrected, and the cluster must recover all the same.
  */
 const withWrongClocks = (plan: Plan, { wrongClocks }: Bounds): Plan => {
   const rng = makeRng(`${plan.seed}/clocks`)
@@ -382,8 +396,8 @@ const withWrongClocks = (plan: Plan, { wrongClocks }: Bounds): Plan => {
 // --- outsiders -----------------------------------------------------------------------------------------
 
 /**
- * In a fifth of the runs, adds an outsider: a process that is not a member and repeatedly sends messages to the leader
- * or to one node.
+ * In a fifth of the runs, adds an outsider: a process that is not a member and repeatedly sends messages to
+ * the leader or to one node.
  */
 const withOutsiders = (plan: Plan): Plan => {
   const rng = makeRng(`${plan.seed}/outsiders`)
@@ -401,8 +415,8 @@ const withOutsiders = (plan: Plan): Plan => {
 // --- restarts with other data --------------------------------------------------------------------------
 
 /**
- * In a fifth of the runs each, adds restarts of a node whose options name different members than its log, and restarts with
- * an empty disk. Half of the replaced disks come back.
+ * In a fifth of the runs each, adds restarts of a node whose options name different members than its log, and
+ * restarts with an empty disk. Half of the replaced disks come back.
  */
 const withRestarts = (plan: Plan): Plan => {
   const nodes = Array.from({ length: plan.size }, (_, i) => NodeId.make(`n${i + 1}`))

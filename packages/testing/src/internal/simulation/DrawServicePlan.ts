@@ -1,8 +1,9 @@
 /**
  * Derives the plan of a service's run from its seed.
  *
- * It has the kinds of faults that `DrawPlan` has, but fewer of them. Those plans look for bugs in Raft, and many of them let hardly any
- * call through. A bug in a service shows in its answers, so these plans leave it time to answer.
+ * It has the kinds of faults that `DrawPlan` has, but fewer of them. Those plans look for bugs in Raft, and
+ * many of them let hardly any call through. A bug in a service shows in its answers, so these plans leave it
+ * time to answer.
  */
 import * as Struct from "effect/Struct"
 import { makeRng, type Rng } from "../network/LinkFaults.ts"
@@ -59,11 +60,17 @@ export const draw = (
   }
 }
 
-/** A service has no backups. And a cluster that has lost several disks may never answer again, so its run would test little. */
+/**
+ * A service has no backups. And a cluster that has lost several disks may never answer again, so its run
+ * would test little.
+ */
 const isDrawnForService = (fault: Fault): boolean =>
   fault._tag !== "Backup" && (fault._tag !== "Wipe" || fault.nodes.length === 1)
 
-/** A stale read needs a client that still reaches a leader which its peers do not. So partitions cut off only some clients. */
+/**
+ * A stale read needs a client that still reaches a leader which its peers do not. So partitions cut off only
+ * some clients.
+ */
 const withClients = (fault: Fault, clients: ReadonlyArray<string>, rng: Rng): Fault => {
   if (fault._tag === "Isolate") return { ...fault, onlyFromPeers: rng.happens(0.5) }
   if (fault._tag !== "Partition") return fault
@@ -76,8 +83,9 @@ const withClients = (fault: Fault, clients: ReadonlyArray<string>, rng: Rng): Fa
 }
 
 /**
- * Adds what a storage engine needs to be tested: frequent compactions, followers that miss one, and crashes in its calls. Exports and
- * installs are rare and short, so a crash at a random time would almost never hit one.
+ * Adds what a storage engine needs to be tested: frequent compactions, followers that miss one, and crashes
+ * in its calls. Exports and installs are rare and short, so a crash at a random time would almost never hit
+ * one.
  */
 export const withEngineFaults = (
   plan: Plan,
@@ -110,7 +118,10 @@ export const withEngineFaults = (
   return { ...plan, config, faults: faults.sort((one, other) => one.atMillis - other.atMillis) }
 }
 
-/** The parts of a plan that the author of a service can act on. The others concern state machines, or Raft's insides. */
+/**
+ * The parts of a plan that the author of a service can act on. The others concern state machines, or Raft's
+ * insides.
+ */
 export const settingsOf = (plan: Plan): object =>
   Struct.pick(plan, [
     "size",

@@ -1,4 +1,7 @@
-/** The calls that the storage engines of a simulated cluster are in. Faults aim at them, and the summary counts the crashes that hit one. */
+/**
+ * The calls that the storage engines of a simulated cluster are in. Faults aim at them, and the summary
+ * counts the crashes that hit one.
+ */
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -1,4 +1,7 @@
-/** Checks how well a cluster serves during and after an overload. Safety and liveness alone would accept a cluster that answers nobody for a while. */
+/**
+ * Checks how well a cluster serves during and after an overload. Safety and liveness alone would accept a
+ * cluster that answers nobody for a while.
+ */
 import { LogIndex, RaftLog } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import type { Nodes } from "../cluster/Nodes.ts"

@@ -32,9 +32,14 @@ export interface Target {
   /** Sets the members in a node's options for its next start; `undefined` restores the original ones. */
   readonly setMembers: (nodeId: NodeId, members: ReadonlyArray<string> | undefined) => void
   readonly stores: Stores
-  /** Whether somebody makes a node a voter again when it has a different disk. Otherwise the nodes have the autopilot. */
+  /**
+   * Whether somebody makes a node a voter again when it has a different disk. Otherwise the nodes have the
+   * autopilot.
+   */
   readonly hasOperator: boolean
-  /** Takes a backup at a node, as soon as that is possible. Only state machines have backups and load spikes. */
+  /**
+   * Takes a backup at a node, as soon as that is possible. Only state machines have backups and load spikes.
+   */
   readonly backUp?: (nodeId: NodeId) => Effect.Effect<void>
   readonly rush?: (rush: Rush, millis: number) => Effect.Effect<void>
   /** Waits until a node begins this call of its storage engine, if the nodes have one. */
@@ -89,7 +94,10 @@ export const healAll = (target: Target): Effect.Effect<void, RaftNode.StartError
     cluster.network.configure(reliable)
   })
 
-/** Resumes paused nodes, and repairs handlers and disks. A node that is paused or waits for its disk cannot be stopped. */
+/**
+ * Resumes paused nodes, and repairs handlers and disks. A node that is paused or waits for its disk cannot be
+ * stopped.
+ */
 export const resumeAll = ({ cluster, processOf }: Target): Effect.Effect<void> =>
   Effect.forEach(
     cluster.nodeIds,
@@ -284,14 +292,18 @@ const pause = (process: NodeProcess, millis: number) =>
     process.resume()
   })
 
-/** A process that is held up, or is starting, would stop only later, and could use its disk after that counts as gone. */
+/**
+ * A process that is held up, or is starting, would stop only later, and could use its disk after that counts
+ * as gone.
+ */
 const isRunningFreely = ({ cluster, processOf }: Target, nodeId: NodeId): boolean =>
   cluster.isRunning(nodeId) && !processOf(nodeId).isHeldUp
 
 /**
- * Whether the cluster must stay the only one after the loss of these disks (docs/decisions/cluster-identity.md): all its bootstrap
- * members have known that it was created, and one of them keeps its data. With the autopilot, a sole bootstrap member listens before
- * it creates a cluster, so it is enough that a peer keeps its data, and dials it.
+ * Whether the cluster must stay the only one after the loss of these disks
+ * (docs/decisions/cluster-identity.md): all its bootstrap members have known that it was created, and one of
+ * them keeps its data. With the autopilot, a sole bootstrap member listens before it creates a cluster, so it
+ * is enough that a peer keeps its data, and dials it.
  */
 const mayWipe = (target: Target, nodes: ReadonlyArray<NodeId>): boolean => {
   const { bootstrapMembers, cluster, hasOperator, stores } = target

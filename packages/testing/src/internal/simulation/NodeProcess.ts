@@ -1,8 +1,10 @@
 /**
- * The process of a simulated node: an event loop that a pause or a slow handler can hold up, while the other nodes go on.
+ * The process of a simulated node: an event loop that a pause or a slow handler can hold up, while the other
+ * nodes go on.
  *
- * While a process is held up, none of its fibers runs, none of its timers fires, and it neither sends nor receives messages. Its
- * monotonic clock keeps running. Afterwards it goes on as Node does: first the overdue timers, then the messages, then the fibers.
+ * While a process is held up, none of its fibers runs, none of its timers fires, and it neither sends nor
+ * receives messages. Its monotonic clock keeps running. Afterwards it goes on as Node does: first the overdue
+ * timers, then the messages, then the fibers.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
@@ -66,7 +68,10 @@ export class NodeProcess {
     this.goOn()
   }
 
-  /** Charges `handlerMillis` for each command that the node applies, at a point where the node measures that time. */
+  /**
+   * Charges `handlerMillis` for each command that the node applies, at a point where the node measures that
+   * time.
+   */
   makeTracer(counters: Counters): RaftTrace.RaftTracer {
     return {
       onApplied: (entry, reply) => {
@@ -93,8 +98,8 @@ export class NodeProcess {
   }
 
   /**
-   * A handler has just run. Synchronous code cannot wait for the simulation's clock, so the node's clock jumps ahead, and the
-   * process is held up until the simulation has reached that time.
+   * A handler has just run. Synchronous code cannot wait for the simulation's clock, so the node's clock
+   * jumps ahead, and the process is held up until the simulation has reached that time.
    */
   private onHandlerRun(): void {
     this.clock.runAhead(this.handlerMillis)
@@ -136,8 +141,8 @@ const hasRunHandler = ({ kind }: LogEntry, reply: unknown): boolean => {
 }
 
 /**
- * A node's clock, derived from the simulation's clock. It runs slightly fast or slow, and its wall clock jumps.
- * A timer that becomes due during a pause fires after it.
+ * A node's clock, derived from the simulation's clock. It runs slightly fast or slow, and its wall clock
+ * jumps. A timer that becomes due during a pause fires after it.
  */
 export class NodeClock implements Clock.Clock {
   private readonly world: Clock.Clock

@@ -1,10 +1,10 @@
 /**
  * Compares the results that the clients received with the commands that were applied.
  *
- * An acknowledged command is in the log at the index that its client received, and no two clients received the same
- * index (no lost write). Every other applied command has an unknown outcome, and was applied at most as often as it was
- * proposed (exactly once). A failed command was not applied. The commands of one client are in the order in which they
- * were acknowledged. The timestamps of entries never decrease.
+ * An acknowledged command is in the log at the index that its client received, and no two clients received
+ * the same index (no lost write). Every other applied command has an unknown outcome, and was applied at most
+ * as often as it was proposed (exactly once). A failed command was not applied. The commands of one client
+ * are in the order in which they were acknowledged. The timestamps of entries never decrease.
  */
 import * as Bytes from "effect/Bytes"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
@@ -48,7 +48,10 @@ const fateOf = (outcome: Outcome<Answer>): Attempt["outcome"] => {
 /** The entry that any node applied at an index. */
 export type AppliedAt = (index: LogIndex.LogIndex) => LogEntry | undefined
 
-/** The log has only the name of an evaluated command, so that stands for it in the attempts and in the entries. */
+/**
+ * The log has only the name of an evaluated command, so that stands for it in the attempts and in the
+ * entries.
+ */
 export const encodeName = ({ _tag }: Tagged): Uint8Array => new TextEncoder().encode(_tag)
 
 export const withNames =
@@ -60,7 +63,10 @@ export const withNames =
       : entry
   }
 
-/** Describes the first error, or returns `undefined`. With `hasOtherClients`, the log also has commands that are not in `attempts`. */
+/**
+ * Describes the first error, or returns `undefined`. With `hasOtherClients`, the log also has commands that
+ * are not in `attempts`.
+ */
 export const check = (
   attempts: Iterable<Attempt>,
   applied: AppliedAt,

@@ -1,6 +1,7 @@
 /**
- * Notices that a service waits for a promise, which never settles in a simulation. The runtime alone cannot tell, because Raft's timers
- * keep it busy. The run would fail much later for a lack of liveness, and send its reader looking for a bug that is not there.
+ * Notices that a service waits for a promise, which never settles in a simulation. The runtime alone cannot
+ * tell, because Raft's timers keep it busy. The run would fail much later for a lack of liveness, and send
+ * its reader looking for a bug that is not there.
  */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -8,7 +9,10 @@ import * as Supervisor from "effect/Supervisor"
 import { Failed } from "../cluster/Failures.ts"
 import { watchOutsideWaits } from "../time/Time.ts"
 
-/** An `Effect.callback` looks like a promise, but another fiber may resume it. So only a long wait counts, and only in a run that hangs. */
+/**
+ * An `Effect.callback` looks like a promise, but another fiber may resume it. So only a long wait counts, and
+ * only in a run that hangs.
+ */
 const suspectNanos = 10_000_000_000n
 
 const livenessProperties = ["Liveness", "Every call ends"]

@@ -1,9 +1,9 @@
 /**
- * Messages of a process that does not follow the protocol: well-formed, but with wrong contents. They are derived from
- * the state of the receiver, so that it does not reject them too early.
+ * Messages of a process that does not follow the protocol: well-formed, but with wrong contents. They are
+ * derived from the state of the receiver, so that it does not reject them too early.
  *
- * An outsider does not send a newer configuration that contains both itself and the receiver: a node must accept that,
- * because others may have joined while it was unreachable (see `raft/consensus/MessageCheck`).
+ * An outsider does not send a newer configuration that contains both itself and the receiver: a node must
+ * accept that, because others may have joined while it was unreachable (see `raft/consensus/MessageCheck`).
  */
 import { Configurations, LogEntry, Membership, type NodeState } from "@effect-raft/core/unstable"
 import type { LogIndex, Term } from "@effect-raft/core/LogEntry"

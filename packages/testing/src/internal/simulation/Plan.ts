@@ -1,9 +1,9 @@
 /**
  * The plan of one simulated run, derived from its seed.
  *
- * A plan is plain data: it can be printed, repeated, and reduced to the part that still fails. Each seed enables a
- * random subset of the faults ("swarm testing"), because a run with all faults at once rarely makes progress and hides
- * combinations of a few.
+ * A plan is plain data: it can be printed, repeated, and reduced to the part that still fails. Each seed
+ * enables a random subset of the faults ("swarm testing"), because a run with all faults at once rarely makes
+ * progress and hides combinations of a few.
  */
 import * as Schema from "effect/Schema"
 import { MembershipChange } from "@effect-raft/core/Membership"
@@ -22,7 +22,10 @@ const Processes = Schema.Literals(["leader", "followers", "client"])
 
 /** A fault. Each ends by itself, except those that a restart of the node ends. */
 export const Fault = Schema.TaggedUnion({
-  /** The groups cannot reach each other. They may also name clients of a service; other clients reach all nodes. */
+  /**
+   * The groups cannot reach each other. They may also name clients of a service; other clients reach all
+   * nodes.
+   */
   Partition: { groups: Schema.Array(Schema.Array(Schema.String)) },
   /** Messages in one direction are lost; the other direction works. */
   OneWay: { from: Victim, to: NodeId },
@@ -32,7 +35,10 @@ export const Fault = Schema.TaggedUnion({
   Flap: { one: NodeId, other: NodeId, periodMillis: Schema.Int },
   /** The machine loses its power and restarts. `keepsUnsynced`: unsynced writes are not lost. */
   Crash: { node: Victim, keepsUnsynced: Schema.Boolean },
-  /** Like `Crash`, for the next node that begins this call of its `OnDiskStateMachine`, `afterMillis` into the call. */
+  /**
+   * Like `Crash`, for the next node that begins this call of its `OnDiskStateMachine`, `afterMillis` into the
+   * call.
+   */
   CrashInCall: {
     call: Schema.Literals(["apply", "flush", "export", "install"]),
     afterMillis: Schema.Int,
@@ -43,10 +49,14 @@ export const Fault = Schema.TaggedUnion({
   /** An orderly shutdown and a start. */
   Restart: { node: Victim },
   /**
-   * A restart with options that name different members than the log: the node itself, these, and one that does not exist.
+   * A restart with options that name different members than the log: the node itself, these, and one that
+   * does not exist.
    */
   OtherMembers: { node: Victim, members: Nodes },
-  /** These disks are replaced by empty ones. Then an operator demotes the members with `autoPromote`, if possible. */
+  /**
+   * These disks are replaced by empty ones. Then an operator demotes the members with `autoPromote`, if
+   * possible.
+   */
   Wipe: { nodes: Nodes },
   /** A node whose disk was replaced gets its previous one back, and the operator does the same. */
   OldDisk: { node: NodeId },
@@ -54,25 +64,37 @@ export const Fault = Schema.TaggedUnion({
   Pause: { node: Victim },
   /** The messages and timers of a node wait, while it still takes calls. */
   Stall: { node: Victim },
-  /** All processes are suspended together. Each resumes that much later than the fault ends, beginning with n1. */
+  /**
+   * All processes are suspended together. Each resumes that much later than the fault ends, beginning with
+   * n1.
+   */
   CommonPause: { laterMillis: Schema.Array(Schema.Int) },
   /** The handler of every command takes this long, and holds up its process meanwhile. */
   SlowHandler: { node: VictimOrAll, handlerMillis: Schema.Int },
-  /** Further callers arrive at a fixed rate, in the processes of nodes or of a remote client, and give up after a while. */
+  /**
+   * Further callers arrive at a fixed rate, in the processes of nodes or of a remote client, and give up
+   * after a while.
+   */
   Rush: {
     at: Processes,
     hasSessions: Schema.Boolean,
     perSecond: Schema.Finite,
     timeoutMillis: Schema.Int
   },
-  /** A fixed number of further callers, each with one command at a time. If they never give up, all their commands must succeed. */
+  /**
+   * A fixed number of further callers, each with one command at a time. If they never give up, all their
+   * commands must succeed.
+   */
   Workers: {
     at: Processes,
     hasSessions: Schema.Boolean,
     count: Schema.Int,
     timeoutMillis: Schema.NullOr(Schema.Int)
   },
-  /** Further callers renew a session once a second, as holders of a lease do. Each renewal must succeed in this time. */
+  /**
+   * Further callers renew a session once a second, as holders of a lease do. Each renewal must succeed in
+   * this time.
+   */
   Holders: { at: Processes, count: Schema.Int, withinMillis: Schema.Int },
   /** Every write takes this long. */
   SlowDisk: { node: VictimOrAll, latencyMillis: Schema.Int },
@@ -116,7 +138,10 @@ const Expectation = Schema.TaggedUnion({
   TimersRun: {},
   /** At the end, every node has applied what any node had applied at the start. */
   CaughtUp: {},
-  /** At the end, no node holds more entries that it has not applied, besides those that the leader may have had in flight. */
+  /**
+   * At the end, no node holds more entries that it has not applied, besides those that the leader may have
+   * had in flight.
+   */
   BoundedMemory: { unappliedBytes: Schema.Int }
 })
 export type Expectation = typeof Expectation.Type
@@ -186,7 +211,10 @@ export const Plan = Schema.Struct({
   diskMillis: Schema.Array(Schema.Int),
   /** If present, the nodes keep their states in simulated files (see `StateDisk`). */
   stateOnDisk: Schema.optional(Schema.Struct({ flakiness: Schema.Finite })),
-  /** If true, a node keeps the machines at version 0 until it restarts, so that they are upgraded during the run. */
+  /**
+   * If true, a node keeps the machines at version 0 until it restarts, so that they are upgraded during the
+   * run.
+   */
   rollsOut: Schema.optionalKey(Schema.Boolean),
   /** If false, nobody changes the membership when a disk was replaced, unless the nodes do. Default: true. */
   hasOperator: Schema.optionalKey(Schema.Boolean),

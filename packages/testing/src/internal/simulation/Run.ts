@@ -1,4 +1,7 @@
-/** Runs a plan on virtual time, and reports how it went. What runs is a simulation of state machines, or of a service on `Raft`. */
+/**
+ * Runs a plan on virtual time, and reports how it went. What runs is a simulation of state machines, or of a
+ * service on `Raft`.
+ */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -29,7 +32,10 @@ export interface Options {
   readonly trace?: boolean | undefined
   /** Makes the disks of a run. Default: `MemoryDisk`. */
   readonly disks?: FaultyDisk.Make | undefined
-  /** The services of the test. Those that would make the run depend on more than its plan are left out. Default: none. */
+  /**
+   * The services of the test. Those that would make the run depend on more than its plan are left out.
+   * Default: none.
+   */
   readonly context?: Context.Context<never> | undefined
 }
 

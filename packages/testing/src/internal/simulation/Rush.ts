@@ -1,6 +1,7 @@
 /**
- * Further callers beside the clients of a plan: a load spike, which arrives at a fixed rate however slowly the cluster answers, workers,
- * which wait for each answer, and holders of leases. Each command is recorded in the history of a workload like any other.
+ * Further callers beside the clients of a plan: a load spike, which arrives at a fixed rate however slowly
+ * the cluster answers, workers, which wait for each answer, and holders of leases. Each command is recorded
+ * in the history of a workload like any other.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
@@ -204,8 +205,9 @@ export const withoutCaller = (entry: LogEntry): LogEntry =>
   entry.kind === "Command" ? { ...entry, payload: Envelope.parse(entry.payload).body } : entry
 
 /**
- * Without a session a remote client does not learn the index of its command, which the checks need. So this looks for the
- * command among the entries that were applied during the call. If it is missing, the oracle reports the index 0.
+ * Without a session a remote client does not learn the index of its command, which the checks need. So this
+ * looks for the command among the entries that were applied during the call. If it is missing, the oracle
+ * reports the index 0.
  */
 const withIndex =
   ({ appliedAt, appliedIndex, nodeIds }: Options["cluster"], channel: Session.NodeChannel): Send =>

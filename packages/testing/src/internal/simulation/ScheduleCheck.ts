@@ -1,8 +1,10 @@
 /**
- * Checks that a scheduled command runs exactly once and never early, and that a cancelled or replaced one does not run.
+ * Checks that a scheduled command runs exactly once and never early, and that a cancelled or replaced one
+ * does not run.
  *
- * The model is built from the calls that handlers make to `meta`, not from a node's table. It predicts for each `Fire`
- * entry whether it finds its item, and every node must agree, also one that was restored from a snapshot.
+ * The model is built from the calls that handlers make to `meta`, not from a node's table. It predicts for
+ * each `Fire` entry whether it finds its item, and every node must agree, also one that was restored from a
+ * snapshot.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
@@ -112,7 +114,10 @@ export class ScheduleCheck {
     }
   }
 
-  /** Only a `Fire` is predicted. Whether another entry has had an effect is taken from the first node that applies it. */
+  /**
+   * Only a `Fire` is predicted. Whether another entry has had an effect is taken from the first node that
+   * applies it.
+   */
   private applySchedule(logEntry: LogEntry, applied: EntryResult.EntryResult): void {
     const entry = ScheduleEntry.decode(logEntry.payload)
     if (entry._tag === "SetCron")

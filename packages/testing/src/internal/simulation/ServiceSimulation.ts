@@ -1,8 +1,9 @@
 /**
  * One simulated run of a service on `Raft` or `OnDiskRaft`, in one group or in several.
  *
- * The clusters and their faults are those of `Simulation`. The clients are the user's own clerks, which call the service over the
- * simulated network. The kit cannot see the service's state, so it judges the service by its answers.
+ * The clusters and their faults are those of `Simulation`. The clients are the user's own clerks, which call
+ * the service over the simulated network. The kit cannot see the service's state, so it judges the service by
+ * its answers.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -30,28 +31,35 @@ import * as Run from "./Run.ts"
 import * as SimulatedCluster from "./SimulatedCluster.ts"
 
 /**
- * What the clients of a service do in a simulation, and how their answers are checked. `Input` is a request as plain data, and `Output`
- * its answer.
+ * What the clients of a service do in a simulation, and how their answers are checked. `Input` is a request
+ * as plain data, and `Output` its answer.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ServiceWorkload<State, Input, Output> {
   /**
-   * Creates one client's clerk: a function that carries out a request, with whatever retries it needs. `client` counts from 0, and
-   * `addresses` lists all nodes. A request that fails may have taken effect. `Random` uses the run's seed.
+   * Creates one client's clerk: a function that carries out a request, with whatever retries it needs.
+   * `client` counts from 0, and `addresses` lists all nodes. A request that fails may have taken effect.
+   * `Random` uses the run's seed.
    */
   readonly makeClerk: (caller: {
     readonly client: number
     readonly addresses: ReadonlyArray<string>
   }) => Effect.Effect<(input: Input) => Effect.Effect<Output, unknown>, never, Network | Scope.Scope>
-  /** Returns a client's next request. `count` is the number of requests it has made so far. The checker finds more bugs if all written values differ. */
+  /**
+   * Returns a client's next request. `count` is the number of requests it has made so far. The checker finds
+   * more bugs if all written values differ.
+   */
   readonly next: (turn: { readonly rng: Rng; readonly client: number; readonly count: number }) => Input
-  /** The history of all requests must be linearizable with respect to this model, such as `Linearizability.KvModel`. */
+  /**
+   * The history of all requests must be linearizable with respect to this model, such as
+   * `Linearizability.KvModel`.
+   */
   readonly model: Linearizability.Model<State, Input, Output>
   /**
-   * Runs alongside the clients until the faults end, such as an administrator who moves shards. Its calls are not part of the
-   * history. If it fails, the run fails.
+   * Runs alongside the clients until the faults end, such as an administrator who moves shards. Its calls are
+   * not part of the history. If it fails, the run fails.
    */
   readonly background?: Effect.Effect<unknown, unknown, Network | Scope.Scope> | undefined
 }
@@ -173,7 +181,10 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
   yield* checkHistory(run, workload.model)
 })
 
-/** Sends one request after the other until the end of the plan. Returns an effect for one more, which must succeed. */
+/**
+ * Sends one request after the other until the end of the plan. Returns an effect for one more, which must
+ * succeed.
+ */
 const runClient = Effect.fnUntraced(function* <Input, Output>(
   run: Run.Run<unknown>,
   workload: Pick<ServiceWorkload<never, Input, Output>, "makeClerk" | "next">,
@@ -187,7 +198,8 @@ const runClient = Effect.fnUntraced(function* <Input, Output>(
   let count = 0
   const send = Effect.suspend(() => {
     const input = workload.next({ rng, client, count: count++ })
-    // Only the clerk knows what became of its earlier attempts, so no error proves that the request has had no effect.
+    // Only the clerk knows what became of its earlier attempts, so no error proves that the request has had
+    // no effect.
     const asked = { client, input, output: (output: Output) => output, didNotHappen: () => false }
     return Effect.result(recorder.record(clerk(input), asked))
   })

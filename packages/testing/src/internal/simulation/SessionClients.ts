@@ -1,6 +1,6 @@
 /**
- * A simple model of client sessions, to which the real session table is compared. It remembers every applied command,
- * checks every session for every entry, and encodes nothing.
+ * A simple model of client sessions, to which the real session table is compared. It remembers every applied
+ * command, checks every session for every entry, and encodes nothing.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -139,8 +139,8 @@ export const toExpected = (answer: SessionRecord.SessionAnswer): Expected =>
 const defaultTimeoutMillis = 3_000
 
 /**
- * A client that sends its commands through a session. It repeats a command with an unknown outcome, possibly at another
- * node, and opens a new session when the old one has expired.
+ * A client that sends its commands through a session. It repeats a command with an unknown outcome, possibly
+ * at another node, and opens a new session when the old one has expired.
  */
 export interface SessionClient {
   readonly propose: (command: Uint8Array) => Effect.Effect<Session.Applied, RaftError>
@@ -220,22 +220,25 @@ const asTransient = (error: RaftError): RaftError => {
 // --- checks --------------------------------------------------------------------------------------------
 
 /**
- * Checks that a session's commands are applied exactly once and in order, and that sessions expire only by the timestamps
- * of entries. Each answer of each node is compared with the model, so a node whose session table differs is detected at its
- * first answer.
+ * Checks that a session's commands are applied exactly once and in order, and that sessions expire only by
+ * the timestamps of entries. Each answer of each node is compared with the model, so a node whose session
+ * table differs is detected at its first answer.
  */
 export interface Sessions {
   readonly makeTracer: (nodeId: NodeId) => RaftTrace.RaftTracer
   /**
-   * An entry as this state machine received it: a session's command as an ordinary command if it was applied, otherwise
-   * as an empty entry.
+   * An entry as this state machine received it: a session's command as an ordinary command if it was applied,
+   * otherwise as an empty entry.
    */
   readonly unwrap: (entry: LogEntry | undefined) => LogEntry | undefined
 }
 
 const nothing = new Uint8Array(0)
 
-/** For the sessions of one machine. `isSequential`: every client sends one command at a time, so the order of its commands is checked too. */
+/**
+ * For the sessions of one machine. `isSequential`: every client sends one command at a time, so the order of
+ * its commands is checked too.
+ */
 export const make = (
   machineId: number,
   counters: Coverage.Counters,
@@ -306,7 +309,8 @@ export const make = (
     index: LogIndex,
     answer: SessionRecord.SessionAnswer
   ): string | undefined => {
-    // A command that is new to its session also counts as repeated if its idempotency key is known. The model has no keys.
+    // A command that is new to its session also counts as repeated if its idempotency key is known. The model
+    // has no keys.
     const isNewToSession = answer._tag === "Applied" && answer.index === index
     const found = JSON.stringify(toExpected(isNewToSession ? { ...answer, isRepeated: false } : answer))
     const expected = known.get(index)?.expected

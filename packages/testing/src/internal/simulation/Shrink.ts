@@ -6,9 +6,9 @@ import type * as Plan from "./Plan.ts"
 const maxTries = 150
 
 /**
- * Reduces a failing plan. Each step removes something: half of the faults, single faults, clients, time, network
- * faults, clock drift. A step is kept if `stillFails` returns true, which runs the plan and checks for the same
- * failure. The result is the smallest plan found within {@link maxTries}.
+ * Reduces a failing plan. Each step removes something: half of the faults, single faults, clients, time,
+ * network faults, clock drift. A step is kept if `stillFails` returns true, which runs the plan and checks
+ * for the same failure. The result is the smallest plan found within {@link maxTries}.
  */
 export const shrink = (plan: Plan.Plan, stillFails: (plan: Plan.Plan) => boolean): Plan.Plan => {
   let tries = 0

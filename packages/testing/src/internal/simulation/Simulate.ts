@@ -1,8 +1,8 @@
 /**
  * Tests state machines in many simulated runs, one for each seed.
  *
- * The first failing run ends the simulation. The error has the seed, the reduced plan and the last events. The same
- * seed gives the same failure on every machine.
+ * The first failing run ends the simulation. The error has the seed, the reduced plan and the last events.
+ * The same seed gives the same failure on every machine.
  */
 import type { Any, CommandOf, Each, Machines, Services, StateOf } from "@effect-raft/core/StateMachine"
 import { OptionSchema } from "@effect-raft/core/unstable"
@@ -20,21 +20,25 @@ import type { Call, WorkloadFor } from "./Workload.ts"
 /**
  * Settings of a simulated run. An omitted setting is drawn from the seed, unless it has a default.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface RunOptions<M extends Machines = never> {
-  /** The application that runs inside each node, as in `make`. It may wait only for fibers and the `Clock`. */
+  /**
+   * The application that runs inside each node, as in `make`. It may wait only for fibers and the `Clock`.
+   */
   readonly app?: Layer.Layer<never, unknown, Services<M>> | undefined
   /** The number of members. Default: 1 to 7, depending on the seed; 5 with `faults: "none"`. */
   readonly size?: number | undefined
   /** The number of simulated clients. Default: 1 to 6, depending on the seed; 4 with `faults: "none"`. */
   readonly clients?: number | undefined
-  /** The rate of calls, in virtual time. Default: 5 to 100, depending on the seed; 100 with `faults: "none"`. */
+  /**
+   * The rate of calls, in virtual time. Default: 5 to 100, depending on the seed; 100 with `faults: "none"`.
+   */
   readonly operationsPerSecond?: number | undefined
   /**
-   * How long clients and faults run, in virtual time. Default: 5 to 20 seconds, depending on the seed; 20 seconds with
-   * `faults: "none"`.
+   * How long clients and faults run, in virtual time. Default: 5 to 20 seconds, depending on the seed; 20
+   * seconds with `faults: "none"`.
    */
   readonly duration?: Duration.Input | undefined
   /**
@@ -43,16 +47,16 @@ export interface RunOptions<M extends Machines = never> {
    */
   readonly heartbeatInterval?: Duration.Input | undefined
   /**
-   * "swarm" selects a random set of faults for each seed. "overload" selects load spikes, slow handlers, slow disks and pauses;
-   * half of those runs have no other faults, and set their own clients and duration. "none" runs without faults.
-   * Default: "swarm".
+   * "swarm" selects a random set of faults for each seed. "overload" selects load spikes, slow handlers, slow
+   * disks and pauses; half of those runs have no other faults, and set their own clients and duration. "none"
+   * runs without faults. Default: "swarm".
    */
   readonly faults?: "swarm" | "overload" | "none" | undefined
   /** Makes the disks of a run, such as `SimulatedFiles.make`. Default: `Faults.makeMemoryDisk`. */
   readonly disks?: FaultyDisk.Make | undefined
   /**
-   * Whether the nodes keep one machine's state in simulated files: the machine with `onDisk`, or else the first one. The files
-   * contain the machine's snapshots. Default: in a quarter of the runs with faults.
+   * Whether the nodes keep one machine's state in simulated files: the machine with `onDisk`, or else the
+   * first one. The files contain the machine's snapshots. Default: in a quarter of the runs with faults.
    */
   readonly stateOnDisk?: boolean | undefined
   /** Whether the report includes the trace. Default: false. */
@@ -62,8 +66,8 @@ export interface RunOptions<M extends Machines = never> {
 /**
  * Settings of a series of runs.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface SimulateOptions<M extends Machines> extends RunOptions<M> {
   /** The first seed; later runs count up from it. Default: 1. */
@@ -101,7 +105,13 @@ type ReportFor<M extends Machines> = Report<
 type Workloads<M extends Machines> = WorkloadFor<Each<M>> | ReadonlyArray<WorkloadFor<Each<M>>>
 
 /**
- * Runs one machine or a list of machines in complete clusters under random faults, once per seed, on virtual time. It checks Raft's safety properties, checks the handlers as `make` does, and runs the workloads' own checks. It also verifies that no handler of an in-memory machine throws, that all nodes have the same replies and states, that no acknowledged command is lost or applied twice, that a scheduled command runs exactly once and never early, and that a backup can be restored. Each client call comes from one of the `workloads`, chosen at random; not every machine needs a workload. Dies with `SimulationFailed` at the first failure; the same seed reproduces it on any computer.
+ * Runs one machine or a list of machines in complete clusters under random faults, once per seed, on virtual
+ * time. It checks Raft's safety properties, checks the handlers as `make` does, and runs the workloads' own
+ * checks. It also verifies that no handler of an in-memory machine throws, that all nodes have the same
+ * replies and states, that no acknowledged command is lost or applied twice, that a scheduled command runs
+ * exactly once and never early, and that a backup can be restored. Each client call comes from one of the
+ * `workloads`, chosen at random; not every machine needs a workload. Dies with `SimulationFailed` at the
+ * first failure; the same seed reproduces it on any computer.
  *
  * **Example**
  *
@@ -116,12 +126,14 @@ type Workloads<M extends Machines> = WorkloadFor<Each<M>> | ReadonlyArray<Worklo
  *   commands: { Add: { payload: { by: Schema.Int }, apply: (total, { by }) => ({ state: total + by }) } }
  * }) {}
  *
- * const adding = RaftTest.workload(Counter, { next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 9]) }) })
+ * const adding = RaftTest.workload(Counter, {
+ *   next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 9]) })
+ * })
  * const test = RaftTest.simulate(Counter, adding, { runs: 50 })
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const simulate = <const M extends Machines>(
   machines: M,
@@ -146,10 +158,11 @@ export const simulate = <const M extends Machines>(
   })
 
 /**
- * Runs one seed in one synchronous call, for example on a worker thread. A failure is reported, but not shrunk.
+ * Runs one seed in one synchronous call, for example on a worker thread. A failure is reported, but not
+ * shrunk.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const simulateSeed = <const M extends Machines>(
   machines: M,

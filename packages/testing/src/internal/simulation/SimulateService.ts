@@ -22,8 +22,8 @@ import { type Report, type Summary, sweep } from "./Sweep.ts"
 /**
  * Settings of a series of runs of a service. `A` is what the layers of all its groups provide.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface SimulateServiceOptions<A, Input, Output>
   extends ServiceChecks<A>, Pick<SimulateOptions<never>, "disks" | "duration" | "runs" | "seed" | "trace"> {
@@ -31,11 +31,19 @@ export interface SimulateServiceOptions<A, Input, Output>
   readonly size?: number | undefined
   /** The number of clients. Default: 3 to 6, depending on the seed. */
   readonly clients?: number | undefined
-  /** The total request rate that the clients would reach if responses were instant. Default: 20 or 50, depending on the seed. */
+  /**
+   * The total request rate that the clients would reach if responses were instant. Default: 20 or 50,
+   * depending on the seed.
+   */
   readonly operationsPerSecond?: number | undefined
-  /** The `config` of every node. Default: `snapshotTrailingEntries` depends on the seed, like some of Raft's internal limits. */
+  /**
+   * The `config` of every node. Default: `snapshotTrailingEntries` depends on the seed, like some of Raft's
+   * internal limits.
+   */
   readonly config?: Raft.Config | undefined
-  /** "swarm" selects a random set of faults for each seed, and "none" runs without faults. Default: "swarm". */
+  /**
+   * "swarm" selects a random set of faults for each seed, and "none" runs without faults. Default: "swarm".
+   */
   readonly faults?: "swarm" | "none" | undefined
   /** Called after each run that passed. Return `false` to end the simulation early. */
   readonly onRun?:
@@ -44,12 +52,15 @@ export interface SimulateServiceOptions<A, Input, Output>
 }
 
 /**
- * Like `simulate`, for a service of your own on `Raft`. Its clerks call it through the simulated `Network`, while the nodes suffer the same faults as in `simulate`, apart from backups. A run fails if a safety property of Raft is violated, if the service fails on a node,
- * if the history is not linearizable, or if a client gets no answer after the faults have ended.
+ * Like `simulate`, for a service of your own on `Raft`. Its clerks call it through the simulated `Network`,
+ * while the nodes suffer the same faults as in `simulate`, apart from backups. A run fails if a safety
+ * property of Raft is violated, if the service fails on a node, if the history is not linearizable, or if a
+ * client gets no answer after the faults have ended.
  *
- * For a service with several Raft groups, pass a layer for each `groupId`. Each group gets a cluster of the same size, and each fault
- * hits one of them. The layers and the clerks may wait only for fibers and the `Clock`. Other requirements of the layers come from the
- * caller. All runs share them, so a seed is reproducible only if they are stateless.
+ * For a service with several Raft groups, pass a layer for each `groupId`. Each group gets a cluster of the
+ * same size, and each fault hits one of them. The layers and the clerks may wait only for fibers and the
+ * `Clock`. Other requirements of the layers come from the caller. All runs share them, so a seed is
+ * reproducible only if they are stateless.
  *
  * **Example**
  *
@@ -70,14 +81,16 @@ export interface SimulateServiceOptions<A, Input, Output>
  *     rng.happens(0.5) ? { op: "get", key: "k" } : { op: "put", key: "k", value: `${client}.${count}` },
  *   // This clerk tries each server in turn, which may apply a put twice.
  *   makeClerk: ({ addresses }) =>
- *     RaftTest.Network.useSync(({ connect }) => (input) =>
- *       Effect.firstSuccessOf(addresses.map((address) => connect(Store, address).handle(input)))
+ *     RaftTest.Network.useSync(
+ *       ({ connect }) =>
+ *         (input) =>
+ *           Effect.firstSuccessOf(addresses.map((address) => connect(Store, address).handle(input)))
  *     )
  * })
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const simulateService = <
   Service extends Layer.Any | Readonly<Record<string, Layer.Any>>,
@@ -93,16 +106,20 @@ export const simulateService = <
   sweepService(undefined, service, workload, options)
 
 /**
- * Settings of a series of runs of a service on `OnDiskRaft`. `A` is what the layers of all its groups provide.
+ * Settings of a series of runs of a service on `OnDiskRaft`. `A` is what the layers of all its groups
+ * provide.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface SimulateOnDiskOptions<A, Input, Output> extends Omit<
   SimulateServiceOptions<A, Input, Output>,
   "compareSnapshots" | "config"
 > {
-  /** The `config` of every node. Default: the log is compacted every 4 to 20 entries, so that followers often need a copy of the state. */
+  /**
+   * The `config` of every node. Default: the log is compacted every 4 to 20 entries, so that followers often
+   * need a copy of the state.
+   */
   readonly config?: OnDiskRaft.Options["config"]
 }
 
@@ -126,12 +143,14 @@ const onDiskSchema = OptionSchema.struct<SimulateOnDiskOptions<never, never, nev
 })
 
 /**
- * Like {@link simulateService}, for a service on `OnDiskRaft`. The two layers are built as in `makeOnDisk`, and all groups have the same
- * `stateMachine`. It must keep its data on the `Disk`: a simulation cannot wait for real I/O.
+ * Like {@link simulateService}, for a service on `OnDiskRaft`. The two layers are built as in `makeOnDisk`,
+ * and all groups have the same `stateMachine`. It must keep its data on the `Disk`: a simulation cannot wait
+ * for real I/O.
  *
- * The nodes compact their logs often, and also crash in the middle of `apply`, `flush`, `export` and `install`. The summary counts those
- * crashes in `counters.crashesInApply` and so on. A run also fails if two nodes return different results for a command, or if a node
- * refuses to start on the data that a crash left behind.
+ * The nodes compact their logs often, and also crash in the middle of `apply`, `flush`, `export` and
+ * `install`. The summary counts those crashes in `counters.crashesInApply` and so on. A run also fails if two
+ * nodes return different results for a command, or if a node refuses to start on the data that a crash left
+ * behind.
  *
  * **Example**
  *
@@ -142,13 +161,17 @@ const onDiskSchema = OptionSchema.struct<SimulateOnDiskOptions<never, never, nev
  *
  * declare const engine: Layer.Layer<OnDiskStateMachine, never, RaftTest.Disk>
  * declare const service: Layer.Layer<never, never, OnDiskRaft>
- * declare const workload: RaftTest.ServiceWorkload<Linearizability.KvState, Linearizability.KvInput, Linearizability.KvOutput>
+ * declare const workload: RaftTest.ServiceWorkload<
+ *   Linearizability.KvState,
+ *   Linearizability.KvInput,
+ *   Linearizability.KvOutput
+ * >
  *
  * const test = RaftTest.simulateOnDisk(engine, service, workload, { runs: 20 })
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const simulateOnDisk = <
   Engine,
@@ -207,7 +230,8 @@ const sweepService = <A, State, Input, Output>(
       settingsOf: DrawServicePlan.settingsOf,
       run: (plan, trace) => ServiceSimulation.run(tested, workload, plan, { context, disks, trace })
     })
-    // A single run may lose its quorum for good, or be too short for a snapshot. A test in which all do has tested nothing.
+    // A single run may lose its quorum for good, or be too short for a snapshot. A test in which all do has
+    // tested nothing.
     if (summary.operations === summary.counters.unknownOutcomes)
       return yield* Effect.die(new Error(`No request was answered in any of ${summary.runs} runs`))
     if (compareSnapshots && summary.counters.snapshotsCompared === 0)

@@ -1,6 +1,6 @@
 /**
- * A test cluster in a simulated run, whatever it replicates: its nodes are processes that can pause, its disks are checked against
- * what the nodes promise, and after the faults it has to recover.
+ * A test cluster in a simulated run, whatever it replicates: its nodes are processes that can pause, its
+ * disks are checked against what the nodes promise, and after the faults it has to recover.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
@@ -82,7 +82,8 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
     seed: plan.seed,
     network: linkSettings(plan),
     notifyLost: plan.notifyLost,
-    // The checks read the disks through the cluster, and on slow disks the first nodes vote before the last has started.
+    // The checks read the disks through the cluster, and on slow disks the first nodes vote before the last
+    // has started.
     startDown: true,
     isCreated: false,
     config: { ...plan.config, ...plan.sessions },
@@ -161,7 +162,10 @@ export const recover = Effect.fnUntraced(function* ({ cluster }: Nemesis.Target)
   yield* cluster.until("every member has applied the whole log", haveAllApplied, { within: recoveryMillis })
 })
 
-/** A fault may have failed the start of an application. Like a process supervisor, this starts those nodes again. */
+/**
+ * A fault may have failed the start of an application. Like a process supervisor, this starts those nodes
+ * again.
+ */
 export const recoverApp = Effect.fnUntraced(function* (run: Run<unknown>, { cluster }: Nemesis.Target) {
   const within = { within: recoveryMillis }
   const { membership } = cluster.state(yield* cluster.awaitLeader(within))

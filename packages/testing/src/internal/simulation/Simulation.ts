@@ -1,11 +1,11 @@
 /**
  * One simulated run of a cluster with state machines under faults.
  *
- * A run starts a cluster of complete nodes according to its plan (how many nodes, which network, which faults at what
- * time), and clients send requests while the faults happen. Then all faults end, and the cluster must elect a leader,
- * answer and agree. During the run the safety properties of the Raft paper are checked at each step, and replies are
- * compared between the nodes. At the end the clients' results are compared with the applied commands, and the
- * backups of the run are restored.
+ * A run starts a cluster of complete nodes according to its plan (how many nodes, which network, which faults
+ * at what time), and clients send requests while the faults happen. Then all faults end, and the cluster must
+ * elect a leader, answer and agree. During the run the safety properties of the Raft paper are checked at
+ * each step, and replies are compared between the nodes. At the end the clients' results are compared with
+ * the applied commands, and the backups of the run are restored.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
@@ -42,8 +42,8 @@ type MachineCall<State, Command> = Call<State, Command> & { readonly machine: st
 export type Report<State, Command> = Run.Report<MachineCall<State, Command>>
 
 /**
- * Starts other clients on the cluster of a run, which end with the Scope. The returned effect runs after the recovery. It
- * checks their results, and returns a description of an error, or `undefined`.
+ * Starts other clients on the cluster of a run, which end with the Scope. The returned effect runs after the
+ * recovery. It checks their results, and returns a description of an error, or `undefined`.
  */
 export type Alongside<State, Command, Methods> = (
   cluster: TestCluster.Cluster<State, Command, Methods>
@@ -55,7 +55,10 @@ export interface Application {
   /** At most one for each machine. */
   readonly workloads: ReadonlyArray<WorkloadFor<Any>>
   readonly app?: Layer.Layer<never, unknown, unknown> | undefined
-  /** The machines of a node that starts at this time of the run. Default: `machines`, which the clients always use. */
+  /**
+   * The machines of a node that starts at this time of the run. Default: `machines`, which the clients always
+   * use.
+   */
   readonly releaseOf?: (nodeId: NodeId, nowMillis: number) => ReadonlyArray<Any>
 }
 

@@ -1,6 +1,7 @@
 /**
- * The stores of a simulated cluster. A fault may give a node an empty disk, and later one that it had before. To Raft each store is a
- * server of its own (docs/decisions/cluster-identity.md), so the checks find a voter's disk by the store that the membership names.
+ * The stores of a simulated cluster. A fault may give a node an empty disk, and later one that it had before.
+ * To Raft each store is a server of its own (docs/decisions/cluster-identity.md), so the checks find a
+ * voter's disk by the store that the membership names.
  */
 import { Configurations, LogIndex, Membership, Quorum, type RaftTrace } from "@effect-raft/core/unstable"
 import type { NodeId, StoreId } from "@effect-raft/core/Identity"
@@ -41,7 +42,10 @@ export class Stores {
     return this.disksOf(nodeId).includes(this.cluster().ownerOf(nodeId))
   }
 
-  /** Whether the nodes have a majority of the stores of the last committed configuration, and of all that may follow it. */
+  /**
+   * Whether the nodes have a majority of the stores of the last committed configuration, and of all that may
+   * follow it.
+   */
   haveQuorum(): boolean {
     const { nodeIds, ownerOf, state } = this.cluster()
     const known = nodeIds
@@ -58,7 +62,9 @@ export class Stores {
     )
   }
 
-  /** Calls `onSecondCluster` if a node takes part in a cluster that began with other stores than the first. */
+  /**
+   * Calls `onSecondCluster` if a node takes part in a cluster that began with other stores than the first.
+   */
   makeTracer(nodeId: NodeId, onSecondCluster: (what: string) => void): RaftTrace.RaftTracer {
     let disk: StoreOwner
     const record = ({ configurations: { first }, hasCluster, storeId }: ReturnType<Cluster["state"]>) => {

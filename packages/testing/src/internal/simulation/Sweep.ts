@@ -11,8 +11,8 @@ import { shrink } from "./Shrink.ts"
 /**
  * Totals of all runs. `counters` says how often each dangerous situation was reached, such as `truncations`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Summary {
   readonly runs: number
@@ -27,23 +27,27 @@ export interface Summary {
 /**
  * The result of one run. `Entry` is a call in its history.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Report<Entry> extends Omit<Summary, "runs"> {
   /** `undefined` if all checks passed. `property` names the check, such as "Divergence" or "Liveness". */
   readonly failure: { readonly property: string; readonly message: string } | undefined
-  /** The clients' calls. With state machines, they are grouped by workload, and each call carries its machine's name. */
+  /**
+   * The clients' calls. With state machines, they are grouped by workload, and each call carries its
+   * machine's name.
+   */
   readonly history: ReadonlyArray<Entry>
   /** The trace as text; empty unless the `trace` option is set. */
   readonly trace: ReadonlyArray<string>
 }
 
 /**
- * A run failed. The message includes the seed, the shortest fault schedule that still fails, and the last events.
+ * A run failed. The message includes the seed, the shortest fault schedule that still fails, and the last
+ * events.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export class SimulationFailed extends Error {
   override readonly name = "SimulationFailed"
@@ -111,8 +115,8 @@ export const toReport = <Entry>(
 /**
  * An empty summary.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const emptySummary = (seed: number): Summary => ({
   runs: 0,
@@ -126,8 +130,8 @@ export const emptySummary = (seed: number): Summary => ({
 /**
  * Adds the figures of one run to a summary. Missing counters count as 0.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const addToSummary = (
   summary: Summary,

@@ -11,8 +11,8 @@ import type { Rng } from "../network/LinkFaults.ts"
 /**
  * A linearizable read of the state. `label` tells a workload's `check` what was read.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Read<State> {
   (state: State): unknown
@@ -22,8 +22,8 @@ export interface Read<State> {
 /**
  * The answer to a command or a read.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Answer {
   /** The command's result or declared error, or the result of the read. */
@@ -36,16 +36,16 @@ export interface Answer {
 /**
  * A command or a read by a simulated client, with its times and its outcome.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Call<State, Command> = Operation<Command | Read<State>, Answer>
 
 /**
  * What a simulated client knows when it selects its next request.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Turn<State, Command> {
   /** The only allowed source of random numbers. */
@@ -60,8 +60,8 @@ export interface Turn<State, Command> {
 /**
  * The methods of a state machine that return a stream, and the `changes` of its queries.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Streams<Methods> = {
   readonly [
@@ -77,18 +77,25 @@ export type Streams<Methods> = {
 /**
  * What the clients in a simulation do, and how their results are checked.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Workload<State, Command, Methods = unknown> {
-  /** Returns the next command, or a function that reads the state. The checks find more bugs if the commands differ. */
+  /**
+   * Returns the next command, or a function that reads the state. The checks find more bugs if the commands
+   * differ.
+   */
   readonly next: (turn: Turn<State, Command>) => Command | Read<State>
   /** Checked on every node after every command. The run fails if it returns `false` or throws. */
   readonly invariant?: (state: State) => boolean | void
-  /** Checks all calls to this machine at the end of a run. Returns a description of an error, or `undefined`. */
+  /**
+   * Checks all calls to this machine at the end of a run. Returns a description of an error, or `undefined`.
+   */
   readonly check?: (history: ReadonlyArray<Call<State, Command>>) => string | undefined
   /**
-   * Starts fibers that subscribe to the machine's streams; a stream of `at(nodeId)` fails when that node stops. Returns a check that runs after the cluster has recovered. The streams of `expected` emit what a subscriber would have received from the start of a fault-free run, and then end.
+   * Starts fibers that subscribe to the machine's streams; a stream of `at(nodeId)` fails when that node
+   * stops. Returns a check that runs after the cluster has recovered. The streams of `expected` emit what a
+   * subscriber would have received from the start of a fault-free run, and then end.
    */
   readonly subscribers?: (nodes: {
     readonly nodeIds: ReadonlyArray<string>
@@ -100,8 +107,8 @@ export interface Workload<State, Command, Methods = unknown> {
 /**
  * A workload with the machine that it calls.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface WorkloadFor<M extends Any> {
   readonly machine: M
@@ -112,8 +119,8 @@ export interface WorkloadFor<M extends Any> {
 /**
  * Describes the calls to one machine, for `simulate`.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const workload = <M extends Any>(
   machine: M,

@@ -1,9 +1,10 @@
 /**
  * Real I/O beside a `TestClock` (docs/decisions/test-kit.md).
  *
- * A held effect begins in a *turn*, which the mover gives to one effect at a time, when no fiber is ready. While that effect waits for
- * something outside, such as a promise, the mover does nothing else. So the speed of the I/O decides neither the time nor the order of
- * events. When the effect waits for the clock or for another fiber instead, the mover continues as usual.
+ * A held effect begins in a _turn_, which the mover gives to one effect at a time, when no fiber is ready.
+ * While that effect waits for something outside, such as a promise, the mover does nothing else. So the speed
+ * of the I/O decides neither the time nor the order of events. When the effect waits for the clock or for
+ * another fiber instead, the mover continues as usual.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -21,7 +22,10 @@ export interface Holds {
 /** `wake` makes the mover run until the current moment is over. */
 export const make = (wake: () => void): Holds => {
   const turns = new Set<Latch.Latch>()
-  /** For each held effect, its fibers that wait outside. A fiber that outlives the effect no longer counts, since it may listen forever. */
+  /**
+   * For each held effect, its fibers that wait outside. A fiber that outlives the effect no longer counts,
+   * since it may listen forever.
+   */
   const held = new Set<Set<unknown>>()
 
   const awaitTurn = Effect.suspend(() => {

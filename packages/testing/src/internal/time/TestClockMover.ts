@@ -1,8 +1,10 @@
 /**
- * Moves a `TestClock` for all clusters on it. One fiber does that, for as long as anybody waits (docs/decisions/test-kit.md).
+ * Moves a `TestClock` for all clusters on it. One fiber does that, for as long as anybody waits
+ * (docs/decisions/test-kit.md).
  *
- * In each step the mover sleeps until the next moment, and adjusts the clock until it wakes. While the test adjusts the clock itself, the
- * mover only sleeps. So the waits end at the same moments, whoever moves the clock.
+ * In each step the mover sleeps until the next moment, and adjusts the clock until it wakes. While the test
+ * adjusts the clock itself, the mover only sleeps. So the waits end at the same moments, whoever moves the
+ * clock.
  */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -32,15 +34,21 @@ export const current: Effect.Effect<Time> = Effect.gen(function* () {
   return movers.get(key)!
 })
 
-/** By the scheduler of the fibers that it tracks. Their clock may be a wrapper, which does not lead to the mover. */
+/**
+ * By the scheduler of the fibers that it tracks. Their clock may be a wrapper, which does not lead to the
+ * mover.
+ */
 const bySchedulers = new WeakMap<Scheduler.Scheduler, Time>()
 
 /**
- * Runs real I/O inside a service of a test cluster, or inside `cluster.drive`. While the effect waits for a promise or an
- * `Effect.callback`, the clock stands still and no other held effect begins, so the run does not depend on how long the I/O takes. The
- * effect may also sleep, or wait for other fibers; time then passes as usual.
+ * Runs real I/O inside a service of a test cluster, or inside `cluster.drive`. While the effect waits for a
+ * promise or an `Effect.callback`, the clock stands still and no other held effect begins, so the run does
+ * not depend on how long the I/O takes. The effect may also sleep, or wait for other fibers; time then passes
+ * as usual.
  *
- * `makeOnDisk` does this automatically for the state machine and for the queries of `read`. Outside of a test cluster the effect runs unchanged. The same goes for a simulation, which cannot wait for a promise and fails with `Stuck`.
+ * `makeOnDisk` does this automatically for the state machine and for the queries of `read`. Outside of a test
+ * cluster the effect runs unchanged. The same goes for a simulation, which cannot wait for a promise and
+ * fails with `Stuck`.
  *
  * **Example**
  *
@@ -53,8 +61,8 @@ const bySchedulers = new WeakMap<Scheduler.Scheduler, Time>()
  * const put = RaftTest.holdClock(Effect.promise(() => db.put("colour", "green")))
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const holdClock = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Scheduler.Scheduler.use((scheduler) => bySchedulers.get(scheduler)?.hold(effect) ?? effect)
@@ -62,12 +70,14 @@ export const holdClock = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effec
 export const isTestClock = (clock: Clock.Clock): clock is TestClock.TestClock => "adjust" in clock
 
 /**
- * The mover cannot see whether the test's own fibers are ready, unless a timer has woken them. It gives them this many turns of
- * the event loop, in which no tracked fiber runs.
+ * The mover cannot see whether the test's own fibers are ready, unless a timer has woken them. It gives them
+ * this many turns of the event loop, in which no tracked fiber runs.
  */
 const quietTurns = 16
 
-/** A wait fails if it sees about this many turns of the event loop in one moment. That takes a second or two. */
+/**
+ * A wait fails if it sees about this many turns of the event loop in one moment. That takes a second or two.
+ */
 const maxTurns = 40_000
 
 const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
@@ -89,7 +99,9 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
     if (isEarly) replan.openUnsafe()
   }
 
-  /** Keeps the mover running. A wait that ends just before it in the same moment may have begun the next hold. */
+  /**
+   * Keeps the mover running. A wait that ends just before it in the same moment may have begun the next hold.
+   */
   const endOfHolds: Wait = {
     holds: () => !held.wantsTurn() && !held.isWaitingOutside(),
     deadlineMillis: Infinity,
@@ -111,7 +123,10 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
     }
   }
 
-  /** The tasks of tracked fibers: how many were scheduled, how many have run, and with which one the current turn ends. */
+  /**
+   * The tasks of tracked fibers: how many were scheduled, how many have run, and with which one the current
+   * turn ends.
+   */
   const tasks = { scheduled: 0, done: 0, endOfTurn: 0 }
   const scheduler: Scheduler.Scheduler = {
     executionMode: outer.executionMode,
@@ -146,8 +161,9 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
   })
 
   /**
-   * Waits until no fiber is ready. A `TestClock.adjust` of the test waits only for fibers that its timers wake, and would run away
-   * meanwhile. So the mover has a timer of its own, as near as the clock can tell, which makes it one of those fibers.
+   * Waits until no fiber is ready. A `TestClock.adjust` of the test waits only for fibers that its timers
+   * wake, and would run away meanwhile. So the mover has a timer of its own, as near as the clock can tell,
+   * which makes it one of those fibers.
    */
   const settle: Effect.Effect<void> = Effect.suspend(() => {
     const nearest = Duration.millis(Math.max(0.000_001, Math.abs(nowMillis()) * 2 ** -50))
@@ -155,10 +171,16 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
   }).pipe(Effect.flatMap((isQuiet) => (isQuiet ? Effect.void : settle)))
 
   const nextTimer = () => clock.stateUnsafe().sleeps[0]
-  /** Durations are whole nanoseconds, and times are floats, so a sleep can miss its moment by a rounding error. */
+  /**
+   * Durations are whole nanoseconds, and times are floats, so a sleep can miss its moment by a rounding
+   * error.
+   */
   const endOfMoment = () => nowMillis() + 0.000_000_5
 
-  /** Adjusts the clock once the test has stopped doing so. Calls of `adjust` take turns, so two without a duration have one of the test between them. */
+  /**
+   * Adjusts the clock once the test has stopped doing so. Calls of `adjust` take turns, so two without a
+   * duration have one of the test between them.
+   */
   const adjustIfIdle = Effect.fnUntraced(function* (duration: Duration.Duration) {
     for (let beforeMillis = NaN; beforeMillis !== nowMillis();) {
       beforeMillis = nowMillis()
@@ -241,9 +263,10 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
 }
 
 /**
- * `adjust` waits for the fibers that a timer wakes, but only for `warningDelay` of real time. Then it fires the next timer, so a breakpoint
- * or a busy host would change the run. The clock of `it.effect` is made before the kit sees it, and has no public way to change that
- * limit. The test "a process that stands still does not change the run" notices if a version of Effect moves this field.
+ * `adjust` waits for the fibers that a timer wakes, but only for `warningDelay` of real time. Then it fires
+ * the next timer, so a breakpoint or a busy host would change the run. The clock of `it.effect` is made
+ * before the kit sees it, and has no public way to change that limit. The test "a process that stands still
+ * does not change the run" notices if a version of Effect moves this field.
  */
 const adjustWithoutLimit = (clock: TestClock.TestClock, duration: Duration.Duration) =>
   Effect.suspend(() => {

@@ -1,8 +1,9 @@
 /**
  * Virtual time as the test kit sees it: one mover, and any number of fibers that wait for it.
  *
- * A *moment* is everything that happens at one reading of the clock. It ends when no fiber is ready and no timer is due. Waits are
- * examined only then, so each ends at the moment at which its condition holds, and never sees that moment half done.
+ * A _moment_ is everything that happens at one reading of the clock. It ends when no fiber is ready and no
+ * timer is due. Waits are examined only then, so each ends at the moment at which its condition holds, and
+ * never sees that moment half done.
  */
 import type * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -18,7 +19,10 @@ export interface Time {
   readonly advance: (duration: Duration.Input) => Effect.Effect<void>
   /** The clock stands still while this effect, or a fiber that it forks, is ready to run. */
   readonly track: <A, E, R>(effect: Effect.Effect<A, E, R>) => Effect.Effect<A, E, R>
-  /** Runs an effect that may do real I/O (see `Holds`). A simulation cannot wait for that, and runs the effect as it is. */
+  /**
+   * Runs an effect that may do real I/O (see `Holds`). A simulation cannot wait for that, and runs the effect
+   * as it is.
+   */
   readonly hold: <A, E, R>(effect: Effect.Effect<A, E, R>) => Effect.Effect<A, E, R>
 }
 
@@ -35,15 +39,17 @@ export interface Wait {
 }
 
 /**
- * Ends the waits that are over, and returns whether there were any. Call it at the end of a moment. Those with a condition come first, and the
- * others in a later call, so that `advance` includes all that happens at its last moment.
+ * Ends the waits that are over, and returns whether there were any. Call it at the end of a moment. Those
+ * with a condition come first, and the others in a later call, so that `advance` includes all that happens at
+ * its last moment.
  */
 export const endWaits = (waits: Set<Wait>, nowMillis: number): boolean =>
   endSome(waits, nowMillis, true) || endSome(waits, nowMillis, false)
 
 const endSome = (waits: Set<Wait>, nowMillis: number, hasCondition: boolean): boolean => {
   let hasEnded = false
-  // A fiber that is resumed runs at once. The waits that it adds must not be examined before its work is done.
+  // A fiber that is resumed runs at once. The waits that it adds must not be examined before its work is
+  // done.
   for (const wait of Array.from(waits)) {
     if (!waits.has(wait) || (wait.holds !== undefined) !== hasCondition) continue
     const result = examine(wait, nowMillis)
@@ -76,12 +82,14 @@ export const afterEachSleep = (clock: Clock.Clock, next: Effect.Effect<void>): C
   sleep: (duration) => Effect.andThen(clock.sleep(duration), next)
 })
 
-/** The options of the kit's own `Effect.callback`s, which {@link watchOutsideWaits} must not take for promises. */
+/**
+ * The options of the kit's own `Effect.callback`s, which {@link watchOutsideWaits} must not take for promises.
+ */
 export const inside = { blockedOn: {} }
 
 /**
- * Reports the waits for something outside of Effect: a promise or an `Effect.callback`. Effect names the Deferred, Queue, Latch or fiber
- * that any other wait is for. `onEnd` is called for those other waits too.
+ * Reports the waits for something outside of Effect: a promise or an `Effect.callback`. Effect names the
+ * Deferred, Queue, Latch or fiber that any other wait is for. `onEnd` is called for those other waits too.
  */
 export const watchOutsideWaits = (on: {
   readonly onBegin: (fiber: Fiber.Fiber<unknown, unknown>) => void

@@ -1,15 +1,17 @@
 /**
  * Runs Effect programs with virtual time, in one thread and without an event loop.
  *
- * {@link run} runs a program to its end in one synchronous call. Ready tasks run immediately. When none is ready, the
- * clock jumps to the next timer. So a simulated second costs only the work done in it, and the same seed gives the same
- * run on every machine. {@link start} runs a program in steps, as far as the caller says.
+ * {@link run} runs a program to its end in one synchronous call. Ready tasks run immediately. When none is
+ * ready, the clock jumps to the next timer. So a simulated second costs only the work done in it, and the
+ * same seed gives the same run on every machine. {@link start} runs a program in steps, as far as the caller
+ * says.
  *
- * In a real system, fibers that are ready at the same time may run in any order. With `interleave` the order is derived
- * from the seed, which tests orders that an event loop rarely produces. The tasks of one dispatcher keep their order.
+ * In a real system, fibers that are ready at the same time may run in any order. With `interleave` the order
+ * is derived from the seed, which tests orders that an event loop rarely produces. The tasks of one
+ * dispatcher keep their order.
  *
- * A program that waits for something outside (a promise, a socket, a real timer) can never continue here; it ends with
- * {@link Stuck}. A program that never waits ends with {@link Endless}.
+ * A program that waits for something outside (a promise, a socket, a real timer) can never continue here; it
+ * ends with {@link Stuck}. A program that never waits ends with {@link Endless}.
  */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
@@ -40,9 +42,15 @@ const maxEventsAtOnce = 1_000_000
 export interface Options {
   /** Determines the order of ready fibers. */
   readonly seed: string
-  /** Whether ready fibers run in an order derived from the seed. Default: in the order in which they became ready. */
+  /**
+   * Whether ready fibers run in an order derived from the seed. Default: in the order in which they became
+   * ready.
+   */
   readonly interleave?: boolean
-  /** The steps after which a fiber is preempted. A few steps test the gaps between two effects. Default: 2,048. */
+  /**
+   * The steps after which a fiber is preempted. A few steps test the gaps between two effects. Default:
+   * 2,048.
+   */
   readonly preemptAfterSteps?: number
 }
 
@@ -70,8 +78,8 @@ export const start = <A, E>(effect: Effect.Effect<A, E>, options: Options): Exec
   new Execution(effect, options)
 
 /**
- * A started program. Between two steps other code can act on it, for example by adding to a queue that the program reads.
- * However its time is divided into steps, the program runs the same way.
+ * A started program. Between two steps other code can act on it, for example by adding to a queue that the
+ * program reads. However its time is divided into steps, the program runs the same way.
  */
 export class Execution<A, E> {
   nowMillis = 0
@@ -139,7 +147,8 @@ export class Execution<A, E> {
       this.endless = Exit.die(new Endless(maxEventsAtOnce, this.nowMillis))
       return true
     }
-    // A timer is overdue only if a test has moved the clock, for code that takes time. It comes first, as in an event loop.
+    // A timer is overdue only if a test has moved the clock, for code that takes time. It comes first, as in
+    // an event loop.
     const task = this.timers.nextDueMillis < this.nowMillis ? undefined : this.ready.take()
     if (task !== undefined) {
       task()
@@ -153,7 +162,9 @@ export class Execution<A, E> {
     return true
   }
 
-  /** Runs everything that is due until the given time, and sets the clock to it. The program may end before. */
+  /**
+   * Runs everything that is due until the given time, and sets the clock to it. The program may end before.
+   */
   runUntil(untilMillis: number): void {
     while (this.exit === undefined) {
       if (this.ready.hasNext || this.timers.nextDueMillis <= untilMillis) this.step()
@@ -165,7 +176,9 @@ export class Execution<A, E> {
   }
 }
 
-/** Rounds up to at least one microsecond: a sleep that does not advance the clock could repeat without end. */
+/**
+ * Rounds up to at least one microsecond: a sleep that does not advance the clock could repeat without end.
+ */
 const dueMillisOf = (nowMillis: number, afterMillis: number): number =>
   (Math.round(nowMillis * 1_000) + Math.max(1, Math.ceil(afterMillis * 1_000))) / 1_000
 
@@ -292,8 +305,8 @@ export interface Timer {
 }
 
 /**
- * Timers by due time, then by the order in which they were set, in a binary heap. A cancelled timer stays until it is due,
- * which is cheaper than searching for it.
+ * Timers by due time, then by the order in which they were set, in a binary heap. A cancelled timer stays
+ * until it is due, which is cheaper than searching for it.
  */
 class TimerHeap {
   private readonly heap: Array<Timer> = []

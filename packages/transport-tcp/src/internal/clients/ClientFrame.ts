@@ -1,8 +1,8 @@
 /**
  * Encodes requests and answers as frames. docs/reference/client-protocol.md has the tables.
  *
- * A successful answer has only a small header. A failure is JSON, and its kind contains the outcome, so that a client
- * which does not know the reason still knows whether the command may have taken effect.
+ * A successful answer has only a small header. A failure is JSON, and its kind contains the outcome, so that
+ * a client which does not know the reason still knows whether the command may have taken effect.
  */
 import * as Zlib from "node:zlib"
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
@@ -43,8 +43,8 @@ export const requestKinds = {
 } as const
 
 /**
- * The kinds of answers: successful, certainly without effect, possibly with effect; an item of a stream, and the end of a
- * stream.
+ * The kinds of answers: successful, certainly without effect, possibly with effect; an item of a stream, and
+ * the end of a stream.
  */
 export const answerKinds = { Done: 1, Refused: 2, InDoubt: 3, Item: 4, End: 5 } as const
 
@@ -184,7 +184,10 @@ const Failure = Schema.Struct({
 const FailureJson = Schema.fromJsonString(Schema.toCodecJson(Failure))
 const encodeFailure = Schema.encodeSync(FailureJson)
 
-/** Under overload, thousands of requests in a row are refused for the same reason, and a refusal must be cheap. */
+/**
+ * Under overload, thousands of requests in a row are refused for the same reason, and a refusal must be
+ * cheap.
+ */
 const encodeReason = rememberLast((reason: SpecificReason) =>
   utf8.encode(encodeFailure({ reason, leaderAt: null }))
 )
@@ -228,11 +231,11 @@ const unknownReason = (kind: number, text: string): SpecificReason => {
 /**
  * An item of a frame: a request or an answer. All waiting items are sent in one frame, whose body is:
  *
- * | offset | bytes | what |
- * | --- | --- | --- |
- * | 0 | 4 | CRC-32 of the rest of the body |
- * | 4 | 4 | number of items |
- * | 8 | … | the items, without gaps: number (4), kind (1), length (4), bytes |
+ * | offset | bytes | what                                                             |
+ * | ------ | ----- | ---------------------------------------------------------------- |
+ * | 0      | 4     | CRC-32 of the rest of the body                                   |
+ * | 4      | 4     | number of items                                                  |
+ * | 8      | …     | the items, without gaps: number (4), kind (1), length (4), bytes |
  */
 export interface FrameItem {
   readonly id: number
@@ -249,7 +252,10 @@ const itemBytes = (item: FrameItem): number => itemHeaderBytes + item.bytes.byte
 /** A larger frame has only one item. */
 const maxBatchBytes = 256 * 1024
 
-/** The headers of a frame with one item, and what the protocol adds to a command: the caller's span and the session. */
+/**
+ * The headers of a frame with one item, and what the protocol adds to a command: the caller's span and the
+ * session.
+ */
 const maxOverheadBytes = 1024
 
 /** The largest body of a frame with commands or answers of at most `maxBytes`. */
@@ -270,7 +276,10 @@ export const encode = (writer: FrameWriter, type: number, items: ReadonlyArray<F
   body.writeUInt32LE(Zlib.crc32(body.subarray(checksumBytes)))
 }
 
-/** Reads the current frame; throws `MalformedFrame`. The bytes are views of the reader's buffer, and may be kept. */
+/**
+ * Reads the current frame; throws `MalformedFrame`. The bytes are views of the reader's buffer, and may be
+ * kept.
+ */
 export const decode = (
   reader: FrameReader,
   onItem: (id: number, kind: number, bytes: Uint8Array) => void
@@ -294,7 +303,9 @@ export type Outgoing = FrameItem | Uint8Array
 export const ping = frame(frameTypes.Ping)
 export const pong = frame(frameTypes.Pong)
 
-/** The last frame of a node that needs the connection's place. Requests without an answer have had no effect. */
+/**
+ * The last frame of a node that needs the connection's place. Requests without an answer have had no effect.
+ */
 export const evicted = frame(frameTypes.Evicted)
 
 /** Writes the items of a batch as one frame of this type. */

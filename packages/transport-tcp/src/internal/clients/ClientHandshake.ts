@@ -1,8 +1,10 @@
 /**
- * The handshake between a client and a node, from either end. docs/reference/client-protocol.md has the bytes.
+ * The handshake between a client and a node, from either end. docs/reference/client-protocol.md has the
+ * bytes.
  *
- * Each end begins with a preamble (`frames/Preamble`). The client sends the cluster, group and state machine that it
- * expects. The node answers `Welcome`, `NotOpen` while it starts or stops, or `Refuse` with the reason as text.
+ * Each end begins with a preamble (`frames/Preamble`). The client sends the cluster, group and state machine
+ * that it expects. The node answers `Welcome`, `NotOpen` while it starts or stops, or `Refuse` with the
+ * reason as text.
  */
 import { anonymous } from "@effect-raft/core/Caller"
 import {
@@ -31,7 +33,10 @@ export const identity = {
   groupId: GroupId
 }
 
-/** What the client expects. `clusterId` is the cluster to which it was connected before. `authorization` is as the HTTP header. */
+/**
+ * What the client expects. `clusterId` is the cluster to which it was connected before. `authorization` is as
+ * the HTTP header.
+ */
 export const Hello = SchemaFrame.make(
   frameTypes,
   "Hello",
@@ -39,7 +44,9 @@ export const Hello = SchemaFrame.make(
 )
 export type Hello = SchemaFrame.Value<typeof Hello>
 
-/** What a node sends to a client that it accepts: its `ServerHandshake`, and the size of the largest answer. */
+/**
+ * What a node sends to a client that it accepts: its `ServerHandshake`, and the size of the largest answer.
+ */
 export const Welcome = SchemaFrame.make(
   frameTypes,
   "Welcome",

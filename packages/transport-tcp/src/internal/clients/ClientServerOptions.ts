@@ -13,15 +13,15 @@ import { securityFields, type TlsFiles } from "../tls/Credentials.ts"
 /**
  * Settings of a listener; all but `listen` have a default.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Options {
   /** Where to listen for clients: "127.0.0.1:7201", "[::1]:7201". Port 0 picks any free port. */
   readonly listen: PeerAddress
   /**
-   * The address at which clients reach the listener, to which other nodes redirect them. Default: the address of
-   * `listen`, unless that is a wildcard address. Port 0 stands for the port on which it listens.
+   * The address at which clients reach the listener, to which other nodes redirect them. Default: the address
+   * of `listen`, unless that is a wildcard address. Port 0 stands for the port on which it listens.
    */
   readonly address?: PeerAddress | undefined
   /** The node's certificate; clients must present one too. Without it connections are not encrypted. */
@@ -31,22 +31,26 @@ export interface Options {
   /** Larger answers fail with `AnswerTooLarge`. Default: 16 MiB. */
   readonly maxAnswerBytes?: ByteSize.Input | undefined
   /**
-   * At the limit, a new connection evicts the one that has been idle longest, or is closed if all have calls or subscriptions.
-   * Default: 10,000, or an eighth of the process's open file limit.
+   * At the limit, a new connection evicts the one that has been idle longest, or is closed if all have calls
+   * or subscriptions. Default: 10,000, or an eighth of the process's open file limit.
    */
   readonly maxConnections?: number | undefined
   /** Time limit for the handshake. Default: 5 seconds. */
   readonly handshakeTimeout?: Duration.Input | undefined
   /**
-   * A connection is closed when the client sends nothing, or reads none of its answers, for this long. Idle clients
-   * send pings. Default: 15 seconds.
+   * A connection is closed when the client sends nothing, or reads none of its answers, for this long. Idle
+   * clients send pings. Default: 15 seconds.
    */
   readonly idleTimeout?: Duration.Input | undefined
-  /** While this many bytes of answers to one client are unsent, that client's new queries wait. Default: 1 MiB. */
+  /**
+   * While this many bytes of answers to one client are unsent, that client's new queries wait. Default: 1
+   * MiB.
+   */
   readonly maxUnsentBytes?: ByteSize.Input | undefined
   /**
-   * While this many bytes of answers to all clients together are unsent, queries fail with `Overloaded`, and commands
-   * with large replies with `OutcomeUnknown`. One client may take an eighth. Default: 256 MiB, or a sixteenth of the memory if that is less.
+   * While this many bytes of answers to all clients together are unsent, queries fail with `Overloaded`, and
+   * commands with large replies with `OutcomeUnknown`. One client may take an eighth. Default: 256 MiB, or a
+   * sixteenth of the memory if that is less.
    */
   readonly maxTotalUnsentBytes?: ByteSize.Input | undefined
 }
@@ -65,7 +69,10 @@ export const schema = OptionSchema.struct<Options>()({
   maxTotalUnsentBytes: Schema.optional(OptionSchema.Bytes)
 })
 
-/** The limit for the incomplete frames of all clients, above which the connection with the largest one is closed. Tests lower it. */
+/**
+ * The limit for the incomplete frames of all clients, above which the connection with the largest one is
+ * closed. Tests lower it.
+ */
 export const MaxUnfinishedBytes = Context.Reference("@effect-raft/transport-tcp/MaxUnfinishedBytes", {
   defaultValue: () => fitToMemory(64 * 1024 * 1024)
 })

@@ -1,16 +1,16 @@
 /**
  * Splits incoming bytes into frames.
  *
- * Received blocks of entries are not copied: the log keeps views of the receive buffer. So a byte that was passed on is
- * never overwritten. This determines how buffers are used:
+ * Received blocks of entries are not copied: the log keeps views of the receive buffer. So a byte that was
+ * passed on is never overwritten. This determines how buffers are used:
  *
- * - Small chunks are copied, one after the other, into a slab of 64 KiB. A buffer for each chunk would mean one for
- *   each frame, and allocating them was the largest cost in a measurement.
- * - The space of a frame of which no view is kept (a heartbeat, a reply) is reused. So a slab contains only kept bytes,
- *   and an entry in the log keeps at most one partially filled slab per connection in memory.
+ * - Small chunks are copied, one after the other, into a slab of 64 KiB. A buffer for each chunk would mean one
+ *   for each frame, and allocating them was the largest cost in a measurement.
+ * - The space of a frame of which no view is kept (a heartbeat, a reply) is reused. So a slab contains only
+ *   kept bytes, and an entry in the log keeps at most one partially filled slab per connection in memory.
  * - A chunk of 4 KiB or more already has its own buffer of the right size and is used in place.
- * - A frame larger than a slab is assembled in a buffer of exactly its size. The rest of the chunk after its end is
- *   processed after the frame was read.
+ * - A frame larger than a slab is assembled in a buffer of exactly its size. The rest of the chunk after its
+ *   end is processed after the frame was read.
  */
 import * as Schema from "effect/Schema"
 import { frameHeaderBytes } from "./FrameWriter.ts"
@@ -39,8 +39,9 @@ const defaultPolicy: BufferPolicy = { slabBytes: 64 * 1024, useInPlaceFromBytes:
 const noBytes = new Uint8Array(0)
 
 /**
- * Pass chunks to {@link feed}. After each, call {@link next} until it returns `false`, and read the frame after each
- * `true`. The reading functions throw {@link MalformedFrame} if the frame is too short or has invalid contents.
+ * Pass chunks to {@link feed}. After each, call {@link next} until it returns `false`, and read the frame after
+ * each `true`. The reading functions throw {@link MalformedFrame} if the frame is too short or has invalid
+ * contents.
  */
 export class FrameReader {
   /** Type of the current frame. */
@@ -116,7 +117,10 @@ export class FrameReader {
     return true
   }
 
-  /** Takes `count` bytes outside a frame, such as the preamble of a connection; `undefined` until they have arrived. */
+  /**
+   * Takes `count` bytes outside a frame, such as the preamble of a connection; `undefined` until they have
+   * arrived.
+   */
   takeRaw(count: number): Uint8Array | undefined {
     if (this.end - this.frameEnd < count) return undefined
     this.frameEnd += count
@@ -219,8 +223,8 @@ export class FrameReader {
   }
 
   /**
-   * The bytes after the current frame. If there are none the buffer is not accessed, because it may be in use elsewhere
-   * by now.
+   * The bytes after the current frame. If there are none the buffer is not accessed, because it may be in use
+   * elsewhere by now.
    */
   private unread(): Uint8Array {
     return this.end === this.frameEnd ? noBytes : this.bytes.subarray(this.frameEnd, this.end)
@@ -240,8 +244,8 @@ export class FrameReader {
   }
 
   /**
-   * Size of the incomplete frame, of which `pending` bytes have arrived; the header's size until the header is
-   * complete.
+   * Size of the incomplete frame, of which `pending` bytes have arrived; the header's size until the header
+   * is complete.
    */
   private frameBytes(pending: number): number {
     const isKnown = pending >= frameHeaderBytes

@@ -3,13 +3,13 @@
  *
  * A frame is a header and a body:
  *
- * | offset | bytes | what |
- * | --- | --- | --- |
- * | 0 | 4 | length of the body in bytes, little-endian, as are all numbers |
- * | 4 | 1 | type |
- * | 5 | 1 | zero |
- * | 6 | 2 | reserved; zero |
- * | 8 | … | body |
+ * | offset | bytes | what                                                           |
+ * | ------ | ----- | -------------------------------------------------------------- |
+ * | 0      | 4     | length of the body in bytes, little-endian, as are all numbers |
+ * | 4      | 1     | type                                                           |
+ * | 5      | 1     | zero                                                           |
+ * | 6      | 2     | reserved; zero                                                 |
+ * | 8      | …     | body                                                           |
  */
 
 /** Size of the header of a frame. */
@@ -26,7 +26,10 @@ export const frame = (type: number, body: Uint8Array = new Uint8Array(0)): Uint8
   return writer.take()
 }
 
-/** Call {@link begin}, and write exactly the announced number of bytes. Taken bytes stay valid until {@link reuse}. */
+/**
+ * Call {@link begin}, and write exactly the announced number of bytes. Taken bytes stay valid until
+ * {@link reuse}.
+ */
 export class FrameWriter {
   private buffer = Buffer.alloc(0)
   private view = new DataView(this.buffer.buffer)

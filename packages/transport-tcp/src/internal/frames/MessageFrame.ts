@@ -16,7 +16,10 @@ export const encode = (writer: FrameWriter, message: RaftMessage.RaftMessage): v
   writer.encoded(message, bytes, RaftMessage.encode)
 }
 
-/** Reads the current frame, and keeps its buffer if the message needs it. Returns a `MalformedFrame` instead of throwing it. */
+/**
+ * Reads the current frame, and keeps its buffer if the message needs it. Returns a `MalformedFrame` instead
+ * of throwing it.
+ */
 export const decode = (reader: FrameReader): RaftMessage.RaftMessage | MalformedFrame => {
   if (reader.type !== frameType)
     return new MalformedFrame({ detail: `a frame of unknown type ${reader.type}` })

@@ -1,9 +1,10 @@
 /**
- * The first bytes of a connection, from either end: the name of its protocol, a zero, and the protocol's version.
+ * The first bytes of a connection, from either end: the name of its protocol, a zero, and the protocol's
+ * version.
  *
- * Both ends send them as soon as the connection is open, so a dialling end that expects TLS learns that this one does
- * not use it. This binary speaks one version of each protocol. A listener answers another version with the frame `Refuse`, so the
- * preamble and that frame must stay the same in all versions.
+ * Both ends send them as soon as the connection is open, so a dialling end that expects TLS learns that this
+ * one does not use it. This binary speaks one version of each protocol. A listener answers another version
+ * with the frame `Refuse`, so the preamble and that frame must stay the same in all versions.
  */
 import { type FrameReader, MalformedFrame, printable } from "./FrameReader.ts"
 import { frame } from "./FrameWriter.ts"
@@ -32,8 +33,8 @@ export const encode = ({ magic, version }: Protocol): Uint8Array =>
   Buffer.from(`${magic}${String.fromCharCode(version)}`, "latin1")
 
 /**
- * Reads the other end's preamble and returns its version, or `undefined` until the preamble is complete. Throws
- * `MalformedFrame` as soon as the first bytes belong to something else.
+ * Reads the other end's preamble and returns its version, or `undefined` until the preamble is complete.
+ * Throws `MalformedFrame` as soon as the first bytes belong to something else.
  */
 export const take = (reader: FrameReader, { magic, name }: Protocol): number | undefined => {
   const beginning = Buffer.from(reader.peek().subarray(0, 24)).toString("latin1")

@@ -1,4 +1,7 @@
-/** Frames that are too rare to deserve a codec of their own. Their body is a value in Effect's `SchemaBinary` format. */
+/**
+ * Frames that are too rare to deserve a codec of their own. Their body is a value in Effect's `SchemaBinary`
+ * format.
+ */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"

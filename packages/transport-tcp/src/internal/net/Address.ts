@@ -1,11 +1,11 @@
 /**
- * Parses addresses (`host:port`), and looks up host names. A name server that does not answer for one host does not delay
- * the lookup of others.
+ * Parses addresses (`host:port`), and looks up host names. A name server that does not answer for one host
+ * does not delay the lookup of others.
  *
- * Node resolves names with getaddrinfo, for which a process has two threads. A call cannot be cancelled, and takes half
- * a minute if no name server answers. If each attempt to connect made a call of its own, the calls for one dead host
- * would keep both threads busy for as long as it is dialled. So there is one call for a name at a time, which later
- * attempts join. If it takes long, the addresses that were found last are used.
+ * Node resolves names with getaddrinfo, for which a process has two threads. A call cannot be cancelled, and
+ * takes half a minute if no name server answers. If each attempt to connect made a call of its own, the calls
+ * for one dead host would keep both threads busy for as long as it is dialled. So there is one call for a
+ * name at a time, which later attempts join. If it takes long, the addresses that were found last are used.
  */
 import * as Dns from "node:dns"
 import * as Net from "node:net"
@@ -69,11 +69,12 @@ export const lookupFrom =
   }
 
 /**
- * The transports' DNS lookup, for the `lookup` option of `node:net` and `node:http`. It makes one call per name at a time,
- * so a dead name server cannot occupy the threads that the transports need for their own lookups. The caller sets the timeout.
+ * The transports' DNS lookup, for the `lookup` option of `node:net` and `node:http`. It makes one call per
+ * name at a time, so a dead name server cannot occupy the threads that the transports need for their own
+ * lookups. The caller sets the timeout.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const lookupForSocket: Net.LookupFunction = (host, options, callback) =>
   void Effect.runFork(

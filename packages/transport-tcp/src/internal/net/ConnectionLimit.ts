@@ -1,12 +1,12 @@
 /**
- * Limits connections by the number of files that the system lets the process open. Each connection counts as a file,
- * and a node that has reached the limit cannot open its log.
+ * Limits connections by the number of files that the system lets the process open. Each connection counts as
+ * a file, and a node that has reached the limit cannot open its log.
  */
 import * as Fs from "node:fs"
 
 /**
- * The limit in the text of `/proc/self/limits`; infinite if it has none. Node raises the soft limit to the hard limit
- * itself.
+ * The limit in the text of `/proc/self/limits`; infinite if it has none. Node raises the soft limit to the
+ * hard limit itself.
  */
 export const limitIn = (limits: string): number =>
   Number(/^Max open files +(\d+)/m.exec(limits)?.[1] ?? Number.POSITIVE_INFINITY)
@@ -21,11 +21,12 @@ const limitOfProcess = (): number => {
 }
 
 /**
- * How many connections a port accepts: a third of the limit for the web, and an eighth each for peers, native clients and the admin
- * API. When all four are full, about a quarter remains for the node's own files and connections.
+ * How many connections a port accepts: a third of the limit for the web, and an eighth each for peers, native
+ * clients and the admin API. When all four are full, about a quarter remains for the node's own files and
+ * connections.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const maxConnections = (
   connectionsFrom: keyof typeof shares,
@@ -42,11 +43,12 @@ const shares = {
 } as const
 
 /**
- * A connection's place among the listener's `maxConnections`. It starts out idle, and eviction interrupts its handler, so
- * that sockets which never complete a handshake cannot keep others out. The handler replaces these functions.
+ * A connection's place among the listener's `maxConnections`. It starts out idle, and eviction interrupts its
+ * handler, so that sockets which never complete a handshake cannot keep others out. The handler replaces
+ * these functions.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Slot {
   isIdle: () => boolean
@@ -61,8 +63,8 @@ export interface Slot {
 /**
  * Keeps the number of connections at one port within its limit. The options are those of a listener.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const makeSlots = (
   {

@@ -21,8 +21,8 @@ import { MemoryBudget, type Share } from "./MemoryBudget.ts"
 /**
  * Where a listener listens, and its limits.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options extends Credentials.Options {
   /** Who connects to this port, as named in messages. */
@@ -35,11 +35,18 @@ export interface Options extends Credentials.Options {
   readonly handshakeTimeoutMillis: number
   /** The protocols that TLS offers (ALPN), the preferred one first. Default: none. */
   readonly protocols?: ReadonlyArray<string> | undefined
-  /** At the limit, a new connection evicts the one that has been idle longest. If none is idle, it is closed. */
+  /**
+   * At the limit, a new connection evicts the one that has been idle longest. If none is idle, it is closed.
+   */
   readonly maxConnections: number
-  /** Passes on up to an eighth more connections, with `slot.isExcess`, so that the protocol can tell them why. */
+  /**
+   * Passes on up to an eighth more connections, with `slot.isExcess`, so that the protocol can tell them why.
+   */
   readonly acceptsExcess?: boolean | undefined
-  /** Passes on a connection that does not use TLS although TLS is required, with a rejected proof, for the same reason. */
+  /**
+   * Passes on a connection that does not use TLS although TLS is required, with a rejected proof, for the
+   * same reason.
+   */
   readonly acceptsPlaintext?: boolean | undefined
   /** The limit of the memory budget. Default: none. */
   readonly maxHeldBytes?: number | undefined
@@ -48,8 +55,8 @@ export interface Options extends Credentials.Options {
 /**
  * An open port.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Listener {
   /** The address, with the actual port if port 0 was requested. */
@@ -60,8 +67,8 @@ export interface Listener {
   /** Logs a warning, but the same text at most once a minute, because a port scanner would fill the log. */
   readonly warn: (message: string) => Effect.Effect<void>
   /**
-   * Sets the handler of all connections; connections that arrive earlier wait for it. The handler is interrupted when the listener
-   * closes, and the socket is destroyed when the handler ends.
+   * Sets the handler of all connections; connections that arrive earlier wait for it. The handler is
+   * interrupted when the listener closes, and the socket is destroyed when the handler ends.
    */
   readonly serve: (
     handle: (accepted: Accepted) => Effect.Effect<void, never, Scope.Scope>
@@ -73,10 +80,11 @@ export interface Listener {
 }
 
 /**
- * A connection after its TLS handshake. The protocol must check `proof` before it trusts anything that it reads.
+ * A connection after its TLS handshake. The protocol must check `proof` before it trusts anything that it
+ * reads.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Accepted extends SecureSocket.CheckedSocket {
   readonly slot: Slot
@@ -86,8 +94,8 @@ export interface Accepted extends SecureSocket.CheckedSocket {
 /**
  * Listens until the scope closes, which closes all connections.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make: (options: Options) => Effect.Effect<Listener, TransportError, Scope.Scope> =
   Effect.fnUntraced(function* (options) {

@@ -1,22 +1,27 @@
 /**
- * The memory that the connections of one listener hold: requests in transfer, and responses that are not read yet.
+ * The memory that the connections of one listener hold: requests in transfer, and responses that are not read
+ * yet.
  *
- * Memory is taken back by closing the connections that hold the most. That also ends the requests that they have queued,
- * and unlike an error it cannot be mistaken for "no effect": a client that loses its connection knows that the outcome
- * of its writes is unknown. Each protocol decides when to wait, to reject a request before it runs, or to take memory back.
+ * Memory is taken back by closing the connections that hold the most. That also ends the requests that they
+ * have queued, and unlike an error it cannot be mistaken for "no effect": a client that loses its connection
+ * knows that the outcome of its writes is unknown. Each protocol decides when to wait, to reject a request
+ * before it runs, or to take memory back.
  */
 import * as NodeOs from "node:os"
 
 /**
  * One connection's share of the budget.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Share {
   /** False once the connection has ended, or was closed to reclaim its memory. */
   readonly isOpen: boolean
-  /** Counts more bytes, or releases them if the number is negative. Does nothing for a connection that has ended. */
+  /**
+   * Counts more bytes, or releases them if the number is negative. Does nothing for a connection that has
+   * ended.
+   */
   readonly add: (bytes: number) => void
   /** Releases all bytes, because the connection has ended. */
   readonly end: () => void
@@ -33,8 +38,8 @@ interface Holder extends Share {
 /**
  * Counts the bytes of all connections of a listener.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export class MemoryBudget {
   readonly maxBytes: number
@@ -72,8 +77,8 @@ export class MemoryBudget {
   }
 
   /**
-   * Closes connections, the largest first, until at most `targetBytes` are held. Only those that have held memory for
-   * `minAgeMillis` are closed. Returns whether the target was reached.
+   * Closes connections, the largest first, until at most `targetBytes` are held. Only those that have held
+   * memory for `minAgeMillis` are closed. Returns whether the target was reached.
    */
   reclaim(targetBytes: number, minAgeMillis = 0): boolean {
     if (this.heldBytes <= targetBytes) return true
@@ -94,8 +99,8 @@ export class MemoryBudget {
 const processBytes = (): number => Math.min(NodeOs.totalmem(), process.constrainedMemory() || Infinity)
 
 /**
- * A default limit of `bytes`, but at most a sixteenth of the memory, because the system would kill the node in a small container.
- * What clients send is copied several times.
+ * A default limit of `bytes`, but at most a sixteenth of the memory, because the system would kill the node
+ * in a small container. What clients send is copied several times.
  */
 export const fitToMemory = (bytes: number, availableBytes = processBytes()): number =>
   Math.min(bytes, Math.floor(availableBytes / 16))

@@ -1,6 +1,7 @@
 /**
- * The Queue of a connection's writer fiber, and the size of what is not written yet. The ports send synchronously and
- * never wait, so the Queue itself has no bound: its users check `length` and `bytes` before they offer.
+ * The Queue of a connection's writer fiber, and the size of what is not written yet. The ports send
+ * synchronously and never wait, so the Queue itself has no bound: its users check `length` and `bytes` before
+ * they offer.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"

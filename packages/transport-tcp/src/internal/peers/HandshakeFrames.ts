@@ -1,10 +1,11 @@
 /**
  * The frames between two nodes that are not Raft messages, and the checks that a listener makes.
  *
- * Both ends of a new connection first send a preamble (`frames/Preamble`). Then the dialling node sends `Hello`: cluster,
- * group, its own id, the id that it expects, and its attributes. If it does not trust the other end's certificate it
- * sends `Refuse` instead. The listener answers `Accept` with its own attributes, or `Refuse` with the reason as text,
- * and then closes. When a node's introduction changes, it sends `Introduce` on the open connection.
+ * Both ends of a new connection first send a preamble (`frames/Preamble`). Then the dialling node sends
+ * `Hello`: cluster, group, its own id, the id that it expects, and its attributes. If it does not trust the
+ * other end's certificate it sends `Refuse` instead. The listener answers `Accept` with its own attributes,
+ * or `Refuse` with the reason as text, and then closes. When a node's introduction changes, it sends
+ * `Introduce` on the open connection.
  */
 import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import * as Schema from "effect/Schema"

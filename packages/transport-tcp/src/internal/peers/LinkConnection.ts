@@ -1,6 +1,6 @@
 /**
- * An established connection with a peer: what its reader fiber does with a frame, what its writer fiber writes, and a
- * third fiber that checks that the peer still sends. `net/Connection.ts` has the fibers.
+ * An established connection with a peer: what its reader fiber does with a frame, what its writer fiber
+ * writes, and a third fiber that checks that the peer still sends. `net/Connection.ts` has the fibers.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
@@ -31,7 +31,10 @@ export interface LinkConnection {
   readonly send: (outgoing: OutgoingMessage) => boolean
   /** Sends this node's changed introduction. */
   readonly introduce: (about: About) => void
-  /** Succeeds when the process at the other end has answered. Does not end if it does not, or if the connection ends. */
+  /**
+   * Succeeds when the process at the other end has answered. Does not end if it does not, or if the
+   * connection ends.
+   */
   readonly ping: Effect.Effect<void>
   /** Carries messages until the connection breaks. */
   readonly run: (handler: LinkHandler) => Effect.Effect<never, ConnectionLost>
@@ -43,8 +46,9 @@ export type Settings = Limits & Pick<TcpSettings, "keepAliveIntervalMillis" | "i
 /**
  * Whether another message may wait for a peer. An empty queue takes a message of any size.
  *
- * A full queue drops the newest message, not the oldest: appends are pipelined, and without the oldest the peer would
- * reject all later ones. The peer rejects the next one instead, and the leader sends the entries again.
+ * A full queue drops the newest message, not the oldest: appends are pipelined, and without the oldest the
+ * peer would reject all later ones. The peer rejects the next one instead, and the leader sends the entries
+ * again.
  */
 export const hasCapacity = (
   { bytes, length }: Outbox.Amount,
@@ -105,7 +109,9 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
       handler.onMessage(message)
     }
 
-    /** Checks once per `keepAliveIntervalMillis`, which is cheaper than reading the clock for each message. */
+    /**
+     * Checks once per `keepAliveIntervalMillis`, which is cheaper than reading the clock for each message.
+     */
     const watchdog = Effect.fnUntraced(function* () {
       let silentMillis = 0
       while (true) {
@@ -142,8 +148,8 @@ export const make: (connection: Connection.Connection, settings: Settings) => Ef
   })
 
 /**
- * Sleeps until the next multiple of the period, at least half a period. All connections then wake the process together,
- * because waking an idle process costs far more than the check.
+ * Sleeps until the next multiple of the period, at least half a period. All connections then wake the process
+ * together, because waking an idle process costs far more than the check.
  */
 const untilNextCheck = (periodMillis: number): Effect.Effect<void> =>
   Effect.flatMap(Monotonic.currentMillis, (nowMillis) => {

@@ -47,8 +47,8 @@ export interface DialledLink {
 }
 
 /**
- * How long a link waits after its last connection broke before it dials again. Usually the peer's process has just
- * ended, and attempts to connect would fail one after another while this node is busy with an election.
+ * How long a link waits after its last connection broke before it dials again. Usually the peer's process has
+ * just ended, and attempts to connect would fail one after another while this node is busy with an election.
  */
 const backoffAfterLossMillis = 50
 
@@ -104,8 +104,8 @@ export class PeerDialler {
   }
 
   /**
-   * Connects and stays connected until the connection ends. Succeeds if the connection lasted a while, so that the next
-   * attempt follows immediately; fails, like a refused connection, if it broke soon.
+   * Connects and stays connected until the connection ends. Succeeds if the connection lasted a while, so
+   * that the next attempt follows immediately; fails, like a refused connection, if it broke soon.
    */
   private dial(address: Host.HostPort): Effect.Effect<void, PeerError> {
     const { clusterName, groupId, security, self, tcp } = this.options

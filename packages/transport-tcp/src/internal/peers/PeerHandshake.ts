@@ -1,4 +1,6 @@
-/** Performs the handshake between two nodes, from either end. `HandshakeFrames` defines its frames and checks. */
+/**
+ * Performs the handshake between two nodes, from either end. `HandshakeFrames` defines its frames and checks.
+ */
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import { FrameReader } from "../frames/FrameReader.ts"
@@ -12,8 +14,8 @@ import { type About, Accept, frameTypes, Hello } from "./HandshakeFrames.ts"
 const protocol = Preamble.peerProtocol
 
 /**
- * The dialling node's part: sends the hello and waits for the answer. It first checks the other end's certificate, and
- * sends no hello to a node that it does not trust.
+ * The dialling node's part: sends the hello and waits for the answer. It first checks the other end's
+ * certificate, and sends no hello to a node that it does not trust.
  */
 export const sendHello: (
   socket: CheckedSocket,

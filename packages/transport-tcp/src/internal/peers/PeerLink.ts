@@ -1,16 +1,18 @@
 /**
  * The connections between this node and one peer, and the messages that wait for them.
  *
- * One connection serves both directions. A node dials a peer while there is no connection between them, no matter which
- * side opened the last one. If both dial at the same time there are two connections. Each side keeps sending on the one
- * that it had first, so that its messages stay in order, and uses the other if that one breaks. Messages that
- * were queued for a broken connection are lost, like those on the wire.
+ * One connection serves both directions. A node dials a peer while there is no connection between them, no
+ * matter which side opened the last one. If both dial at the same time there are two connections. Each side
+ * keeps sending on the one that it had first, so that its messages stay in order, and uses the other if that
+ * one breaks. Messages that were queued for a broken connection are lost, like those on the wire.
  *
- * Replies travel on the connection of the request, also to a node that is not in this node's configuration: a node that
- * was partitioned away must be able to learn of new members from those members (thesis, section 4.1).
+ * Replies travel on the connection of the request, also to a node that is not in this node's configuration: a
+ * node that was partitioned away must be able to learn of new members from those members (thesis, section
+ * 4.1).
  *
- * While the peer cannot be reached, messages wait for one attempt to connect and are dropped when it fails. They would
- * be outdated before the next attempt succeeds. Forwarded commands do not wait: their sender tries again.
+ * While the peer cannot be reached, messages wait for one attempt to connect and are dropped when it fails.
+ * They would be outdated before the next attempt succeeds. Forwarded commands do not wait: their sender tries
+ * again.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
@@ -45,7 +47,9 @@ interface OpenConnection extends LinkConnection.LinkConnection, Pick<Connection,
 export class PeerLink implements DialledLink {
   readonly peer: NodeId
   readonly dialler: PeerDialler
-  /** The address of the peer; `undefined` if it is not in this node's configuration and has connected itself. */
+  /**
+   * The address of the peer; `undefined` if it is not in this node's configuration and has connected itself.
+   */
   address: Host.HostPort | undefined
   /** What the peer has told about itself. */
   attributes: Attributes = {}
@@ -116,8 +120,8 @@ export class PeerLink implements DialledLink {
   }
 
   /**
-   * Asks the handler whether to accept a new connection with this introduction. If it refuses because another process is
-   * connected, that process may have ended without a sign, and its connections break only now.
+   * Asks the handler whether to accept a new connection with this introduction. If it refuses because another
+   * process is connected, that process may have ended without a sign, and its connections break only now.
    */
   checkIntroduction(introduction: string): Effect.Effect<HandshakeRefusal | undefined> {
     return Effect.suspend(() => {
@@ -132,7 +136,10 @@ export class PeerLink implements DialledLink {
     })
   }
 
-  /** Exchanges messages until the connection breaks. `sent` is what this node has told the peer in the handshake. */
+  /**
+   * Exchanges messages until the connection breaks. `sent` is what this node has told the peer in the
+   * handshake.
+   */
   carry(socket: Connection, dialled: boolean, sent: About): Effect.Effect<never, ConnectionLost> {
     return Effect.flatMap(LinkConnection.make(socket, this.options.tcp), (established) => {
       const ended = Latch.makeUnsafe(false)
@@ -157,7 +164,8 @@ export class PeerLink implements DialledLink {
   }
 
   private attach(connection: OpenConnection, sent: About): void {
-    // A peer dials only while it has no connection, so the connection that it opened before is closed at its end.
+    // A peer dials only while it has no connection, so the connection that it opened before is closed at its
+    // end.
     const replaced = this.connections.filter(({ dialled }) => dialled === connection.dialled)
     const others = this.connections.filter((other) => !replaced.includes(other))
     this.connections = [...others, connection]
@@ -165,7 +173,8 @@ export class PeerLink implements DialledLink {
     this.noConnection.closeUnsafe()
     this.dialler.onConnected()
     if (this.isClosed) return connection.close("this node closed it during the handshake")
-    // The introduction may have changed during the handshake, when `reintroduce` had no connection to send it on.
+    // The introduction may have changed during the handshake, when `reintroduce` had no connection to send it
+    // on.
     const now = this.introduce()
     if (now.introduction !== sent.introduction) connection.introduce(now)
     for (const outgoing of this.waiting) connection.send(outgoing)

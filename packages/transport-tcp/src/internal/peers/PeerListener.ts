@@ -1,8 +1,8 @@
 /**
  * Accepts connections from peers.
  *
- * Any process can connect: a peer, a peer of another cluster, a browser, a port scanner. Until it has completed the
- * handshake, its time and memory are limited, and a failure is logged in one line.
+ * Any process can connect: a peer, a peer of another cluster, a browser, a port scanner. Until it has
+ * completed the handshake, its time and memory are limited, and a failure is logged in one line.
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { ErrorText } from "@effect-raft/core/unstable"
@@ -28,7 +28,10 @@ export const makeGroups = (graceMillis: number) => {
   const missing = new Map<string, { readonly sinceMillis: number; readonly lastMillis: number }>()
   return {
     open: new Map<string, TcpEndpoint>(),
-    /** Whether peers have kept asking for a group that is not open. While a process opens its groups one by one, that is normal. */
+    /**
+     * Whether peers have kept asking for a group that is not open. While a process opens its groups one by
+     * one, that is normal.
+     */
     isOverdue: (groupId: string, nowMillis: number): boolean => {
       const asked = missing.get(groupId)
       const sinceMillis = asked && nowMillis - asked.lastMillis < graceMillis ? asked.sinceMillis : nowMillis

@@ -22,11 +22,16 @@ import { PeerLink, type PeerLinkOptions } from "./PeerLink.ts"
 /** An endpoint as the listener sees it. */
 export interface TcpEndpoint extends Endpoint {
   readonly identity: ListeningNode
-  /** The link to a peer that has dialled. It lasts as long as the Scope, or longer if the peer is a member. */
+  /**
+   * The link to a peer that has dialled. It lasts as long as the Scope, or longer if the peer is a member.
+   */
   readonly accept: (peer: NodeId) => Effect.Effect<PeerLink, never, Scope.Scope>
 }
 
-/** A lost connection is logged only if this node still runs this much later, so nodes that stop together say nothing about each other. */
+/**
+ * A lost connection is logged only if this node still runs this much later, so nodes that stop together say
+ * nothing about each other.
+ */
 const lossLogDelayMillis = 1_000
 
 /** Connects to the peers of a node. Its links close with the scope. */

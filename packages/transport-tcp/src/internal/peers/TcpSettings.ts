@@ -2,8 +2,8 @@
 import * as Context from "effect/Context"
 
 /**
- * The largest body of a frame between two nodes. A larger frame closes the connection, and larger messages are not sent.
- * `RaftConfig` allows no settings for which this is too little.
+ * The largest body of a frame between two nodes. A larger frame closes the connection, and larger messages
+ * are not sent. `RaftConfig` allows no settings for which this is too little.
  */
 export const maxFrameBytes = 128 * 1024 * 1024
 
@@ -18,7 +18,10 @@ export interface TcpSettings {
   readonly redialMaxMillis: number
 }
 
-/** The delay between two attempts to connect doubles from the first of these to the second. Tests shorten them. */
+/**
+ * The delay between two attempts to connect doubles from the first of these to the second. Tests shorten
+ * them.
+ */
 export const ReconnectDelays = Context.Reference("@effect-raft/transport-tcp/ReconnectDelays", {
   defaultValue: () => ({ redialMinMillis: 20, redialMaxMillis: 1000 })
 })

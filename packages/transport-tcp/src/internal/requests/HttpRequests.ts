@@ -1,4 +1,7 @@
-/** The HTTP/1 server of the web, admin and etcd ports: what happens to a request before the port's own handler sees it. */
+/**
+ * The HTTP/1 server of the web, admin and etcd ports: what happens to a request before the port's own handler
+ * sees it.
+ */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type { EventEmitter } from "node:events"
@@ -14,7 +17,10 @@ const maxPipelinedRequests = 16
 const headersMillis = 20_000
 const requestMillis = 300_000
 
-/** A body begins with `maxPauseMillis` to spare, and earns more with each byte, but never has more than at first. */
+/**
+ * A body begins with `maxPauseMillis` to spare, and earns more with each byte, but never has more than at
+ * first.
+ */
 const maxPauseMillis = 20_000
 const minBytesPerSecond = 500
 const checkMillis = 250
@@ -28,8 +34,8 @@ interface Upload {
 /**
  * The settings that differ between ports.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
   /** How long a connection stays open between two requests. */
@@ -41,7 +47,10 @@ export interface Options {
   readonly refusal: { readonly status: number; readonly json: object }
   /** Sees each request as soon as its headers have arrived. */
   readonly onArrival?: (request: IncomingMessage, response: ServerResponse) => void
-  /** Tells the operator about a closed connection. `what` is a sentence without its subject: "closed a connection …". */
+  /**
+   * Tells the operator about a closed connection. `what` is a sentence without its subject: "closed a
+   * connection …".
+   */
   readonly report: (limit: "pipelining" | "slowBody", what: string) => Effect.Effect<void>
 }
 
@@ -51,9 +60,10 @@ const isRequest = (event: string | symbol) =>
 let stackTraceLimit = Error.stackTraceLimit
 
 /**
- * When a caller hangs up, Node's listener for the socket's `close` makes an error for the open request, and formats its stack.
- * That is a fifth of what such a connection costs, and in a load spike most callers hang up. The stack has only frames of Node. So
- * these two listeners go before and after that of Node, and leave the error without one.
+ * When a caller hangs up, Node's listener for the socket's `close` makes an error for the open request, and
+ * formats its stack. That is a fifth of what such a connection costs, and in a load spike most callers hang
+ * up. The stack has only frames of Node. So these two listeners go before and after that of Node, and leave
+ * the error without one.
  */
 const stackTraces = {
   disable: () => {
@@ -65,11 +75,12 @@ const stackTraces = {
 }
 
 /**
- * Creates a server that bounds slow and pipelined requests, until the Scope closes. It delays its events for a request until the
- * queues let that request start. The caller adds the listeners, and either calls `listen` or emits `connection` for its sockets.
+ * Creates a server that bounds slow and pipelined requests, until the Scope closes. It delays its events for
+ * a request until the queues let that request start. The caller adds the listeners, and either calls `listen`
+ * or emits `connection` for its sockets.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
   const { classify, onArrival, queues, refusal, report } = options
@@ -86,7 +97,8 @@ export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
     response.writeHead(400, { connection: "close" }).end()
   )
   server.on("checkExpectation", (_, response) => response.writeHead(417).end())
-  // Node enforces its timeouts only after this event, which a server that is handed its sockets would never get.
+  // Node enforces its timeouts only after this event, which a server that is handed its sockets would never
+  // get.
   server.emit("listening")
   yield* Effect.addFinalizer(() => Effect.sync(() => server.close()))
 
@@ -141,7 +153,10 @@ export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
     socket.destroy()
   }
 
-  /** Node would run all pipelined requests at once, keep their answers, and not end them when their connection closes. */
+  /**
+   * Node would run all pipelined requests at once, keep their answers, and not end them when their connection
+   * closes.
+   */
   const admitInTurn = (event: string | symbol, request: IncomingMessage, response: ServerResponse): void => {
     const { socket } = request
     const count = pipelined.get(socket) ?? 0
@@ -170,7 +185,10 @@ export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
     hasUploads.openUnsafe()
   }
 
-  /** Counts checks instead of reading a clock, so that a blocked event loop does not count against the clients. */
+  /**
+   * Counts checks instead of reading a clock, so that a blocked event loop does not count against the
+   * clients.
+   */
   const closeSlowUploads = Effect.sync(() => {
     for (const [socket, upload] of uploads) {
       if (upload.request.complete || socket.destroyed) uploads.delete(socket)
@@ -200,7 +218,10 @@ export const makeHttpServer = Effect.fnUntraced(function* (options: Options) {
     return true
   }
 
-  /** How far the body that a connection is sending has fallen behind the minimum rate; 0 if it is sending none. */
+  /**
+   * How far the body that a connection is sending has fallen behind the minimum rate; 0 if it is sending
+   * none.
+   */
   const uploadLagMillis = (socket: Socket): number => {
     const upload = uploads.get(socket)
     return upload?.request.complete === false ? maxPauseMillis - upload.spareMillis : 0

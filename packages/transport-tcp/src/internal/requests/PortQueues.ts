@@ -1,4 +1,6 @@
-/** Connects the queues of a port to Node's event loop, and tells operators about the requests that they shed. */
+/**
+ * Connects the queues of a port to Node's event loop, and tells operators about the requests that they shed.
+ */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { BoundedLog } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
@@ -8,10 +10,11 @@ import { performance } from "node:perf_hooks"
 import { RequestQueue } from "./RequestQueue.ts"
 
 /**
- * Reads and writes have a queue each, so that writes that wait for a leader or a migration never block a read.
+ * Reads and writes have a queue each, so that writes that wait for a leader or a migration never block a
+ * read.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface PortQueues {
   readonly reads: RequestQueue
@@ -19,8 +22,9 @@ export interface PortQueues {
 }
 
 /**
- * The utilization of the event loop from which the running requests are limited. A write costs the leader several times what it
- * costs the follower that has received it, so a follower must hold back a load spike long before it is saturated itself.
+ * The utilization of the event loop from which the running requests are limited. A write costs the leader
+ * several times what it costs the follower that has received it, so a follower must hold back a load spike
+ * long before it is saturated itself.
  */
 const busyUtilization = { reads: 3 / 4, writes: 1 / 4 }
 
@@ -50,10 +54,11 @@ const shedRequests = Metric.counter("shed_requests_total", {
 })
 
 /**
- * Creates the queues of a port. They count the requests that they shed, and log a warning about them at most once a minute.
+ * Creates the queues of a port. They count the requests that they shed, and log a warning about them at most
+ * once a minute.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make = Effect.fnUntraced(function* (
   port: "web" | "http" | "etcd"

@@ -1,13 +1,17 @@
 /**
- * Protects the event loop from more requests than it can serve. Each port has two of these queues in front of its handlers.
+ * Protects the event loop from more requests than it can serve. Each port has two of these queues in front of
+ * its handlers.
  *
  * A request waits here for one of two reasons, and both mean that the process is short of CPU time:
  *
- * - In each turn of the event loop, requests start for only a short time. So heartbeats are on time in any load spike.
- * - While the event loop is busy, only so many requests run as can be answered soon, see `ConcurrencyLimit`. While it is mostly
- *   idle, the running requests wait for something else, such as a leader, and must not keep others out. Then there is no limit.
+ * - In each turn of the event loop, requests start for only a short time. So heartbeats are on time in any load
+ *   spike.
+ * - While the event loop is busy, only so many requests run as can be answered soon, see `ConcurrencyLimit`.
+ *   While it is mostly idle, the running requests wait for something else, such as a leader, and must not
+ *   keep others out. Then there is no limit.
  *
- * A waiting request has cost no fiber, no Schema and no login, so it is cheap to drop. `AdmissionQueue` decides which is next.
+ * A waiting request has cost no fiber, no Schema and no login, so it is cheap to drop. `AdmissionQueue`
+ * decides which is next.
  */
 import { AdmissionQueue, ConcurrencyLimit, type Place, sliceMillis } from "@effect-raft/core/unstable"
 
@@ -16,12 +20,15 @@ const maxWaitingRequests = 8192
 const maxWaitMillis = 10_000
 
 /**
- * While requests wait, they start for this time in each turn. It is shorter than `sliceMillis`, which the node's own loops take,
- * because most of a request's cost comes after its start.
+ * While requests wait, they start for this time in each turn. It is shorter than `sliceMillis`, which the
+ * node's own loops take, because most of a request's cost comes after its start.
  */
 const busySliceMillis = 1
 
-/** A request that has run for once to twice this long waits for something other than CPU time, and no longer counts. */
+/**
+ * A request that has run for once to twice this long waits for something other than CPU time, and no longer
+ * counts.
+ */
 const countedMillis = 1000
 
 /** A reading of the clock serves this many requests that start at once. */
@@ -30,23 +37,28 @@ const requestsPerReading = 16
 /** Callers notice such a wait. The first request of a connection is held for at most this long. */
 const noticeableMillis = 250
 
-/** How often a queue that waits for running requests checks for overdue ones, and whether the event loop is still busy. */
+/**
+ * How often a queue that waits for running requests checks for overdue ones, and whether the event loop is
+ * still busy.
+ */
 const checkMillis = 25
 
 /**
- * Call it once, when a request has ended, and say whether its caller was still there. A request is `stalled` if its body has not
- * arrived. It then gives up its place, and is not taken as a sign of server load; otherwise anybody could keep others out by sending only headers.
+ * Call it once, when a request has ended, and say whether its caller was still there. A request is `stalled`
+ * if its body has not arrived. It then gives up its place, and is not taken as a sign of server load;
+ * otherwise anybody could keep others out by sending only headers.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type EndRequest = (outcome: "answered" | "abandoned" | "stalled") => void
 
 /**
- * A request that cannot start immediately. At most one of its functions is called, and never before `add` has returned.
+ * A request that cannot start immediately. At most one of its functions is called, and never before `add` has
+ * returned.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface WaitingRequest {
   readonly start: (waitedMillis: number) => void
@@ -64,7 +76,10 @@ interface Entry {
   isOver: boolean
 }
 
-/** The running requests that have started at about the same time. They share `end`, so a request costs no allocation. */
+/**
+ * The running requests that have started at about the same time. They share `end`, so a request costs no
+ * allocation.
+ */
 interface Generation {
   readonly beganMillis: number
   running: number
@@ -74,7 +89,9 @@ interface Generation {
 /** What the queue needs of its process. */
 export interface Host {
   readonly nowMillis: () => number
-  /** Runs `task` after the input of this turn of the event loop. If a task calls it, that is the next turn. */
+  /**
+   * Runs `task` after the input of this turn of the event loop. If a task calls it, that is the next turn.
+   */
   readonly afterInput: (task: () => void) => void
   readonly afterMillis: (task: () => void, millis: number) => void
   /** Whether the event loop has recently had so much work that the running requests are limited. */
@@ -86,8 +103,8 @@ export interface Host {
 /**
  * A queue of a port. Call `tryStart` for each request, and `add` those that it does not allow.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export class RequestQueue {
   private readonly host: Host
@@ -126,21 +143,28 @@ export class RequestQueue {
     return this.start()
   }
 
-  /** A request that ends while it waits is dropped. Returns `undefined` if the queue is full or flooded, and the caller then refuses it. */
+  /**
+   * A request that ends while it waits is dropped. Returns `undefined` if the queue is full or flooded, and
+   * the caller then refuses it.
+   */
   add(request: WaitingRequest): EndRequest | undefined {
     return this.enter(request, (entry) => this.enqueue(entry))
   }
 
   /**
-   * Like `add`, for the first request of a connection. Node accepts only one connection in each turn, so in a load spike thousands wait
-   * in the kernel, and each is accepted just as its caller gives up. Starting those would keep the turns long, and the rest
-   * waiting. So they are held until a turn has found no further connection, and those whose callers have left cost nothing.
+   * Like `add`, for the first request of a connection. Node accepts only one connection in each turn, so in a
+   * load spike thousands wait in the kernel, and each is accepted just as its caller gives up. Starting those
+   * would keep the turns long, and the rest waiting. So they are held until a turn has found no further
+   * connection, and those whose callers have left cost nothing.
    */
   addFirst(request: WaitingRequest): EndRequest | undefined {
     return this.enter(request, (entry) => this.held.push(entry))
   }
 
-  /** Whether `add` would refuse a request. If so, it is counted. Call this first if a request is expensive to prepare. */
+  /**
+   * Whether `add` would refuse a request. If so, it is counted. Call this first if a request is expensive to
+   * prepare.
+   */
   refusesNew(nowMillis = this.host.nowMillis()): boolean {
     const isRefused =
       this.held.length + this.waiting.size >= maxWaitingRequests || this.waiting.refusesNew(nowMillis)

@@ -4,11 +4,12 @@ import type * as CertificateRole from "@effect-raft/core/CertificateRole"
 const maxNameBytes = 255
 
 /**
- * The owner of a verified certificate. Its id is the common name, if there is exactly one, of at most 255 bytes and without
- * U+0000. Servers can therefore use that character in the ids of clients that have logged in.
+ * The owner of a verified certificate. Its id is the common name, if there is exactly one, of at most 255
+ * bytes and without U+0000. Servers can therefore use that character in the ids of clients that have logged
+ * in.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const toCaller = (
   certificate: CertificateRole.Certificate,

@@ -1,4 +1,7 @@
-/** Certificate chains. OpenSSL checks one only during the handshake, and a connection can stay open for months. */
+/**
+ * Certificate chains. OpenSSL checks one only during the handshake, and a connection can stay open for
+ * months.
+ */
 import { X509Certificate } from "node:crypto"
 import type * as Tls from "node:tls"
 
@@ -15,7 +18,8 @@ export type Check = (authorities: ReadonlyArray<X509Certificate>, nowMillis: num
 /** For the other end of a connection that OpenSSL has just accepted, with `authorities`. */
 export const checkOf = (socket: Tls.TLSSocket, authorities: ReadonlyArray<X509Certificate>): Check => {
   const chain = new Set<Tls.DetailedPeerCertificate>()
-  // A root is its own issuer. The types are wrong: the issuer may be missing, and a closed socket has no certificate.
+  // A root is its own issuer. The types are wrong: the issuer may be missing, and a closed socket has no
+  // certificate.
   let link = socket.getPeerCertificate(true) as Tls.DetailedPeerCertificate | undefined
   for (; link?.raw !== undefined && !chain.has(link); link = link.issuerCertificate) chain.add(link)
   const links = Array.from(chain)

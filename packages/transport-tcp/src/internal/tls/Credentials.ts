@@ -1,10 +1,10 @@
 /**
  * Reads a node's certificate, its key and the authorities that it trusts from files.
  *
- * The files are read again every ten seconds. To renew a certificate, replace the files; new connections use the new
- * one. If the files do not fit together, a warning is logged and the previous certificate stays in use. If the new
- * certificate does not belong to the node, it is an error. After each read, connections are closed whose other end has a
- * certificate that has expired, or whose authority was removed.
+ * The files are read again every ten seconds. To renew a certificate, replace the files; new connections use
+ * the new one. If the files do not fit together, a warning is logged and the previous certificate stays in
+ * use. If the new certificate does not belong to the node, it is an error. After each read, connections are
+ * closed whose other end has a certificate that has expired, or whose authority was removed.
  */
 import { BoundedLog, ErrorText, OptionSchema } from "@effect-raft/core/unstable"
 import * as NodeCrypto from "node:crypto"
@@ -30,8 +30,8 @@ import * as Chain from "./Chain.ts"
 /**
  * Paths of the certificates and the key; all files are in PEM format.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface TlsFiles {
   /** This node's certificate. Intermediate certificates may follow in the same file. */
@@ -66,8 +66,8 @@ export interface Pem {
 /**
  * The newest consistent set of certificates.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Credentials {
   readonly files: TlsFiles
@@ -75,17 +75,21 @@ export interface Credentials {
   /** This node's own certificate. */
   readonly certificate: () => NodeCrypto.X509Certificate
   /**
-   * Requires that the certificate belongs to this node, even after it is renewed. Returns why the current one does not,
-   * or `undefined`.
+   * Requires that the certificate belongs to this node, even after it is renewed. Returns why the current one
+   * does not, or `undefined`.
    */
   readonly requireNode: (nodeId: NodeId) => string | undefined
   readonly roleOf: CertificateRole.RoleOf
-  /** Closes this connection when the other end's certificate is no longer valid. Call it right after the handshake. */
+  /**
+   * Closes this connection when the other end's certificate is no longer valid. Call it right after the
+   * handshake.
+   */
   readonly supervise: (socket: Tls.TLSSocket) => void
 }
 
 /**
- * Completes when the files should be reloaded immediately, such as at the next SIGHUP. It is run again after each read. Default: never.
+ * Completes when the files should be reloaded immediately, such as at the next SIGHUP. It is run again after
+ * each read. Default: never.
  */
 export const ReloadRequested = Context.Reference<Effect.Effect<void>>(
   "@effect-raft/transport-tcp/ReloadRequested",
@@ -97,8 +101,8 @@ export const ReloadRequested = Context.Reference<Effect.Effect<void>>(
 /**
  * A file cannot be read or has the wrong contents.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class CredentialsInvalid extends Schema.TaggedError<CredentialsInvalid>()("CredentialsInvalid", {
   detail: Schema.String
@@ -114,12 +118,13 @@ const reloadMillis = 10_000
 /**
  * Reads the files, and reloads them when they change, until the scope closes.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsInvalid, Scope.Scope> =
   Effect.fnUntraced(function* (given) {
-    // A release may replace the working directory, and a relative path would go on looking into the deleted one.
+    // A release may replace the working directory, and a relative path would go on looking into the deleted
+    // one.
     const files = {
       certificateFile: NodePath.resolve(given.certificateFile),
       keyFile: NodePath.resolve(given.keyFile),
@@ -195,7 +200,8 @@ const closeUntrusted = Effect.fnUntraced(function* (
   for (const [socket, check] of open) {
     const problem = check(authorities, nowMillis)
     if (problem === undefined) continue
-    // Not a warning: it also happens after each renewal, and the other end then connects with its new certificate.
+    // Not a warning: it also happens after each renewal, and the other end then connects with its new
+    // certificate.
     yield* Effect.logInfo(`Closing the connection with ${socket.remoteAddress}: ${ErrorText.escape(problem)}`)
     socket.destroy()
   }
@@ -210,7 +216,10 @@ interface Loaded {
 }
 
 const dayMillis = 24 * 60 * 60 * 1000
-/** Warnings begin this long before the certificate expires, or after two thirds of its lifetime if that is later. */
+/**
+ * Warnings begin this long before the certificate expires, or after two thirds of its lifetime if that is
+ * later.
+ */
 const expiryWarningMillis = 30 * dayMillis
 
 /** Shared by the whole process, because its listeners and clients read the same files. */
@@ -301,14 +310,17 @@ const describe = (certificate: NodeCrypto.X509Certificate): string =>
 // --- the certificate of the other end ------------------------------------------------------------------
 
 /**
- * What the other end's certificate proves. A certificate belongs to node n1 if its common name or one of its DNS names
- * is exactly `n1`, and it has no client role. OpenSSL checks everything else: signatures, dates, purposes.
+ * What the other end's certificate proves. A certificate belongs to node n1 if its common name or one of its
+ * DNS names is exactly `n1`, and it has no client role. OpenSSL checks everything else: signatures, dates,
+ * purposes.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Proof {
-  /** Why the certificate is rejected, for every node id; `undefined` if it is trusted, or if none is required. */
+  /**
+   * Why the certificate is rejected, for every node id; `undefined` if it is trusted, or if none is required.
+   */
   readonly authorizationError: string | undefined
   /** Why a trusted certificate does not belong to this node; `undefined` if it does. */
   readonly mismatchWith: (nodeId: NodeId) => string | undefined
@@ -364,11 +376,12 @@ export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): 
 }
 
 /**
- * The `checkServerIdentity` of a client that reaches a node by its host name. Besides Node's check of that name, it
- * rejects a certificate with a client's role: its owner could otherwise pose as a node and collect passwords. A certificate without a role, such as a proxy's, is accepted.
+ * The `checkServerIdentity` of a client that reaches a node by its host name. Besides Node's check of that
+ * name, it rejects a certificate with a client's role: its owner could otherwise pose as a node and collect
+ * passwords. A certificate without a role, such as a proxy's, is accepted.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const checkServer =
   (roleOf: CertificateRole.RoleOf) =>
@@ -447,8 +460,8 @@ const flawOf = (certificate: X509Certificate, authorizationError: unknown): stri
 
 // --- encryption ----------------------------------------------------------------------------------------
 /**
- * How connections are protected: by certificates on both ends, or not at all. Unencrypted connections beyond this
- * machine must be requested explicitly.
+ * How connections are protected: by certificates on both ends, or not at all. Unencrypted connections beyond
+ * this machine must be requested explicitly.
  */
 export type Security =
   | { readonly _tag: "Tls"; readonly credentials: Credentials }
@@ -482,8 +495,8 @@ export const checkPlainText = (security: Security, host: Host.Host): string | un
 /**
  * Whether a host is guaranteed to be this machine. A name other than `localhost` may resolve to any address.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const isLoopback = (host: Host.Host): boolean =>
   NetAddress.isIpAddress(host) ? NetAddress.isLoopback(host) : host === "localhost"

@@ -1,6 +1,6 @@
 /**
- * Why there is no connection with a peer. The transport's user does not see these errors: they are logged, once per
- * distinct reason, and the link tries again.
+ * Why there is no connection with a peer. The transport's user does not see these errors: they are logged,
+ * once per distinct reason, and the link tries again.
  */
 import * as Schema from "effect/Schema"
 
@@ -56,8 +56,8 @@ export class ConnectionLost extends Schema.TaggedError<ConnectionLost>()("Connec
 }
 
 /**
- * The port is open before its node or group, as during a start. The connection is closed, and the dialling node tries
- * again.
+ * The port is open before its node or group, as during a start. The connection is closed, and the dialling
+ * node tries again.
  */
 export class NotOpenYet extends Schema.TaggedError<NotOpenYet>()("NotOpenYet", { detail: Schema.String }) {
   override get message() {

@@ -2,8 +2,8 @@
  * Connects and accepts sockets, with or without TLS, and checks the other end's certificate.
  *
  * By default Node destroys a connection whose certificate it rejects, and neither side learns why. So Node is
- * configured to accept every certificate, and its result is returned as a `Proof`. The caller must check the proof
- * before it reads anything, and can then send its reason for a refusal over the encrypted connection.
+ * configured to accept every certificate, and its result is returned as a `Proof`. The caller must check the
+ * proof before it reads anything, and can then send its reason for a refusal over the encrypted connection.
  */
 import * as Net from "node:net"
 import * as Tls from "node:tls"
@@ -30,8 +30,8 @@ const minVersion = "TLSv1.3"
 const checkedByCaller = { requestCert: true, rejectUnauthorized: false, minVersion } as const
 
 /**
- * Prepares an accepted socket: performs the TLS handshake if there are certificates. If the other end does not use TLS,
- * its socket is returned with a rejected proof. The socket is destroyed when the scope closes.
+ * Prepares an accepted socket: performs the TLS handshake if there are certificates. If the other end does
+ * not use TLS, its socket is returned with a rejected proof. The socket is destroyed when the scope closes.
  */
 export const accept = (
   raw: Net.Socket,
@@ -90,10 +90,10 @@ const firstByte = (raw: Net.Socket): Effect.Effect<number | undefined, Connectio
   })
 
 /**
- * Performs the TLS handshake with a server for this connection alone. Only a server reports whether the client's
- * certificate is valid, and with one server per connection the report certainly belongs to this connection. It costs
- * half a millisecond, less than the handshake, and excludes resumed sessions, whose certificate would not be checked
- * again.
+ * Performs the TLS handshake with a server for this connection alone. Only a server reports whether the
+ * client's certificate is valid, and with one server per connection the report certainly belongs to this
+ * connection. It costs half a millisecond, less than the handshake, and excludes resumed sessions, whose
+ * certificate would not be checked again.
  */
 const tlsHandshake = (
   raw: Net.Socket,
@@ -154,8 +154,8 @@ export const dial: (
 })
 
 /**
- * Opens a socket and waits for its event. The listeners are added in the step that opens it, because the runtime may preempt
- * this fiber after any step, and Node does not repeat an event.
+ * Opens a socket and waits for its event. The listeners are added in the step that opens it, because the
+ * runtime may preempt this fiber after any step, and Node does not repeat an event.
  */
 const connected = Effect.fnUntraced(function* <S extends Net.Socket>(
   event: "connect" | "secureConnect",

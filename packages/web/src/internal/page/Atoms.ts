@@ -50,7 +50,10 @@ const refusals = Atom.family((message: string) =>
   Atom.writable(() => AsyncResult.fail(Connection.makeError(400, "none", message)), constVoid)
 )
 
-/** The atoms that open a session, and replace it. No session outlasts its last user by more than its unused answers may. */
+/**
+ * The atoms that open a session, and replace it. No session outlasts its last user by more than its unused
+ * answers may.
+ */
 const makeSessions = (contract: Contract, options: Omit<Connection.Target, "group">) => {
   OptionSchema.decodeOrThrow(schema, options)
   // A server that renders the page has no location, but does not connect either.
@@ -60,7 +63,8 @@ const makeSessions = (contract: Contract, options: Omit<Connection.Target, "grou
   const group = Rpcs.make(contract)
   const decoders = LiveQueries.makeDecoders(contract)
 
-  // Setting this atom replaces the session. `Atom.make` would add the code for Effects and Streams to the page.
+  // Setting this atom replaces the session. `Atom.make` would add the code for Effects and Streams to the
+  // page.
   const ready = Atom.writable(
     () => Latch.makeUnsafe(true),
     (context, latch: Latch.Latch) => context.setSelf(latch)
@@ -100,7 +104,10 @@ export const make = (contract: Contract, options: Omit<Connection.Target, "group
   const { reconnect, session } = makeSessions(contract, options)
   const findCodec = Payloads.make(contract)
 
-  /** The name by which an optimistic update finds a live query or a list. An invalid payload has one that none of them has. */
+  /**
+   * The name by which an optimistic update finds a live query or a list. An invalid payload has one that none
+   * of them has.
+   */
   const toKey = (name: string, json: string) => `${name} ${json}`
   const findKey = (name: string, payload: unknown) =>
     toKey(

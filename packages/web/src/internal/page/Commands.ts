@@ -1,9 +1,10 @@
 /**
- * The commands of a page. Each has its own idempotency key, and names the caller under whom it was made. A command that has run ends
- * when the page's live queries include it.
+ * The commands of a page. Each has its own idempotency key, and names the caller under whom it was made. A
+ * command that has run ends when the page's live queries include it.
  *
- * Commands are sent at once, each naming the one that it follows, and the server keeps that order (`SocketQueue.ts`). This continues
- * until one has not run. The server then skips those behind it, and the page begins a new *round* with the oldest command that is left.
+ * Commands are sent at once, each naming the one that it follows, and the server keeps that order
+ * (`SocketQueue.ts`). This continues until one has not run. The server then skips those behind it, and the
+ * page begins a new _round_ with the oldest command that is left.
  */
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -19,8 +20,9 @@ import * as View from "./View.ts"
 
 const attemptMillis = 20_000
 /**
- * How long a server may take to send a state with a command that has run, before the page moves to the next one. The time doubles
- * with each move, also for later commands: a page with a slow query waits as long everywhere, and each move costs it its turn.
+ * How long a server may take to send a state with a command that has run, before the page moves to the next
+ * one. The time doubles with each move, also for later commands: a page with a slow query waits as long
+ * everywhere, and each move costs it its turn.
  */
 const catchUp = { minMillis: 5_000, maxMillis: 80_000, forgottenAfterMillis: 300_000 }
 const maxPending = 1_000
@@ -55,7 +57,10 @@ interface Command {
   readonly deadlineMillis: number
   readonly awaitCaller: Effect.Effect<string | null, ApiError>
   readonly shown: View.Command
-  /** Completes with the reply if the command has run, and fails if it is given up. Until then it is sent again and again. */
+  /**
+   * Completes with the reply if the command has run, and fails if it is given up. Until then it is sent again
+   * and again.
+   */
   readonly reply: Deferred.Deferred<Exit.Exit<unknown, unknown>, unknown>
   /** The current attempt, which opens this latch when it ends. */
   attempt?: Latch.Latch | undefined
@@ -66,19 +71,28 @@ interface Command {
 
 const isAnswered = ({ reply }: Command) => Deferred.isDoneUnsafe(reply)
 
-/** How an attempt has ended. Unless the command has run, the round ends, and the next one begins after `pause`. */
+/**
+ * How an attempt has ended. Unless the command has run, the round ends, and the next one begins after
+ * `pause`.
+ */
 type Outcome = { readonly hasRun: true } | { readonly hasRun: false; readonly pause: Effect.Effect<void> }
 
 const ran: Outcome = { hasRun: true }
 const notRun = (pause = Effect.void): Outcome => ({ hasRun: false, pause })
 
-/** A wait starts again while a large message is moving: the command itself, its reply, or an answer before that. */
+/**
+ * A wait starts again while a large message is moving: the command itself, its reply, or an answer before
+ * that.
+ */
 const awaitSilence = (socket: OpenSocket, millis: number) =>
   Effect.repeat(Effect.timeoutOption(socket.awaitProgress, millis), { while: Option.isSome })
 
 /** Sends the `pending` commands while it runs. `changed` must open when one is added or removed. */
 const sendAll = (connection: Connection.Connection, pending: ReadonlySet<Command>, changed: Latch.Latch) => {
-  /** After a failure, commands are sent one at a time until one has run. Otherwise each retry would send all the others again. */
+  /**
+   * After a failure, commands are sent one at a time until one has run. Otherwise each retry would send all
+   * the others again.
+   */
   let hasFailed = false
 
   const attempt = Effect.fnUntraced(function* (
@@ -200,13 +214,16 @@ export const make = (
     return Effect.raceFirst(shown.included.await, moveUntilIncluded)
   }
 
-  /** Gives a command up with `error`, unless it has run. Nothing replaces the result of a command that has. */
+  /**
+   * Gives a command up with `error`, unless it has run. Nothing replaces the result of a command that has.
+   */
   const finish = Effect.fnUntraced(function* (command: Command, error: unknown) {
     const { reply, shown } = command
     yield* Deferred.fail(reply, error)
     const exit = yield* Effect.exit(Deferred.await(reply))
     if (Exit.isFailure(exit)) view.dropCommand(shown)
-    // Later commands will displace its key at the server, so only the first state of a new stream is known to include it.
+    // Later commands will displace its key at the server, so only the first state of a new stream is known to
+    // include it.
     else if (!Latch.isOpen(shown.included)) connection.move()
     pending.delete(command)
     onChange()

@@ -12,9 +12,10 @@ import * as OpenSocket from "./OpenSocket.ts"
 const isOverloaded = (error: unknown) => isApiError(error) && error.isOverloaded === true
 
 /**
- * Whether a call moves the page to the next server after so many 503 or 504 in a row. If that has not helped three times, it
- * does so rarely, because each move interrupts the calls that work. It also rarely leaves an overloaded server: a move costs a
- * login and all live queries again, and the next server is likely to be as busy.
+ * Whether a call moves the page to the next server after so many 503 or 504 in a row. If that has not helped
+ * three times, it does so rarely, because each move interrupts the calls that work. It also rarely leaves an
+ * overloaded server: a move costs a login and all live queries again, and the next server is likely to be as
+ * busy.
  */
 export const shouldMove = (failures: number, error: unknown) =>
   failures % (failures <= 9 && !isOverloaded(error) ? 3 : 20) === 0
@@ -44,7 +45,10 @@ const neverConnected = makeError(
   "The page has not reached a server yet; try again when it is connected."
 )
 
-/** The declared error or `ApiError` of a failed call. A server that stops can end its calls with an interruption. */
+/**
+ * The declared error or `ApiError` of a failed call. A server that stops can end its calls with an
+ * interruption.
+ */
 export const toError = (cause: Cause.Cause<unknown>): unknown => {
   const error = Cause.squash(cause)
   if (Cause.hasInterruptsOnly(cause) || Predicate.isTagged(error, "RpcClientError")) return noReply
@@ -70,27 +74,37 @@ export const backOff = (
 export const backOffAfter = (failures: number, error: unknown) =>
   backOff(failures, isOverloaded(error) ? { baseMillis: 1_000, maxMillis: 15_000 } : undefined)
 
-/** What comes between two attempts of a call that has failed so many times in a row, the last time on `socket`. */
+/**
+ * What comes between two attempts of a call that has failed so many times in a row, the last time on
+ * `socket`.
+ */
 export const recover = (socket: OpenSocket.OpenSocket, failures: number, error: unknown) =>
   error === noReply || shouldMove(failures, error)
     ? Effect.asVoid(socket.ended.open)
     : backOffAfter(failures, error)
 
-/** How long a command or a one-time query is retried. Far less than the ten minutes for which the cluster remembers a key. */
+/**
+ * How long a command or a one-time query is retried. Far less than the ten minutes for which the cluster
+ * remembers a key.
+ */
 export const retryMillis = 120_000
 
 /** Each check takes a handshake and a lookup of the session, and a page may stay denied for hours. */
 const loginChecks = { baseMillis: 1_000, maxMillis: 30_000 }
 
 /**
- * How long a socket may take to open. That is three round trips with TLS, so a short timeout never connects on a slow link, but
- * a long one keeps every page waiting at a dead server. So an attempt gets twice the time that the previous one took.
+ * How long a socket may take to open. That is three round trips with TLS, so a short timeout never connects
+ * on a slow link, but a long one keeps every page waiting at a dead server. So an attempt gets twice the time
+ * that the previous one took.
  */
 const openTimeout = { minMillis: 3_000, maxMillis: 12_000 }
 
 const tokenTimeoutMillis = 10_000
 
-/** How long the live queries may take to answer on a renewed socket, before the page says that it has lost its server. */
+/**
+ * How long the live queries may take to answer on a renewed socket, before the page says that it has lost its
+ * server.
+ */
 const renewalMillis = 3_000
 
 export interface Target {
@@ -142,8 +156,8 @@ export const make = (
         )
 
   /**
-   * An anonymous socket would look like a logout, and cost the page its answers and pending commands. So a token that has expired is
-   * refreshed first, and without a result of `getToken` there is no socket.
+   * An anonymous socket would look like a logout, and cost the page its answers and pending commands. So a
+   * token that has expired is refreshed first, and without a result of `getToken` there is no socket.
    */
   const open = Effect.fnUntraced(
     function* (url: string) {
@@ -159,8 +173,9 @@ export const make = (
   )
 
   /**
-   * A socket keeps the login of its upgrade, so a denial can outlast a new cookie. This completes when another socket gets a
-   * different caller. Replacing the socket at each check would interrupt the calls that work.
+   * A socket keeps the login of its upgrade, so a denial can outlast a new cookie. This completes when
+   * another socket gets a different caller. Replacing the socket at each check would interrupt the calls that
+   * work.
    */
   const awaitNewLogin = Effect.fnUntraced(function* (url: string, caller: string | null) {
     yield* denied.close
@@ -182,8 +197,8 @@ export const make = (
   })
 
   /**
-   * Ends the previous renewal, and later returns the socket that replaces this one. The page keeps using the old socket while
-   * the new one opens, and if that fails, until the server ends it.
+   * Ends the previous renewal, and later returns the socket that replaces this one. The page keeps using the
+   * old socket while the new one opens, and if that fails, until the server ends it.
    */
   const renew = Effect.fnUntraced(function* (url: string, { renewAfterMillis }: OpenSocket.OpenSocket) {
     const settleMillis = Math.min(renewalMillis, renewAfterMillis)
@@ -236,8 +251,8 @@ export const make = (
   )
 
   /**
-   * Whose page this is now: the caller of its latest socket. A new page waits for its first socket, but only until it has tried
-   * each server once, because someone else may log in during an outage.
+   * Whose page this is now: the caller of its latest socket. A new page waits for its first socket, but only
+   * until it has tried each server once, because someone else may log in during an outage.
    */
   const findCaller = () =>
     current === undefined ? Deferred.await(firstCaller) : Effect.succeed(current.caller)

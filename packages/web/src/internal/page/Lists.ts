@@ -1,12 +1,14 @@
 /**
  * A live list that grows page by page.
  *
- * A page that is defined by its size loses rows when others are inserted before its end, and overlaps the next page when some are
- * deleted. So each page is a live query for a *range*: the rows `after` one cursor and `through` another. Neighbours share their
- * cursor, and all queries show the same state, so each row is in exactly one range, whatever is written.
+ * A page that is defined by its size loses rows when others are inserted before its end, and overlaps the
+ * next page when some are deleted. So each page is a live query for a _range_: the rows `after` one cursor
+ * and `through` another. Neighbours share their cursor, and all queries show the same state, so each row is
+ * in exactly one range, whatever is written.
  *
- * A *probe* with a `limit` finds where a new page ends. Its first answer is also the answer of that range in the same state. So the
- * range takes the probe's place at once, and the view keeps that state until the range has an answer of its own.
+ * A _probe_ with a `limit` finds where a new page ends. Its first answer is also the answer of that range in
+ * the same state. So the range takes the probe's place at once, and the view keeps that state until the range
+ * has an answer of its own.
  */
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
@@ -92,7 +94,10 @@ export const open = (
     probe = undefined
   }
 
-  /** If the probe for a further page fails, the list keeps its rows and waits, because a failed query is asked again. */
+  /**
+   * If the probe for a further page fails, the list keeps its rows and waits, because a failed query is asked
+   * again.
+   */
   const read = (): View.Result => {
     if (mistake !== undefined) return mistake
     if (ranges.length === 0) return probe?.query.shown ?? AsyncResult.initial(true)

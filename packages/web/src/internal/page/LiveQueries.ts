@@ -1,4 +1,7 @@
-/** Keeps the live queries of a page subscribed, across sockets and failures, and passes their states to its `View`. */
+/**
+ * Keeps the live queries of a page subscribed, across sockets and failures, and passes their states to its
+ * `View`.
+ */
 import type { Contract } from "@effect-raft/core/Contract"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -16,8 +19,8 @@ import type { OpenSocket } from "./OpenSocket.ts"
 import type * as View from "./View.ts"
 
 /**
- * How soon a query is asked again after a limit or an exception. Nearly every such failure can pass, for example when an answer
- * shrinks, but each attempt can cost the server much.
+ * How soon a query is asked again after a limit or an exception. Nearly every such failure can pass, for
+ * example when an answer shrinks, but each attempt can cost the server much.
  */
 const failureBackoff = { baseMillis: 1_000, maxMillis: 60_000 }
 
@@ -38,10 +41,16 @@ interface Call {
   json?: unknown
 }
 
-/** A call that has lasted so long resets its backoff. An answer does not, because a query can be answered and then hit a limit again. */
+/**
+ * A call that has lasted so long resets its backoff. An answer does not, because a query can be answered and
+ * then hit a limit again.
+ */
 const stableMillis = 30_000
 
-/** Repeats a call, which returns the error that has ended it. It waits longer each time, and leaves a server that keeps failing. */
+/**
+ * Repeats a call, which returns the error that has ended it. It waits longer each time, and leaves a server
+ * that keeps failing.
+ */
 const keepCalling = Effect.fnUntraced(function* (
   awaitSocket: Effect.Effect<OpenSocket>,
   call: (socket: OpenSocket) => Effect.Effect<unknown>
@@ -53,7 +62,8 @@ const keepCalling = Effect.fnUntraced(function* (
     const error = yield* call(socket)
     if ((yield* Clock.currentTimeMillis) - beganMillis >= stableMillis) failures = refusals = 0
     const isRetryable = Connection.isRetryable(error)
-    // A server that ends one call without a reason may have dropped it from the state, so nothing else of it is believed.
+    // A server that ends one call without a reason may have dropped it from the state, so nothing else of it
+    // is believed.
     if (error === Connection.noReply || (isRetryable && Connection.shouldMove(++failures, error)))
       yield* socket.ended.open
     const pause = isRetryable
@@ -102,7 +112,8 @@ export const make = (connection: Connection.Connection, view: View.View, decoder
     const exit = yield* (socket.call(Rpcs.states, request) as Stream.Stream<Rpcs.State, unknown>).pipe(
       Stream.runForEach((state) =>
         Effect.sync(() => {
-          // The stream can still have states when the calls have ended. Their results would be missing, but not their keys.
+          // The stream can still have states when the calls have ended. Their results would be missing, but
+          // not their keys.
           if (!Latch.isOpen(socket.ended)) receive(state, decodeResults(state))
         })
       ),

@@ -1,6 +1,6 @@
 /**
- * One WebSocket, from its upgrade until it closes or falls silent. Each socket has its own RpcClient, because Effect's reconnection
- * neither resets its backoff nor leaves a server that answers only pings.
+ * One WebSocket, from its upgrade until it closes or falls silent. Each socket has its own RpcClient, because
+ * Effect's reconnection neither resets its backoff nor leaves a server that answers only pings.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -38,9 +38,9 @@ const minBytesPerMilli = 3.5
 /**
  * A fragment counts as a pong, because the real one waits behind the large message.
  *
- * Some proxies, and the throttling in a browser's developer tools, hold a message back until it is complete. The server can't
- * report the progress of such an upload. So until it does, the page answers its own pings with `receive`, for as long as the slowest
- * link would need.
+ * Some proxies, and the throttling in a browser's developer tools, hold a message back until it is complete.
+ * The server can't report the progress of such an upload. So until it does, the page answers its own pings
+ * with `receive`, for as long as the slowest link would need.
  */
 const makeSerialization = (
   clock: Clock.Clock,

@@ -1,4 +1,7 @@
-/** Turns a payload into JSON text as soon as the page gets it, so that it does not matter what the application does to it later. */
+/**
+ * Turns a payload into JSON text as soon as the page gets it, so that it does not matter what the application
+ * does to it later.
+ */
 import type { Contract } from "@effect-raft/core/Contract"
 import * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"

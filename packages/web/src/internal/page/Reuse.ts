@@ -23,10 +23,16 @@ const toText = (value: unknown): string | undefined => {
   return texts.get(value)
 }
 
-/** `Equal` alone ignores the order of a Map, and a class may define it by an id. Text alone takes a date for a string. */
+/**
+ * `Equal` alone ignores the order of a Map, and a class may define it by an id. Text alone takes a date for a
+ * string.
+ */
 const isSame = (a: unknown, b: unknown) => a === b || (toText(a) === toText(b) && Equal.equals(a, b))
 
-/** Returns what equals `next`, with the rows and fields of `previous` that have not changed. Memoized components then skip those. */
+/**
+ * Returns what equals `next`, with the rows and fields of `previous` that have not changed. Memoized
+ * components then skip those.
+ */
 const reuse = (previous: unknown, next: unknown): unknown => {
   if (Array.isArray(previous) && Array.isArray(next)) {
     const known = new Map(previous.map((row: unknown) => [toText(row), row]))

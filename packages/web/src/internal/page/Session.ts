@@ -13,10 +13,16 @@ import * as LiveQueries from "./LiveQueries.ts"
 import * as Subscriptions from "./Subscriptions.ts"
 import * as View from "./View.ts"
 
-/** How many one-time queries of a page run at once. The others wait, instead of using up the limit of their caller. */
+/**
+ * How many one-time queries of a page run at once. The others wait, instead of using up the limit of their
+ * caller.
+ */
 const maxRunningQueries = 32
 
-/** A listener that throws must not end the fiber that has changed its atom, because that fiber serves all the others too. */
+/**
+ * A listener that throws must not end the fiber that has changed its atom, because that fiber serves all the
+ * others too.
+ */
 export const runBatch = (changes: () => void) => {
   try {
     Atom.batch(changes)

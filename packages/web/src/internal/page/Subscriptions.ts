@@ -1,6 +1,7 @@
 /**
- * Connects the atoms of live queries with the view. An answer whose atom is no longer used stays subscribed for a while, so that it is
- * there when the user returns. A cached copy would cost the server less, but would not belong to the state of the other answers.
+ * Connects the atoms of live queries with the view. An answer whose atom is no longer used stays subscribed
+ * for a while, so that it is there when the user returns. A cached copy would cost the server less, but would
+ * not belong to the state of the other answers.
  */
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
@@ -10,7 +11,10 @@ import type * as View from "./View.ts"
 
 export const keepMillis = 10_000
 
-/** The queries of unused answers count towards the server's limits, so they may take only a quarter of the 1,024 of a page. */
+/**
+ * The queries of unused answers count towards the server's limits, so they may take only a quarter of the
+ * 1,024 of a page.
+ */
 const maxUnusedQueries = 256
 
 /** A live query or a list. */
@@ -31,7 +35,10 @@ interface Subscription {
   readonly listeners: Set<Listener>
 }
 
-/** An error or a stale answer is not worth keeping, and its query would hold up the next state of all the others. */
+/**
+ * An error or a stale answer is not worth keeping, and its query would hold up the next state of all the
+ * others.
+ */
 const isCurrent = ({ result, source }: Subscription) =>
   AsyncResult.isSuccess(result) && Array.from(source.answer.queries).every(({ isStale }) => !isStale)
 
@@ -93,7 +100,10 @@ export const make = () => {
     },
     leave,
     loadMore: (id: string) => subscriptions.get(id)?.source.loadMore?.(),
-    /** A search that was typed letter by letter has left slow queries behind, each of which holds the page back. */
+    /**
+     * A search that was typed letter by letter has left slow queries behind, each of which holds the page
+     * back.
+     */
     endUnused: () => Array.from(unused.keys()).forEach(end),
     close: () => Array.from(subscriptions.keys()).forEach(end)
   }

@@ -1,10 +1,10 @@
 /**
- * What a page shows: one state of the machine, and on top of it the optimistic updates of the commands that this state lacks.
- * `LiveQueries.ts` feeds it from the socket.
+ * What a page shows: one state of the machine, and on top of it the optimistic updates of the commands that
+ * this state lacks. `LiveQueries.ts` feeds it from the socket.
  *
- * The states of one stream are consistent by themselves. A new stream may answer the queries a few at a time, so its results
- * wait here until every query that shows a result has a new one. `Atom.optimistic` does not fit: it compares wall clocks, and
- * knows only one query.
+ * The states of one stream are consistent by themselves. A new stream may answer the queries a few at a time,
+ * so its results wait here until every query that shows a result has a new one. `Atom.optimistic` does not
+ * fit: it compares wall clocks, and knows only one query.
  */
 import * as Cause from "effect/Cause"
 import { constVoid } from "effect/Function"
@@ -22,7 +22,9 @@ export interface Answer {
   readonly queries: Set<Query>
   /** Combines what the queries show, without optimistic updates. */
   readonly read: () => Result
-  /** One of the queries has a new result, which is about to be shown. This function may replace that query. */
+  /**
+   * One of the queries has a new result, which is about to be shown. This function may replace that query.
+   */
   readonly onResult?: (query: Query) => void
   /** The page has a different caller from now on. */
   readonly onReset?: () => void
@@ -30,14 +32,17 @@ export interface Answer {
 }
 
 /**
- * A query shows `shown`. A result that arrives waits in `next` until the state is complete, which it is when each query that
- * `isOfState` either `isCurrent` or has a `refusal`.
+ * A query shows `shown`. A result that arrives waits in `next` until the state is complete, which it is when
+ * each query that `isOfState` either `isCurrent` or has a `refusal`.
  */
 export interface Query {
   readonly answer: Answer
   /** Without optimistic updates. */
   shown: Result
-  /** Whether `shown` is an answer, a declared error or a denial, and so must agree with those of the other queries. */
+  /**
+   * Whether `shown` is an answer, a declared error or a denial, and so must agree with those of the other
+   * queries.
+   */
   isOfState: boolean
   /** Whether the current stream has sent a result for it. */
   isCurrent: boolean
@@ -175,7 +180,10 @@ export const make = ({ batch, isRenewing, onSlowState }: Options) => {
     showStale: () => show(listAnswers(Array.from(queries).filter(isStale))),
     isStale: () => Array.from(queries).some((query) => query.refusal !== undefined || isStale(query)),
 
-    /** With `shown`, which must be its answer in the shown state, the page keeps that state until the query has a result of its own. */
+    /**
+     * With `shown`, which must be its answer in the shown state, the page keeps that state until the query
+     * has a result of its own.
+     */
     add: (answer: Answer, shown?: Result): Query => {
       const isOfState = shown !== undefined
       const query = {
@@ -210,8 +218,9 @@ export const make = ({ batch, isRenewing, onSlowState }: Options) => {
     },
 
     /**
-     * Returns the request for a new stream, and the function that takes each of its states. Its answers are linearizable, so they
-     * include all commands that have run by now. The same holds if the server restarts the stream.
+     * Returns the request for a new stream, and the function that takes each of its states. Its answers are
+     * linearizable, so they include all commands that have run by now. The same holds if the server restarts
+     * the stream.
      */
     beginStream: () => {
       included = new Set(listRun())
@@ -234,7 +243,10 @@ export const make = ({ batch, isRenewing, onSlowState }: Options) => {
       }
       return { request: { after: index, keys }, receive }
     },
-    /** The stream has ended. Without an `error`, the page keeps its state until the next stream has a complete one. */
+    /**
+     * The stream has ended. Without an `error`, the page keeps its state until the next stream has a complete
+     * one.
+     */
     endStream: (error?: Result): void => {
       forgetResults()
       failure = error

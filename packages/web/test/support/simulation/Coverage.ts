@@ -1,4 +1,7 @@
-/** What has happened in simulated runs. A check that never meets its situation would pass without showing anything. */
+/**
+ * What has happened in simulated runs. A check that never meets its situation would pass without showing
+ * anything.
+ */
 
 const situations = [
   "a new leader",

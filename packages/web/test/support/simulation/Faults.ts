@@ -1,4 +1,7 @@
-/** The faults of a simulated run. Each one ends by itself, so the system is healthy when the last has returned. */
+/**
+ * The faults of a simulated run. Each one ends by itself, so the system is healthy when the last has
+ * returned.
+ */
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { Effect, Random } from "effect"
 import type { Coverage } from "./Coverage.ts"
@@ -27,7 +30,10 @@ export const run = (servers: Servers, rng: LinkFaults.Rng, coverage: Coverage) =
     network.heal()
   })
 
-  /** It is too short for the follower to give up its subscribers, but often long enough for it to need a snapshot. */
+  /**
+   * It is too short for the follower to give up its subscribers, but often long enough for it to need a
+   * snapshot.
+   */
   const briefOutage = Effect.gen(function* () {
     network.isolate(drawFollower())
     yield* pause(200, 450)

@@ -1,4 +1,7 @@
-/** The connections outside the cluster, in memory: the WebSockets of pages, and those of a web process to the nodes. */
+/**
+ * The connections outside the cluster, in memory: the WebSockets of pages, and those of a web process to the
+ * nodes.
+ */
 import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { Clock, Effect } from "effect"
@@ -10,7 +13,10 @@ export interface Link {
   readonly stall: (millis: number) => void
 }
 
-/** Returns the function that makes a link. Each link has its own latency, so either of two may be the slower one. */
+/**
+ * Returns the function that makes a link. Each link has its own latency, so either of two may be the slower
+ * one.
+ */
 export const makeLinks = Effect.fnUntraced(function* (rng: LinkFaults.Rng) {
   const clock = yield* Clock.Clock
   const setTimer = (yield* LinkFaults.Timers)!
@@ -39,7 +45,10 @@ export class SocketEnd extends EventTarget {
   onSend: (frame: string) => void = () => {}
   /** A silent end sends nothing, not even that it has closed, like a host without power. */
   isSilent = false
-  /** Whether this end closes as soon as it has received a frame, before any of its fibers or promises has continued. */
+  /**
+   * Whether this end closes as soon as it has received a frame, before any of its fibers or promises has
+   * continued.
+   */
   closesAfter: (frame: string) => boolean = () => false
   readonly link: Link
 

@@ -1,6 +1,6 @@
 /**
- * Checks what a page has shown against the states that have existed. It computes those from the journal, and uses neither the
- * machine's queries nor any index that a server has sent.
+ * Checks what a page has shown against the states that have existed. It computes those from the journal, and
+ * uses neither the machine's queries nor any index that a server has sent.
  */
 import type { Coverage } from "./Coverage.ts"
 import type { Observation, Page, Post, Query, Shown } from "./Page.ts"
@@ -116,7 +116,10 @@ const describe = ({ millis, shown }: Observation) =>
 
 /** Throws at the first violation. */
 export const checkStates = (history: History, { name, observations, user }: Page): void => {
-  /** Several states can look alike. The earliest one that fits leaves the most room for the following observations. */
+  /**
+   * Several states can look alike. The earliest one that fits leaves the most room for the following
+   * observations.
+   */
   let shownVersion = 0
   let resolvedVersion = 0
 

@@ -1,4 +1,6 @@
-/** A simulated user in front of a real page. It records what the page shows, in the listeners of the atoms. */
+/**
+ * A simulated user in front of a real page. It records what the page shows, in the listeners of the atoms.
+ */
 import type { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import { Cause, Clock, Effect, Exit, Predicate } from "effect"
 import { AsyncResult, type Atom, AtomRegistry } from "effect/reactivity"
@@ -10,7 +12,10 @@ import { contract, feedRoom, rankOf, rooms } from "./Rooms.ts"
 /** A room, the list `Feed`, or the query `Version`. */
 export type Query = number | "feed" | "version"
 
-/** The posts of a room, in which an optimistic update is the negated id of its post; a version; or why there is neither. */
+/**
+ * The posts of a room, in which an optimistic update is the negated id of its post; a version; or why there
+ * is neither.
+ */
 export type Shown = ReadonlyArray<number> | number | "closed" | "denied" | "exception" | "nothing"
 
 export interface Post {
@@ -27,7 +32,10 @@ export interface Post {
 export interface Observation {
   readonly millis: number
   readonly shown: ReadonlyMap<Query, Shown>
-  /** The highest rank that the feed has shown since it was mounted. The feed must have every post up to that rank. */
+  /**
+   * The highest rank that the feed has shown since it was mounted. The feed must have every post up to that
+   * rank.
+   */
   readonly feedReach: number
   /** Whether the feed is loading again, although it has had rows since it was mounted. */
   readonly isFeedBlank: boolean

@@ -1,7 +1,8 @@
 /**
- * The machine of the simulated pages, in memory and in SQL. Users post to rooms, and one post can go to two of them, so the answers
- * of different queries depend on each other. Each command that changes something also goes into a journal. The length of that
- * journal is the `version` of a state. The posts of one room are also a list, the *feed*.
+ * The machine of the simulated pages, in memory and in SQL. Users post to rooms, and one post can go to two
+ * of them, so the answers of different queries depend on each other. Each command that changes something also
+ * goes into a journal. The length of that journal is the `version` of a state. The posts of one room are also
+ * a list, the _feed_.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
@@ -9,7 +10,10 @@ import { Schema } from "effect"
 
 export const rooms = [0, 1, 2, 3]
 
-/** A closed room causes declared errors, a broken one an exception in its query, and a ban denials. The feed lacks hidden posts. */
+/**
+ * A closed room causes declared errors, a broken one an exception in its query, and a ban denials. The feed
+ * lacks hidden posts.
+ */
 export const flags = {
   closed: (room: number) => `${room} is closed`,
   broken: (room: number) => `${room} is broken`,

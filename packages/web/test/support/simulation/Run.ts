@@ -1,4 +1,7 @@
-/** One simulated run: pages and an operator act during faults, then the faults end, and all pages must catch up. */
+/**
+ * One simulated run: pages and an operator act during faults, then the faults end, and all pages must catch
+ * up.
+ */
 import { makeRng, type Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import { Effect, Fiber, Logger, Random, Schedule } from "effect"
 import * as TestStopwatch from "../../../../../tests/support/TestStopwatch.ts"

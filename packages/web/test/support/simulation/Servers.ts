@@ -1,6 +1,6 @@
 /**
- * A cluster of three with a web server in each node, and two web processes that reach it through `layerClient`. Pages connect
- * with the global `WebSocket`, to `ws://<server>/rooms?user=<id>`.
+ * A cluster of three with a web server in each node, and two web processes that reach it through
+ * `layerClient`. Pages connect with the global `WebSocket`, to `ws://<server>/rooms?user=<id>`.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import { NodeId } from "@effect-raft/core/Identity"
@@ -23,7 +23,9 @@ export const webProcesses = ["web1", "web2"]
 
 const isNode = (name: string): name is NodeId => !webProcesses.includes(name)
 
-/** Snapshots are so frequent that a follower needs one after a short outage, during which it keeps its pages. */
+/**
+ * Snapshots are so frequent that a follower needs one after a short outage, during which it keeps its pages.
+ */
 const config = { snapshotEveryEntries: 6, snapshotTrailingEntries: 1 }
 
 export const healthyLinks = LinkFaults.resolve({ requestDelay: [2, 15], replyDelay: [2, 15], inOrder: true })

@@ -1,6 +1,7 @@
 /**
- * Runs the unchanged code of pages in a `VirtualRuntime`. A page starts its fibers with `Effect.runFork`, so it inherits nothing
- * from the simulation. Instead, the globals that it uses are replaced while the simulation runs.
+ * Runs the unchanged code of pages in a `VirtualRuntime`. A page starts its fibers with `Effect.runFork`, so
+ * it inherits nothing from the simulation. Instead, the globals that it uses are replaced while the
+ * simulation runs.
  */
 import type { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
 import * as VirtualRuntime from "@effect-raft/testing/internal/time/VirtualRuntime"
@@ -40,12 +41,15 @@ export const install = Effect.fnUntraced(function* (rng: Rng): Effect.fn.Return<
   })
 })
 
-/** Node runs the callback when no microtask is left, but before any timer or I/O, so nothing else sees the replaced globals. */
+/**
+ * Node runs the callback when no microtask is left, but before any timer or I/O, so nothing else sees the
+ * replaced globals.
+ */
 const drainMicrotasks = () => new Promise((resolve) => process.nextTick(resolve))
 
 /**
- * Like `VirtualRuntime.run`, but promises continue after each step, as in a browser. The program gets a function with which
- * synchronous code can take time.
+ * Like `VirtualRuntime.run`, but promises continue after each step, as in a browser. The program gets a
+ * function with which synchronous code can take time.
  */
 export const run = async <A, E>(
   seed: string,

@@ -1,5 +1,6 @@
 /**
- * Checks that a node could load a backup. Correct digests show only that the bytes are those that were written.
+ * Checks that a node could load a backup. Correct digests show only that the bytes are those that were
+ * written.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -19,10 +20,12 @@ import * as Versions from "../definition/Versions.ts"
 
 /**
  * Reads the entire contents of a backup and loads them as a node would, so it needs as much memory as a node.
- * Returns their size in bytes. `machines` are state machine classes. For a machine that is not among them, only the sessions and the schedule are loaded, not the state. Fails with `BackupError` if a node could not start from the backup.
+ * Returns their size in bytes. `machines` are state machine classes. For a machine that is not among them,
+ * only the sessions and the schedule are loaded, not the state. Fails with `BackupError` if a node could not
+ * start from the backup.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const load = Effect.fnUntraced(function* <E>(
   { contents, header }: Backup<E>,
@@ -70,7 +73,10 @@ const beginRestore = (known: ReadonlyArray<Machine>, meta: SnapshotMeta) => {
   return { ...restoration, finish }
 }
 
-/** A command that cannot be decoded stops every node when it is due. A command of an earlier version only fails. */
+/**
+ * A command that cannot be decoded stops every node when it is due. A command of an earlier version only
+ * fails.
+ */
 const checkCommands = ({ machine, schedule, version }: Replica): void => {
   for (const item of schedule.iterate({ state: "Pending", kind: "Command" })) {
     try {

@@ -1,27 +1,27 @@
 /**
  * The format of a backup.
  *
- * A backup is written and read sequentially. Everything in it is covered by a chain of SHA-256 digests: each one
- * covers the previous digest and the bytes after it. So no part can be changed, removed, or replaced by a part of
- * another backup without detection, and the last digest identifies the whole backup. The magic bytes, version and
- * header length must keep their positions in all later versions, so that a reader can distinguish a newer file from
- * a damaged one. Numbers are little-endian:
+ * A backup is written and read sequentially. Everything in it is covered by a chain of SHA-256 digests: each
+ * one covers the previous digest and the bytes after it. So no part can be changed, removed, or replaced by a
+ * part of another backup without detection, and the last digest identifies the whole backup. The magic bytes,
+ * version and header length must keep their positions in all later versions, so that a reader can distinguish
+ * a newer file from a damaged one. Numbers are little-endian:
  *
- * | bytes | contents |
- * | --- | --- |
- * | 8 | "raft-bak" |
- * | 4 | format version |
- * | 4 | length of the header |
- * | … | the header, in JSON |
- * | 32 | digest of all that |
+ * | bytes | contents             |
+ * | ----- | -------------------- |
+ * | 8     | "raft-bak"           |
+ * | 4     | format version       |
+ * | 4     | length of the header |
+ * | …     | the header, in JSON  |
+ * | 32    | digest of all that   |
  *
  * Then follow the chunks of the snapshot, and the end, which is a chunk of length 0:
  *
- * | bytes | contents |
- * | --- | --- |
- * | 4 | length of the contents |
- * | … | the contents; for the end, the total length of all contents (float64) |
- * | 32 | digest of the previous digest, the length and the contents |
+ * | bytes | contents                                                              |
+ * | ----- | --------------------------------------------------------------------- |
+ * | 4     | length of the contents                                                |
+ * | …     | the contents; for the end, the total length of all contents (float64) |
+ * | 32    | digest of the previous digest, the length and the contents            |
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -44,8 +44,8 @@ const noBytes: Uint8Array = new Uint8Array(0)
 /**
  * Encodes a backup. The chunks are consumed only as the bytes are requested.
  *
- * @category encoding
  * @since 0.1.0
+ * @category encoding
  */
 export const encode = <E, R>(
   header: BackupHeader,
@@ -81,8 +81,8 @@ const bounded = (chunk: Uint8Array): Stream.Stream<Uint8Array> => {
 /**
  * A backup that is being read.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Backup<E> {
   readonly header: BackupHeader
@@ -109,8 +109,8 @@ export interface Backup<E> {
  * }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const open = <E, R>(
   bytes: Stream.Stream<Uint8Array, E, R>
@@ -148,11 +148,11 @@ export const open = <E, R>(
   })
 
 /**
- * The bytes of one machine's state in a backup, in the format of its Structure's `snapshot`; empty if the backup lacks that
- * machine. Reads and verifies all of `contents`.
+ * The bytes of one machine's state in a backup, in the format of its Structure's `snapshot`; empty if the
+ * backup lacks that machine. Reads and verifies all of `contents`.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const stateBytes = <E>({ contents, header }: Backup<E>, machine: string): Backup<E>["contents"] =>
   selectState(contents, header.snapshot, machine)
@@ -200,7 +200,10 @@ const readHeader = Effect.fnUntraced(function* <E>(source: Source<E>) {
   return { header, digest }
 })
 
-/** Indexes and terms are exact up to 2^53. A restored cluster continues above those of the backup, and needs the rest. */
+/**
+ * Indexes and terms are exact up to 2^53. A restored cluster continues above those of the backup, and needs
+ * the rest.
+ */
 const maxIndex = 2 ** 52
 /** The year 2096. A restore derives an index from the time. */
 const maxMillis = 4e12
@@ -342,8 +345,8 @@ export class Unloadable extends Schema.TaggedError<Unloadable>()("Unloadable", {
 /**
  * Why a backup cannot be read.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class BackupError extends Schema.TaggedError<BackupError>()("BackupError", {
   reason: Schema.Union([NotABackup, NewerBackup, CutOff, Damaged, Unloadable])
@@ -356,8 +359,8 @@ export class BackupError extends Schema.TaggedError<BackupError>()("BackupError"
 /**
  * The origin of a backup.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const BackupHeader = Schema.Struct({
   clusterName: ClusterName,
@@ -368,9 +371,15 @@ export const BackupHeader = Schema.Struct({
   takenAtMillis: Schema.Finite,
   /** The approximate size of the contents, for a progress bar. */
   estimatedBytes: Schema.optionalKey(Schema.Natural),
-  /** The data was copied from another system. If that system has revisions, its last revision is the last index. */
+  /**
+   * The data was copied from another system. If that system has revisions, its last revision is the last
+   * index.
+   */
   isImport: Schema.optionalKey(Schema.Boolean),
-  /** The last index that the backup covers, the membership at that index, and its state machines, which a node needs to restore it. */
+  /**
+   * The last index that the backup covers, the membership at that index, and its state machines, which a node
+   * needs to restore it.
+   */
   snapshot: SnapshotMeta
 })
 export type BackupHeader = typeof BackupHeader.Type

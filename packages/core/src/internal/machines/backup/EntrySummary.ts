@@ -1,4 +1,7 @@
-/** What an entry says by itself, for an operator who reads the log. Only applying it tells whether it was stale or a duplicate. */
+/**
+ * What an entry says by itself, for an operator who reads the log. Only applying it tells whether it was
+ * stale or a duplicate.
+ */
 import type { Caller } from "../../../Caller.ts"
 import * as EvaluatedCommand from "../database/EvaluatedCommand.ts"
 import { isBuiltIn, type Machine } from "../definition/Machine.ts"

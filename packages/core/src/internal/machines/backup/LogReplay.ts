@@ -1,6 +1,6 @@
 /**
- * Applies entries to a backup outside a node, checks digests on the way, and makes a snapshot of the result. There is no
- * scheduler, so no job runs, and a timer fires only where the log says that it has.
+ * Applies entries to a backup outside a node, checks digests on the way, and makes a snapshot of the result.
+ * There is no scheduler, so no job runs, and a timer fires only where the log says that it has.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -60,7 +60,10 @@ const commitBytes = 4 * 1024 * 1024
 const attempt = <A>(index: number, use: () => A) =>
   Effect.try({ try: use, catch: (cause) => new ReplayFailed({ index, detail: describeFailure(cause) }) })
 
-/** The message of an `EngineMismatch` has the steps for a node. A machine may come with its own copy of that class. */
+/**
+ * The message of an `EngineMismatch` has the steps for a node. A machine may come with its own copy of that
+ * class.
+ */
 const describeFailure = (cause: unknown): string => {
   if (!Predicate.isTagged(cause, "EngineMismatch")) return messageOf(cause)
   const { detail, needed, own } = cause as typeof EngineMismatch.Encoded
@@ -152,7 +155,10 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   }
 })
 
-/** Restores the replicas in one pass over the snapshot. A node's restorer needs it in a store, which would be one more copy. */
+/**
+ * Restores the replicas in one pass over the snapshot. A node's restorer needs it in a store, which would be
+ * one more copy.
+ */
 const load = Effect.fnUntraced(function* <E>(
   replicas: Replicas,
   files: Files<unknown> | undefined,

@@ -1,13 +1,14 @@
 /**
  * Compares the states of the members, like etcd's corruption check.
  *
- * All members apply the same commands in the same order, so their states at the same index are equal. If they differ,
- * a state machine is not deterministic, its code was changed without a new version, or a copy is damaged. Nothing else
- * would detect this. So each member computes a digest of each machine, and sends them to the others: whenever the
- * timestamps in the log enter a new interval, and at a `Check` entry, for which a node asks when it starts (see
- * StartCheck) or when a replay has differed (see ReplayCheck). A member stops if its state differs from that of a majority. Other differences are logged and counted,
- * and a member that differs from a voter is not ready until a majority confirms its state. It keeps running, because its
- * state may be the right one.
+ * All members apply the same commands in the same order, so their states at the same index are equal. If they
+ * differ, a state machine is not deterministic, its code was changed without a new version, or a copy is
+ * damaged. Nothing else would detect this. So each member computes a digest of each machine, and sends them
+ * to the others: whenever the timestamps in the log enter a new interval, and at a `Check` entry, for which a
+ * node asks when it starts (see StartCheck) or when a replay has differed (see ReplayCheck). A member stops
+ * if its state differs from that of a majority. Other differences are logged and counted, and a member that
+ * differs from a voter is not ready until a majority confirms its state. It keeps running, because its state
+ * may be the right one.
  *
  * Lost digests are not sent again, and digests for different indexes are not compared.
  */
@@ -48,7 +49,10 @@ export interface Options {
   readonly self: NodeId
   readonly intervalMillis: number
   readonly electionTimeoutMillis: number
-  /** The entries up to this index were committed before this node started, so its peers no longer have digests for them. */
+  /**
+   * The entries up to this index were committed before this node started, so its peers no longer have digests
+   * for them.
+   */
   readonly replayedIndex: number
   readonly nowMillis: () => number
   readonly voters: () => Voters
@@ -69,14 +73,14 @@ export interface Options {
 }
 
 /**
- * How many rounds a node remembers.
- * When several nodes start at once, a slow member answers for one entry while the others are at a later one.
+ * How many rounds a node remembers. When several nodes start at once, a slow member answers for one entry
+ * while the others are at a later one.
  */
 const keptRounds = 8
 
 /**
- * How often a node whose state is disputed asks for a new round. It is not ready, so it gets no commands that would
- * begin one, and the digests that confirm its state may just be lost.
+ * How often a node whose state is disputed asks for a new round. It is not ready, so it gets no commands that
+ * would begin one, and the digests that confirm its state may just be lost.
  */
 const recheckMillis = 60_000
 
@@ -187,7 +191,10 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     options.requestCheck()
   }
 
-  /** A damaged leader answers callers until it is outvoted, so the first request does not wait for the next interval. */
+  /**
+   * A damaged leader answers callers until it is outvoted, so the first request does not wait for the next
+   * interval.
+   */
   const checkSuspicion = (last: Round | undefined): void => {
     const isUnderWay =
       isComputing ||
@@ -203,7 +210,8 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     changed.closeUnsafe()
     const current = own.map((round) => ({ ...round, reports: reportsAt(round.index) }))
     if (isChecked()) yield* Effect.forEach(current, judge, { discard: true })
-    // The node counts as diverged only after the timeout: digests of members that agree may still be under way.
+    // The node counts as diverged only after the timeout: digests of members that agree may still be under
+    // way.
     options.setDiverged(disputed !== undefined && isOver(disputed, nowMillis(), electionTimeoutMillis))
     if (disputed !== undefined) recheckIfDue(current.at(-1)!)
     else if (suspectIndex > confirmedIndex) checkSuspicion(current.at(-1))
@@ -226,7 +234,10 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     onRestored: (timestampMillis: number) => {
       nextMillis = nextIntervalAfter(timestampMillis)
     },
-    /** The entry at `index` suggests that states differ. Asks for rounds until a later one confirms or disputes this state. */
+    /**
+     * The entry at `index` suggests that states differ. Asks for rounds until a later one confirms or
+     * disputes this state.
+     */
     onSuspicion: (index: number) => {
       if (index <= suspectIndex) return
       suspectIndex = index
@@ -235,7 +246,8 @@ export const make = Effect.fnUntraced(function* (options: Options) {
     onReport: (from: NodeId, report: ReportAt) => {
       const earlier = received.get(from)?.filter(({ index }) => index !== report.index) ?? []
       const reports = [...earlier, report]
-      // A node that lags by more than the kept rounds would compare nothing, so the next report that it will reach stays.
+      // A node that lags by more than the kept rounds would compare nothing, so the next report that it will
+      // reach stays.
       const next = reports.find(({ index }) => index > (own.at(-1)?.index ?? 0))
       received.set(
         from,
@@ -243,7 +255,9 @@ export const make = Effect.fnUntraced(function* (options: Options) {
       )
       if (own.some(({ index }) => index === report.index)) changed.openUnsafe()
     },
-    /** Call it when the start check has passed: sends the last digests again, which now count at the peers. */
+    /**
+     * Call it when the start check has passed: sends the last digests again, which now count at the peers.
+     */
     onChecked: sendLastDigests,
     rounds,
     isComputing: () => isComputing,

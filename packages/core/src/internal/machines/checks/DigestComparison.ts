@@ -1,12 +1,13 @@
 /**
  * Compares the digests that members have computed after the same entry.
  *
- * A member that has started is *unchecked* until its state is found to be the cluster's. Its digests cannot stop a checked
- * member: two nodes that have replayed the log with the same edited handler would otherwise outvote the last correct one.
- * No handler runs when a database is replayed, so there an unchecked majority is right, also against a checked member.
+ * A member that has started is _unchecked_ until its state is found to be the cluster's. Its digests cannot
+ * stop a checked member: two nodes that have replayed the log with the same edited handler would otherwise
+ * outvote the last correct one. No handler runs when a database is replayed, so there an unchecked majority
+ * is right, also against a checked member.
  *
- * Only voters are witnesses, and only with their own stores. Any other node has got its state from the leader, so it would
- * repeat the leader's damage.
+ * Only voters are witnesses, and only with their own stores. Any other node has got its state from the
+ * leader, so it would repeat the leader's damage.
  */
 import { countsAsVoter, type Voters } from "../../raft/consensus/NodeState.ts"
 import * as Quorum from "../../raft/consensus/Quorum.ts"
@@ -57,8 +58,8 @@ export const onlyChecked = (reports: ReadonlyMap<NodeId, Report>): ReadonlyMap<N
   new Map(Array.from(reports).filter(([, { isChecked }]) => isChecked))
 
 /**
- * Whether an unchecked node has the cluster's state; `undefined` if that is not known yet. `isOver` says that the voters that
- * have not answered are not waited for.
+ * Whether an unchecked node has the cluster's state; `undefined` if that is not known yet. `isOver` says that
+ * the voters that have not answered are not waited for.
  */
 export const judgeStart = (
   self: NodeId,
@@ -86,6 +87,7 @@ export const judgeStart = (
   if (hasChecked(objecting)) return verdict(false)
   if (isConfirmed) return verdict(true)
   if (differing.length > 0) return verdict(false)
-  // A node that passes may be promoted, and is a witness from then on. So the silence of the other voters is not enough for it.
+  // A node that passes may be promoted, and is a witness from then on. So the silence of the other voters is
+  // not enough for it.
   return reports.size > 0 && witnesses.includes(self) ? verdict(true) : undefined
 }

@@ -1,7 +1,8 @@
 /**
- * Checks at startup that the stored data belongs to the node's state machines. A machine whose Schemas were changed without a
- * new version would fail on old entries, or compute different digests than its peers. A machine that is missing would be left out
- * of the next snapshot. The store's identity has the signatures with which the node last ran.
+ * Checks at startup that the stored data belongs to the node's state machines. A machine whose Schemas were
+ * changed without a new version would fail on old entries, or compute different digests than its peers. A
+ * machine that is missing would be left out of the next snapshot. The store's identity has the signatures
+ * with which the node last ran.
  */
 import { InvalidOptions } from "../../../RaftConfig.ts"
 import { IncompatibleSchema } from "../../../RaftError.ts"
@@ -74,7 +75,9 @@ const findOldestVersion = ({ blocks, snapshot }: RecoveredState, { firstVersion,
   return undefined
 }
 
-/** The highest version of each machine that the data has. Entries before the snapshot are not applied again. */
+/**
+ * The highest version of each machine that the data has. Entries before the snapshot are not applied again.
+ */
 const storedVersions = (recovered: RecoveredState) => {
   const { blocks, identity, snapshot } = recovered
   const versions = new Map<MachineId, number>()
@@ -107,8 +110,8 @@ const describeMissing = (
 }
 
 /**
- * Compares the stored signatures with those of the machine, up to `highestVersion`. A version that the stored data has
- * not reached may still change, for example after a rollback or a failed migration.
+ * Compares the stored signatures with those of the machine, up to `highestVersion`. A version that the stored
+ * data has not reached may still change, for example after a rollback or a failed migration.
  */
 const checkSchemas = (
   { identity, snapshot }: RecoveredState,

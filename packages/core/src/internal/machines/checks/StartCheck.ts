@@ -2,15 +2,16 @@
  * Checks a node's state when it starts, so that an edited handler cannot rewrite history (see
  * docs/decisions/start-check.md):
  *
- * 1. Its replay of the log must reach the digests that it has recorded: at its last stop, or when a majority last
- *    confirmed them.
- * 2. When it has caught up, or has tried to for a request timeout, it asks the leader for a `Check` entry, and its
- *    digests there must be those of its peers.
+ * 1. Its replay of the log must reach the digests that it has recorded: at its last stop, or when a majority
+ *    last confirmed them.
+ * 2. When it has caught up, or has tried to for a request timeout, it asks the leader for a `Check` entry, and
+ *    its digests there must be those of its peers.
  *
  * A database takes only step 2, against damage and another version of SQLite.
  *
- * Until then it is not ready and saves no state, so the previous binary finds the directory as it has left it. The one
- * exception is readiness: after step 1, the node may be ready while a running migration holds up the entry of step 2.
+ * Until then it is not ready and saves no state, so the previous binary finds the directory as it has left
+ * it. The one exception is readiness: after step 1, the node may be ready while a running migration holds up
+ * the entry of step 2.
  */
 import type * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
@@ -40,7 +41,10 @@ export interface Peers
   extends
     Pick<ConsistencyCheck.ConsistencyCheck, "isComputing" | "rounds">,
     Pick<ConsistencyCheck.Options, "compareV8" | "isDatabase" | "requestCheck"> {
-  /** A linearizable read: succeeds if this node applies everything that is committed within the request timeout. */
+  /**
+   * A linearizable read: succeeds if this node applies everything that is committed within the request
+   * timeout.
+   */
   readonly catchUp: Effect.Effect<void, SpecificReason>
   readonly restoredIndex: () => number
 }
@@ -59,7 +63,10 @@ export interface CheckedNode
   readonly v8: string | undefined
 }
 
-/** Step 1: fails unless a replay has `found` the recorded digests. It began after the `savedIndex` of each machine. */
+/**
+ * Step 1: fails unless a replay has `found` the recorded digests. It began after the `savedIndex` of each
+ * machine.
+ */
 export const compareReplay = (
   found: MachineDigests,
   recorded: RecordedDigests,
@@ -86,7 +93,10 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
 
   const recorded = recovered.history === "Accept" ? undefined : recovered.digests
   const expected = recorded?.digests.filter(({ machine }) => savedIndex(machine) < recorded.index) ?? []
-  /** The states at the recorded index, until the check takes them. As the value of a `Deferred` they would never be freed. */
+  /**
+   * The states at the recorded index, until the check takes them. As the value of a `Deferred` they would
+   * never be freed.
+   */
   const captured: Array<Captured[number]> = []
   const reached = Deferred.makeUnsafe<void>()
   /** Succeeds when the replay has reached the recorded digests (step 1). */
@@ -145,7 +155,8 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
       roundsAfter(peers, missedIndex)
         .flatMap((round) => judge(round, peers))
         .at(0)
-    // Each request costs every member a digest. The last one is not lost while its entry may be in this node's backlog.
+    // Each request costs every member a digest. The last one is not lost while its entry may be in this
+    // node's backlog.
     let backlogIndex = 0
     while (!isOnlyVoter() && findVerdict() === undefined) {
       const isDue = replicas.clock.index >= backlogIndex && !isComparing(peers, missedIndex)
@@ -157,7 +168,10 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
     return findVerdict()
   })
 
-  /** Fails with the error for a state that differs from the peers', unless the operator may accept it and has done so. */
+  /**
+   * Fails with the error for a state that differs from the peers', unless the operator may accept it and has
+   * done so.
+   */
   const rejectDifference = Effect.fnUntraced(function* (
     peers: Peers,
     verdict: ReturnType<typeof judge>[number]
@@ -181,7 +195,10 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
 
   /** Step 2. */
   const checkPeers = Effect.fnUntraced(function* (peers: Peers) {
-    /** An earlier round would not cover all the entries that this node has missed. Unknown until it has tried to catch up. */
+    /**
+     * An earlier round would not cover all the entries that this node has missed. Unknown until it has tried
+     * to catch up.
+     */
     let missedIndex = Number.POSITIVE_INFINITY
     const hasAppliedEntry = () => replicas.clock.index > missedIndex && isComparing(peers, missedIndex)
     // A migration may take hours, and must not leave the restarted nodes unready for that long.
@@ -199,7 +216,10 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
       const names = expected.map(({ machine }) => machine)
       captured.push(...replicas.digest(names))
     },
-    /** Lets the check continue with what `onApplied` has captured. Within a batch, its fiber would see a half-updated node. */
+    /**
+     * Lets the check continue with what `onApplied` has captured. Within a batch, its fiber would see a
+     * half-updated node.
+     */
     onBatchEnd: () => {
       if (captured.length > 0) Deferred.doneUnsafe(reached, Effect.void)
     },
@@ -222,8 +242,8 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
 const stopTimeout = "10 seconds"
 
 /**
- * Records digests for the next start: those that are passed to the returned function, and the last state when `scope` closes.
- * By then the node's fibers must have ended, and its store must still be open.
+ * Records digests for the next start: those that are passed to the returned function, and the last state when
+ * `scope` closes. By then the node's fibers must have ended, and its store must still be open.
  */
 export const startRecording = Effect.fnUntraced(function* (
   node: CheckedNode,
@@ -255,10 +275,12 @@ export const startRecording = Effect.fnUntraced(function* (
   }
   const recorder = yield* Effect.forkIn(Stream.runForEach(Stream.fromQueue(records), save), scope)
 
-  // A signal interrupts the fiber that runs this finalizer, so it must stay uninterruptible. The timeout has its own fiber.
+  // A signal interrupts the fiber that runs this finalizer, so it must stay uninterruptible. The timeout has
+  // its own fiber.
   const recordLast = Effect.gen(function* () {
     const { index, term } = replicas.clock
-    // The next start replays only the durable log. And during a replay, a state on disk is ahead of the others.
+    // The next start replays only the durable log. And during a replay, a state on disk is ahead of the
+    // others.
     const isReplayable =
       index <= node.state().durability.durableIndex &&
       replicas.all.every(({ openedIndex }) => openedIndex <= index)

@@ -1,6 +1,6 @@
 /**
- * Evaluates a batch of commands on the leader: runs their handlers one after the other, makes an entry of what each has done,
- * and undoes it all. This is synchronous, so nothing else sees the state in between.
+ * Evaluates a batch of commands on the leader: runs their handlers one after the other, makes an entry of
+ * what each has done, and undoes it all. This is synchronous, so nothing else sees the state in between.
  */
 import * as Formatter from "effect/Formatter"
 import * as Predicate from "effect/Predicate"
@@ -59,7 +59,10 @@ const noEffects: Effects = {
   steps: []
 }
 
-/** Returns a function that takes proposals with `next` until its batch is full, and makes their entries. It throws only a fault of this node. */
+/**
+ * Returns a function that takes proposals with `next` until its batch is full, and makes their entries. It
+ * throws only a fault of this node.
+ */
 export const make = (node: Host, replica: DatabaseReplica) => {
   const { config, nowMillis, randomNumber, slowSteps } = node
   const { machine } = replica
@@ -71,7 +74,10 @@ export const make = (node: Host, replica: DatabaseReplica) => {
   /** What this node has granted of the operators' reserve since it last evaluated below the quota. */
   let reserveUsedBytes = 0
 
-  /** Returns a function that takes the growth of the running command from the reserve, and throws if it does not fit. */
+  /**
+   * Returns a function that takes the growth of the running command from the reserve, and throws if it does
+   * not fit.
+   */
   const openReserve = ({ caller }: Envelope, planner: Planner) => {
     const at = replica.view().current
     const { usedBytes } = machine
@@ -85,7 +91,10 @@ export const make = (node: Host, replica: DatabaseReplica) => {
     }
   }
 
-  /** A term has one leader, so the name is new. A restored backup may have any term, so the count continues after its own. */
+  /**
+   * A term has one leader, so the name is new. A restored backup may have any term, so the count continues
+   * after its own.
+   */
   const nameNextState = ({ clock, stateName }: Batch): StateName => {
     changes = Math.max(changes, stateName[1]) + 1
     return [clock.term, changes]
@@ -111,7 +120,10 @@ export const make = (node: Host, replica: DatabaseReplica) => {
     return { ...noEffects, _tag: tag, outcome: "Error", errorTag: nameError(value), detail, reply }
   }
 
-  /** A scheduled command gets a second attempt: a garbage collection may have taken its time, and no caller would repeat it. */
+  /**
+   * A scheduled command gets a second attempt: a garbage collection may have taken its time, and no caller
+   * would repeat it.
+   */
   const mayTryAgain = (proposal: CheckedEntry): boolean =>
     overruns.count(identify(proposal)) < (proposal.kind === Kind.Schedule ? 2 : 1)
 
@@ -236,11 +248,15 @@ export const make = (node: Host, replica: DatabaseReplica) => {
 }
 
 /**
- * Predicts the verdicts of a batch's commands, in their order. If one that does not run were evaluated, all after it in the batch
- * would be stale. The log decides, so a wrong prediction only costs another evaluation.
+ * Predicts the verdicts of a batch's commands, in their order. If one that does not run were evaluated, all
+ * after it in the batch would be stale. The log decides, so a wrong prediction only costs another
+ * evaluation.
  */
 const makePrediction = ({ keys, sessions }: DatabaseReplica, schedule: PlannedSchedule, clock: ApplyMeta) => {
-  /** The sequence numbers and idempotency keys of the commands so far, which the replica's tables do not have yet. */
+  /**
+   * The sequence numbers and idempotency keys of the commands so far, which the replica's tables do not have
+   * yet.
+   */
   const seen = new Set<string>()
   const tables: Tables = {
     schedule,
@@ -307,11 +323,16 @@ const identify = (entry: CheckedEntry): string => {
   return session ? toSessionKey(session) : `${payload.byteLength} bytes ${StateDigest.ofBytes(payload)}`
 }
 
-/** The schedule as it will be after the commands of a batch that were evaluated so far. The replicated table does not change. */
+/**
+ * The schedule as it will be after the commands of a batch that were evaluated so far. The replicated table
+ * does not change.
+ */
 class PlannedSchedule implements PlannedTable {
   private readonly table: ScheduleTable
   private readonly addedByKey = new Map<string, Item>()
-  /** The ids of the items removed from the table. Added items are not listed, because their ids are not final. */
+  /**
+   * The ids of the items removed from the table. Added items are not listed, because their ids are not final.
+   */
   private readonly removed = new Set<string>()
   bytes: number
 

@@ -1,4 +1,7 @@
-/** Wraps the applier of a node that has a database: locks its files, catches up with them at a start, and postpones migrations. */
+/**
+ * Wraps the applier of a node that has a database: locks its files, catches up with them at a start, and
+ * postpones migrations.
+ */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import { type Application, NotYet } from "../../raft/Application.ts"
@@ -44,7 +47,10 @@ export const wrap = (
   const { snapshotIndex } = node.recovered
   const filesIndex = LogIndex.LogIndex.make(disk?.index ?? 0)
 
-  /** The other machines apply the entries up to the position of the files, and only that counts as the restored state. */
+  /**
+   * The other machines apply the entries up to the position of the files, and only that counts as the
+   * restored state.
+   */
   const catchUpWithFiles: Application["recover"] = Effect.fnUntraced(function* (onRestored) {
     const { log } = node.state()
     let sizeBytes = 0
@@ -82,7 +88,10 @@ export const wrap = (
 
   const withBatch: NotYet["withBatch"] = (batch) => Effect.flatMap(change(batch), reportBatch)
 
-  /** Postpones a `Migration` entry until the files have run its scripts, or are committed before a change of their engine. */
+  /**
+   * Postpones a `Migration` entry until the files have run its scripts, or are committed before a change of
+   * their engine.
+   */
   const prepareFiles = (entry: LogEntry.LogEntry): NotYet | undefined => {
     preparedIndex = entry.index
     const planned = snapshots?.planMigration(entry)

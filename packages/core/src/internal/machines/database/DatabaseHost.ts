@@ -1,8 +1,9 @@
 /**
- * The machines of a node that has a database. It wraps those of a node without one, as the appliers of etcd wrap each other.
+ * The machines of a node that has a database. It wraps those of a node without one, as the appliers of etcd
+ * wrap each other.
  *
- * A SQL machine is evaluated and in files, but each of the two also occurs alone. A node without a directory has no files, and the
- * simulator keeps any machine in files.
+ * A SQL machine is evaluated and in files, but each of the two also occurs alone. A node without a directory
+ * has no files, and the simulator keeps any machine in files.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -94,7 +95,10 @@ const withFiles = (
   }
 }
 
-/** Wraps the steps in front of the log: calls wait for the migrations, and the evaluator submits what their handlers have done. */
+/**
+ * Wraps the steps in front of the log: calls wait for the migrations, and the evaluator submits what their
+ * handlers have done.
+ */
 const startEvaluation = Effect.fnUntraced(function* (
   node: Host,
   replica: DatabaseReplica.DatabaseReplica,
@@ -145,7 +149,9 @@ const startEvaluation = Effect.fnUntraced(function* (
   return { replica, gate, handover, evaluator, steps, expireWrites }
 })
 
-/** Adds the messages and fibers of migrations and engines, and tells the evaluator what happens to the node. */
+/**
+ * Adds the messages and fibers of migrations and engines, and tells the evaluator what happens to the node.
+ */
 const withEvaluation = Effect.fnUntraced(function* (
   node: Host,
   inner: Machines.Machines,

@@ -1,6 +1,6 @@
 /**
- * Wraps the replica of a machine whose commands are evaluated. It adds what only such a state has: its name, its engine, and the
- * history of the migrations, whose scripts come from the log and change it in place.
+ * Wraps the replica of a machine whose commands are evaluated. It adds what only such a state has: its name,
+ * its engine, and the history of the migrations, whose scripts come from the log and change it in place.
  */
 import * as MutableRef from "effect/MutableRef"
 import type { Machine } from "../definition/Machine.ts"
@@ -94,7 +94,8 @@ const makeEvaluated = (machine: Machine, options: Replica.Options, complete: Com
     replayCheck,
     migrations: () => migrations,
     migrationIndex: () => migrationIndex,
-    // A database has no versions, but a binary with the next engine may be unable to replay the entries of the previous one.
+    // A database has no versions, but a binary with the next engine may be unable to replay the entries of
+    // the previous one.
     changeIndex: () => replayCheck.saved.engineChangeIndex ?? 0,
     stateStatus: () => ({
       engine: replayCheck.ownEngine,

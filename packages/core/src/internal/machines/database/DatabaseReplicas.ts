@@ -1,6 +1,6 @@
 /**
- * The replicas of a node that may have a database. A state in files is not encoded or decoded: a commit stores its position, and a
- * restore copies its bytes into the files.
+ * The replicas of a node that may have a database. A state in files is not encoded or decoded: a commit
+ * stores its position, and a restore copies its bytes into the files.
  */
 import * as Bytes from "effect/Bytes"
 import type * as Effect from "effect/Effect"
@@ -27,7 +27,9 @@ export const findInFiles = ({ all }: Replicas) => all.find(({ isInFiles }) => is
 
 export type Describe = (snapshot: Omit<ReplicasSnapshot, "chunks">) => SnapshotMeta
 
-/** What the files store with a commit after the last entry; `undefined` while their machine has had no entry. */
+/**
+ * What the files store with a commit after the last entry; `undefined` while their machine has had no entry.
+ */
 export const position = (replicas: Replicas, describe: Describe): Position | undefined => {
   const replica = replicas.all.at(-1)!
   if (replica.lifecycle() === "Absent") return undefined
@@ -36,7 +38,10 @@ export const position = (replicas: Replicas, describe: Describe): Position | und
   return { meta, tables: Bytes.concat(Array.from(chunks)) }
 }
 
-/** A snapshot for the node's own store. It leaves the section of a machine in files empty, because the files have it. */
+/**
+ * A snapshot for the node's own store. It leaves the section of a machine in files empty, because the files
+ * have it.
+ */
 export const snapshotWithoutFiles = (replicas: Replicas): ReplicasSnapshot =>
   replicas.snapshot((replica) => {
     const part = replica.snapshot()

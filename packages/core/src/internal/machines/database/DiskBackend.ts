@@ -1,6 +1,7 @@
 /**
- * A state on disk, such as a SQL database. The leader evaluates its commands, and all nodes replay them alike: no code of the
- * application runs here. Scripts from the log migrate it in place, it is scrubbed, and its files take the place of its snapshots.
+ * A state on disk, such as a SQL database. The leader evaluates its commands, and all nodes replay them
+ * alike: no code of the application runs here. Scripts from the log migrate it in place, it is scrubbed, and
+ * its files take the place of its snapshots.
  */
 import { constVoid } from "effect/Function"
 import * as MutableRef from "effect/MutableRef"
@@ -21,7 +22,10 @@ import type { ReplayCheck } from "./ReplayCheck.ts"
 /** The interval decides the contents of the state, so it is the same in every release and configuration. */
 const scrubMillis = 2_000
 
-/** Without {@link inFiles}, as in a node without a directory, the state's `Structure` takes and restores the snapshots. */
+/**
+ * Without {@link inFiles}, as in a node without a directory, the state's `Structure` takes and restores the
+ * snapshots.
+ */
 export const make = (
   machine: Machine,
   schedule: ScheduleTable,
@@ -60,8 +64,9 @@ export const make = (
     },
     isStale: (envelope, clock) => {
       if (!EvaluatedCommand.isStale(envelope, stateName.current, clock)) return false
-      // This is rare and mostly harmless. But after damage to its own tables, a node may run a command that the others skip as
-      // a duplicate. All later commands are then stale on one side, where no replay could notice it.
+      // This is rare and mostly harmless. But after damage to its own tables, a node may run a command that
+      // the others skip as a duplicate. All later commands are then stale on one side, where no replay could
+      // notice it.
       if (EvaluatedCommand.decode(envelope) !== undefined) replayCheck.suspectIndex = clock.index
       return true
     },
@@ -84,7 +89,8 @@ export const make = (
       if (writes.byteLength > 0) applied.change(state, meta.index)
       return { tag, version, isError: outcome === "Error", value: { _tag: errorTag, detail }, encoded: reply }
     },
-    // The digest of a large state covers only some rows at a time, but every digest must show a replay that has differed.
+    // The digest of a large state covers only some rows at a time, but every digest must show a replay that
+    // has differed.
     digest: () => {
       const history = `${stateName.current.join()} ${replayCheck.saved.differences ?? 0}`
       return StateDigest.combine([
@@ -103,7 +109,10 @@ const toDefect = ({ cause, detail, errorTag }: EvaluatedCommand.EvaluatedCommand
     isOverLimit: errorTag === EvaluatedCommand.overLimitTag
   })
 
-/** Continues with the `state` of open files. `DiskState` copies and replaces those, so snapshots leave the state out. */
+/**
+ * Continues with the `state` of open files. `DiskState` copies and replaces those, so snapshots leave the
+ * state out.
+ */
 export const inFiles = (backend: StateBackend, state: unknown): StateBackend => {
   backend.adopt(state, { index: 0, version: backend.applied.version })
   return {

@@ -19,14 +19,23 @@ import type { Host } from "../host/Host.ts"
 import { describeSnapshot } from "../host/Machines.ts"
 import * as DatabaseReplicas from "./DatabaseReplicas.ts"
 
-/** The interval of commits. Each writes every changed page, so one per batch would cost more than the commands. */
+/**
+ * The interval of commits. Each writes every changed page, so one per batch would cost more than the
+ * commands.
+ */
 const commitMillis = 100
 
-/** A restart replays fewer entries than this quickly, so their commit waits for more, for up to `maxIntervals`. */
+/**
+ * A restart replays fewer entries than this quickly, so their commit waits for more, for up to
+ * `maxIntervals`.
+ */
 const fewEntries = 100
 const maxIntervals = 10
 
-/** Each commit also stores all sessions and the schedule. Above this size commits become rarer, so that they write at most 2.5 MB/s. */
+/**
+ * Each commit also stores all sessions and the schedule. Above this size commits become rarer, so that they
+ * write at most 2.5 MB/s.
+ */
 const tableBytesPerCommit = 256 * 1024
 
 export type DiskSnapshots = ReturnType<typeof make>
@@ -43,8 +52,9 @@ export const make = (node: Host, disk: DiskState) => {
   const copying = Semaphore.makeUnsafe(1)
 
   /**
-   * An entry is applied when a quorum has it, which may be before this node's own fsync. If the files were committed beyond
-   * the durable log, a power failure would leave no entries with which the other machines could reach their position.
+   * An entry is applied when a quorum has it, which may be before this node's own fsync. If the files were
+   * committed beyond the durable log, a power failure would leave no entries with which the other machines
+   * could reach their position.
    */
   const awaitDurable = (index: () => number): Effect.Effect<void> =>
     Effect.suspend(() => {
@@ -56,7 +66,8 @@ export const make = (node: Host, disk: DiskState) => {
 
   const position = (isRepeated = false) => {
     const index = applier.appliedIndex()
-    // Before the log's base, a leader's snapshot is about to replace the state, and the members are no longer known.
+    // Before the log's base, a leader's snapshot is about to replace the state, and the members are no longer
+    // known.
     const isKnown = index >= node.state().log.base.index
     return isKnown && (index > disk.index || (isRepeated && index === disk.index))
       ? DatabaseReplicas.position(replicas, describe)
@@ -77,8 +88,9 @@ export const make = (node: Host, disk: DiskState) => {
   )
 
   /**
-   * If the next entry runs migrations, returns their plan. `migrateThen` has the files run them, and then runs the batch with that entry.
-   * It commits even before the start check, which needs later entries. Every release would run this entry in the same way.
+   * If the next entry runs migrations, returns their plan. `migrateThen` has the files run them, and then
+   * runs the batch with that entry. It commits even before the start check, which needs later entries. Every
+   * release would run this entry in the same way.
    */
   const planMigration = (entry: LogEntry) => {
     const plan = MigrationPlan.make(replicas, entry, describe)
@@ -125,15 +137,17 @@ export const make = (node: Host, disk: DiskState) => {
   }).pipe((effect) => copying.withPermit(effect))
 
   /**
-   * A snapshot of all machines for a peer, which then needs the entries after it. The peer may ask for any offset, so
-   * the machines in memory are encoded in advance.
+   * A snapshot of all machines for a peer, which then needs the entries after it. The peer may ask for any
+   * offset, so the machines in memory are encoded in advance.
    */
   const copyForPeer = Effect.gen(function* () {
-    // The copy needs a commit. This peer may be the only one with which the state could be checked, so the wait is limited.
+    // The copy needs a commit. This peer may be the only one with which the state could be checked, so the
+    // wait is limited.
     if (!node.checked.isOpen() && applier.appliedIndex() > disk.index)
       yield* Effect.timeoutOption(node.checked.await, node.config.requestTimeoutMillis)
     const { files, snapshot } = yield* captureAll
-    // The peer will side with this node, because it gets its state. Two copies of a damaged one would outvote the healthy node.
+    // The peer will side with this node, because it gets its state. Two copies of a damaged one would outvote
+    // the healthy node.
     const finding = node.health.isDiverged() && files.checkIntegrity ? yield* files.checkIntegrity : undefined
     if (finding !== undefined)
       return yield* disk.reportDamage(

@@ -1,9 +1,11 @@
 /**
- * The files of the one state machine that keeps its state on disk (see the module `OnDisk`). They are its snapshot.
+ * The files of the one state machine that keeps its state on disk (see the module `OnDisk`). They are its
+ * snapshot.
  *
- * The store keeps only a *mark*: a snapshot of the other machines, which also says that the files are durable up to its
- * index. So the log is compacted as for any other state, and lost files are noticed. A leader's snapshot or a restored backup
- * is an ordinary snapshot in the store until it is installed, so a crash during the installation only repeats it.
+ * The store keeps only a _mark_: a snapshot of the other machines, which also says that the files are durable
+ * up to its index. So the log is compacted as for any other state, and lost files are noticed. A leader's
+ * snapshot or a restored backup is an ordinary snapshot in the store until it is installed, so a crash during
+ * the installation only repeats it.
  */
 import * as Bytes from "effect/Bytes"
 import * as Cause from "effect/Cause"
@@ -83,7 +85,10 @@ export class DiskState {
     this.position = found
   }
 
-  /** Fails when a commit or flush has failed, which may not be repeated, or the files are damaged. The node must stop. */
+  /**
+   * Fails when a commit or flush has failed, which may not be repeated, or the files are damaged. The node
+   * must stop.
+   */
   readonly failure: Effect.Effect<never, StorageError> = Effect.suspend(() =>
     Effect.raceFirst(
       Deferred.await(this.failed),
@@ -109,7 +114,10 @@ export class DiskState {
     return this.changing.withPermit(effect)
   }
 
-  /** Commits the state with the position that `current` returns, if it returns one. Run it {@link betweenEntries}. */
+  /**
+   * Commits the state with the position that `current` returns, if it returns one. Run it
+   * {@link betweenEntries}.
+   */
   commit(current: () => DiskPosition.Position | undefined): Effect.Effect<void, StorageError> {
     return Effect.suspend(() => {
       if (this.isBroken) return Effect.fail(this.ioFailed("commit", "the state machine has failed"))
@@ -152,7 +160,8 @@ export class DiskState {
         interruptible: true
       })
       if (!isIn(meta, this.machine)) return yield* snapshots.writer({ meta, purpose: "Take" })
-      // The commit was left out because a leader's snapshot is about to replace the state. That one is newer anyway.
+      // The commit was left out because a leader's snapshot is about to replace the state. That one is newer
+      // anyway.
       if (this.index < meta.lastIndex)
         return { offset: () => 0, write: () => Effect.void, commit: Effect.void }
       yield* Effect.tapError(this.files.flush, this.stop)
@@ -161,8 +170,8 @@ export class DiskState {
   }
 
   /**
-   * Replaces the state with the last section of a snapshot of the store, which begins at `offset`. `replace` must call its
-   * argument, which switches the state, so that it can do more in the same step.
+   * Replaces the state with the last section of a snapshot of the store, which begins at `offset`. `replace`
+   * must call its argument, which switches the state, so that it can do more in the same step.
    */
   install<E>(
     reader: SnapshotReader,

@@ -1,6 +1,6 @@
 /**
- * Compares the engine of this node's database with those of its peers (see `OnDisk.Engine`). A peer with a different one is not
- * refused, because engines must differ for a while during a rolling upgrade.
+ * Compares the engine of this node's database with those of its peers (see `OnDisk.Engine`). A peer with a
+ * different one is not refused, because engines must differ for a while during a rolling upgrade.
  */
 import * as Effect from "effect/Effect"
 import type { Engine } from "../model/OnDisk.ts"

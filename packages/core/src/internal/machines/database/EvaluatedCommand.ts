@@ -1,15 +1,16 @@
 /**
- * What the leader logs in the place of a command whose handler it has run. It is the body of the command's envelope, in
- * an entry of the kind `Command`, `Session` or `Schedule`, and can be read without the application. Little-endian:
+ * What the leader logs in the place of a command whose handler it has run. It is the body of the command's
+ * envelope, in an entry of the kind `Command`, `Session` or `Schedule`, and can be read without the
+ * application. Little-endian:
  *
- * | bytes | what |
- * | --- | --- |
- * | 4 | a marker, in the place of the hash that names a method |
- * | 1 | the outcome: 0 not evaluated, after which nothing follows, 1 success, 2 error, 3 defect |
- * | 16 | the name of the state that it was evaluated on (two float64) |
- * | 8 | the time of the evaluation (float64) |
- * | 16 | the name of the state after it |
- * | … | name, error tag, detail, reply, writes, and each schedule step, all after their length (4) |
+ * | bytes | what                                                                                       |
+ * | ----- | ------------------------------------------------------------------------------------------ |
+ * | 4     | a marker, in the place of the hash that names a method                                     |
+ * | 1     | the outcome: 0 not evaluated, after which nothing follows, 1 success, 2 error, 3 defect    |
+ * | 16    | the name of the state that it was evaluated on (two float64)                               |
+ * | 8     | the time of the evaluation (float64)                                                       |
+ * | 16    | the name of the state after it                                                             |
+ * | …     | name, error tag, detail, reply, writes, and each schedule step, all after their length (4) |
  */
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { ByteSlab } from "../../util/ByteSlab.ts"
@@ -52,8 +53,8 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 const toUtf8 = (text: string) => (text === "" ? noBytes : encoder.encode(text))
 
 /**
- * A copy of `payload`, with `evaluated` in the place of the `body` that ends it. Without `evaluated`, the entry only asks for the
- * verdict of its session, of its idempotency key or of the schedule.
+ * A copy of `payload`, with `evaluated` in the place of the `body` that ends it. Without `evaluated`, the
+ * entry only asks for the verdict of its session, of its idempotency key or of the schedule.
  */
 export const encode = (payload: Uint8Array, body: Uint8Array, evaluated?: EvaluatedCommand): Uint8Array => {
   const headBytes = payload.byteLength - body.byteLength
@@ -106,8 +107,9 @@ const open = (body: Uint8Array): Reader => {
 }
 
 /**
- * Whether a command must be evaluated again, because it was not evaluated on the `current` state. It is also stale if the leader's
- * clock went back before it was appended, so that the time of handlers never decreases.
+ * Whether a command must be evaluated again, because it was not evaluated on the `current` state. It is also
+ * stale if the leader's clock went back before it was appended, so that the time of handlers never
+ * decreases.
  */
 export const isStale = (
   { body }: Envelope.Envelope,
@@ -120,7 +122,9 @@ export const isStale = (
   return !isSameState || reader.natural() > entry.timestampMillis
 }
 
-/** Returns `undefined` for a command that was not evaluated. The writes and the steps are views of the body. */
+/**
+ * Returns `undefined` for a command that was not evaluated. The writes and the steps are views of the body.
+ */
 export const decode = ({ body, caller }: Envelope.Envelope): EvaluatedCommand | undefined => {
   const reader = open(body)
   const outcome = outcomes[reader.byte()]

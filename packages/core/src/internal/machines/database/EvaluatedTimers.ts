@@ -1,4 +1,7 @@
-/** Fires a database's timers. Their handlers run only on the leader and may crash it, so attempts are recorded as they are for jobs. */
+/**
+ * Fires a database's timers. Their handlers run only on the leader and may crash it, so attempts are recorded
+ * as they are for jobs.
+ */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Attempts from "../schedule/Attempts.ts"
@@ -23,7 +26,10 @@ export const fireEvaluated: TimerLoop = Effect.fnUntraced(function* (timers) {
     started.add(item.id)
     return attempts.start(item, term)
   }
-  /** Timers that may have crashed a leader wait for jobs, in a fiber of their own so that the other timers go on. */
+  /**
+   * Timers that may have crashed a leader wait for jobs, in a fiber of their own so that the other timers go
+   * on.
+   */
   const forkSuspects = (items: ReadonlyArray<Item>, isolate: Attempts.Isolation["together"]) => {
     for (const { id } of items) waiting.add(id)
     return Effect.gen(function* () {

@@ -1,9 +1,11 @@
 /**
- * The evaluator: the fiber that runs the handlers of a state on disk while this node leads, and proposes what they wrote.
+ * The evaluator: the fiber that runs the handlers of a state on disk while this node leads, and proposes what
+ * they wrote.
  *
- * It takes the next batch only when the entries of the previous one are applied. So the state never shows anything that is not
- * committed, and a caller gets its reply, also an error, from the applier. Safety does not depend on that wait: an entry names
- * the state that it was evaluated on, and on any other it is *stale*. Then it has no effect, and its command is evaluated again.
+ * It takes the next batch only when the entries of the previous one are applied. So the state never shows
+ * anything that is not committed, and a caller gets its reply, also an error, from the applier. Safety does
+ * not depend on that wait: an entry names the state that it was evaluated on, and on any other it is _stale_.
+ * Then it has no effect, and its command is evaluated again.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -43,7 +45,9 @@ export const make = Effect.fnUntraced(function* (
 
   const onStepDown = (): void => queue.refuseAll(toRefusal("NotLeader", node.state()))
 
-  /** Whether this node leads, has applied the entries of all earlier leaders, and the log names its engine. */
+  /**
+   * Whether this node leads, has applied the entries of all earlier leaders, and the log names its engine.
+   */
   const isReady = (): boolean => {
     const { currentTerm, role } = node.state()
     return role._tag === "Leader" && replicas.clock.term === currentTerm && !replica.replayCheck.differsFrom()

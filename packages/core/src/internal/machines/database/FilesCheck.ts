@@ -24,8 +24,8 @@ export const checkMigrations = (
 }
 
 /**
- * Compares an imported state with the schema of the migrations that it is said to have had, until their hashes are recorded.
- * A restored backup is installed first.
+ * Compares an imported state with the schema of the migrations that it is said to have had, until their
+ * hashes are recorded. A restored backup is installed first.
  */
 export const checkImported = Effect.fnUntraced(function* (
   snapshots: SnapshotStore,
@@ -65,7 +65,9 @@ export const checkImported = Effect.fnUntraced(function* (
   })
 })
 
-/** The machines in memory reach the position of the files through the log, so it must have that very entry. */
+/**
+ * The machines in memory reach the position of the files through the log, so it must have that very entry.
+ */
 export const checkPosition = (store: Store, { lastIndex, lastTerm }: SnapshotMeta, snapshotIndex = 0) => {
   if (lastIndex <= snapshotIndex || hasEntry(store.recovered, { index: lastIndex, term: lastTerm }))
     return Effect.void

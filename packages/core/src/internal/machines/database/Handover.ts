@@ -1,9 +1,11 @@
 /**
- * Moves the leadership to a release that understands a command, when the leader's own cannot decode it exactly.
+ * Moves the leadership to a release that understands a command, when the leader's own cannot decode it
+ * exactly.
  *
- * A voter that has forwarded the command has decoded it. For the command of a client or a learner, the leader asks the voters
- * of other releases with a *probe*: it forwards the command to them, in its own term. They cannot lead that term, so a probe
- * never takes effect. In both cases the command is refused, and its caller sends it again.
+ * A voter that has forwarded the command has decoded it. For the command of a client or a learner, the leader
+ * asks the voters of other releases with a _probe_: it forwards the command to them, in its own term. They
+ * cannot lead that term, so a probe never takes effect. In both cases the command is refused, and its caller
+ * sends it again.
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -67,7 +69,10 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
     return voter === undefined ? checked : new NotLeader({ leader: voter, isTransferring: true })
   }
 
-  /** Returns `false` if the message is no probe. A `NotLeader` that names the sender says that this node can take over. */
+  /**
+   * Returns `false` if the message is no probe. A `NotLeader` that names the sender says that this node can
+   * take over.
+   */
   const answerProbe = (from: NodeId, { kind, machine: id, payload, requestId, term }: ForwardProposal) => {
     if (term !== state().currentTerm || from !== NodeState.leaderOf(state())) return false
     const checked = checkExact({ kind, machine: id, payload }, from)
@@ -102,8 +107,9 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
   }
 
   /**
-   * Each of two releases may have a command that the other lacks. The backoff comes before the transfer, so that each leader
-   * serves its own callers first. It stays well below the request timeout of those who wait.
+   * Each of two releases may have a command that the other lacks. The backoff comes before the transfer, so
+   * that each leader serves its own callers first. It stays well below the request timeout of those who
+   * wait.
    */
   const toBackoffMillis = (handovers: number): number =>
     Math.min(config.requestTimeoutMillis / 4, (config.electionTimeoutMillis / 2) * (2 ** handovers - 1))

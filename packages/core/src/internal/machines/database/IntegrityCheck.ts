@@ -1,9 +1,10 @@
 /**
- * Checks the copy that a backup has made of a state on disk. No digest covers an index, so this finds a damaged one before a
- * command does.
+ * Checks the copy that a backup has made of a state on disk. No digest covers an index, so this finds a
+ * damaged one before a command does.
  *
- * The check can take much longer than the backup, so it runs in the background and keeps the copy until it ends. A finding never
- * stops the node: all nodes may have it, for example after they were restored from the same backup.
+ * The check can take much longer than the backup, so it runs in the background and keeps the copy until it
+ * ends. A finding never stops the node: all nodes may have it, for example after they were restored from the
+ * same backup.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -49,7 +50,10 @@ export const make = (machine: string) => {
   }).pipe(Effect.uninterruptible)
 
   return {
-    /** Makes a copy and has it checked, unless a check is running. The copy exists until its check and the Scope have ended. */
+    /**
+     * Makes a copy and has it checked, unless a check is running. The copy exists until its check and the
+     * Scope have ended.
+     */
     withCheck: Effect.fnUntraced(function* <A extends { readonly files: Pick<Copy, "checkIntegrity"> }, E>(
       capture: Effect.Effect<A, E, Scope.Scope>
     ) {

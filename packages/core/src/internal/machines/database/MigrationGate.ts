@@ -1,6 +1,7 @@
 /**
- * Holds the calls of a state machine until its state has all migrations that this binary lists, because the handlers are
- * written for that schema. Migrations are never undone, so the gate opens once, and `Migrator` does that.
+ * Holds the calls of a state machine until its state has all migrations that this binary lists, because the
+ * handlers are written for that schema. Migrations are never undone, so the gate opens once, and `Migrator`
+ * does that.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -30,7 +31,8 @@ export const make = (node: Host, replica: Replica): MigrationGate => {
   const startIndex = node.state().commitIndex
   let waiting = 0
 
-  // Until then the log may still create the machine. The only voter passes its check before it has replayed its log.
+  // Until then the log may still create the machine. The only voter passes its check before it has replayed
+  // its log.
   const hasCaughtUp = () => node.checked.isOpen() && replicas.clock.index >= startIndex
   const isAdding = () => gate.pending !== undefined && hasCaughtUp() && admission.isWaiting(gate.pending)
   const findLacking = () => (isAdding() ? admission.lacking(replica.machine) : [])

@@ -1,12 +1,13 @@
 /**
- * The migrations that a state on disk has had. The history is replicated state: only `Migration` entries change it, and
- * snapshots contain it.
+ * The migrations that a state on disk has had. The history is replicated state: only `Migration` entries
+ * change it, and snapshots contain it.
  *
- * An entry carries the texts of all pending migrations of a release, so a binary whose list lacks them applies them too. They are
- * one transaction: no command of an older release falls between two of them, and a failure leaves none.
+ * An entry carries the texts of all pending migrations of a release, so a binary whose list lacks them
+ * applies them too. They are one transaction: no command of an older release falls between two of them, and a
+ * failure leaves none.
  *
- * The hash of a migration covers its predecessors, and the entry names the hash that it follows. So a duplicate, or the entry of a
- * release with another list, has no effect.
+ * The hash of a migration covers its predecessors, and the entry names the hash that it follows. So a
+ * duplicate, or the entry of a release with another list, has no effect.
  */
 import * as Arr from "effect/Array"
 import * as Schema from "effect/Schema"
@@ -22,7 +23,9 @@ import * as StateDigest from "../model/StateDigest.ts"
 import { IoFailed, StorageError } from "../../raft/ports/RaftStorage.ts"
 import { Kind } from "../model/EntryKinds.ts"
 
-/** Every commit of the state stores the history, so it must stay small. The oldest failure is dropped first. */
+/**
+ * Every commit of the state stores the history, so it must stay small. The oldest failure is dropped first.
+ */
 const maxFailures = 8
 const maxErrorLength = 500
 
@@ -31,7 +34,9 @@ export const empty: MigrationHistory = { hashes: [], failures: [] }
 /** "Retry" is an operator's request to forget the failures. With "None", a leader only names its engine. */
 const Change = Schema.Union([MigrationBatch, Schema.Literals(["Retry", "None"])])
 
-/** The payload of a `Migration` entry, as JSON. `engine` is that of the leader (see `database/ReplayCheck`). */
+/**
+ * The payload of a `Migration` entry, as JSON. `engine` is that of the leader (see `database/ReplayCheck`).
+ */
 const decodeJson = Schema.decodeSync(Schema.fromJsonString(Schema.Struct({ engine: Engine, change: Change })))
 export const decodeEntry = (payload: Uint8Array) => decodeJson(new TextDecoder().decode(payload))
 
@@ -74,7 +79,10 @@ export const findFailure = ({ failures }: MigrationHistory, { migrations, previo
 export const isSettled = (history: MigrationHistory, batch: MigrationBatch): boolean =>
   batch.position <= history.hashes.length || findFailure(history, batch) !== undefined
 
-/** Returns the history after a `Migration` entry. `run` changes the state, or returns why that has failed on all nodes alike. */
+/**
+ * Returns the history after a `Migration` entry. `run` changes the state, or returns why that has failed on
+ * all nodes alike.
+ */
 export const applyChange = (
   history: MigrationHistory,
   change: typeof Change.Type,
@@ -109,7 +117,10 @@ export const applyChange = (
   return { ...history, failures: [...failures, failure].slice(-maxFailures) }
 }
 
-/** The error for the first migration of the list that is not the applied one. Either list may be the longer one. */
+/**
+ * The error for the first migration of the list that is not the applied one. Either list may be the longer
+ * one.
+ */
 export const findChanged = (
   machine: string,
   { hashes }: MigrationHistory,

@@ -1,6 +1,7 @@
 /**
- * What the next entry will do to a state in files, if it runs migrations. The files run and commit those before the entry is
- * applied (see docs/decisions/slow-sql.md), so they need the position after it in advance. The replica stays as it is until then.
+ * What the next entry will do to a state in files, if it runs migrations. The files run and commit those
+ * before the entry is applied (see docs/decisions/slow-sql.md), so they need the position after it in
+ * advance. The replica stays as it is until then.
  */
 import * as Bytes from "effect/Bytes"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
@@ -23,8 +24,8 @@ const findMigrated = (replicas: Replicas, { index, kind, machine }: LogEntry) =>
 }
 
 /**
- * Whether the files must be committed before this entry, because it changes their engine. Otherwise a start could have to
- * replay entries of two engines, and neither engine might be able to apply them all.
+ * Whether the files must be committed before this entry, because it changes their engine. Otherwise a start
+ * could have to replay entries of two engines, and neither engine might be able to apply them all.
  */
 export const needsCommitBefore = (replicas: Replicas, entry: LogEntry): boolean =>
   findMigrated(replicas, entry)?.replayCheck.differsFrom(

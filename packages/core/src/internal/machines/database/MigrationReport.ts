@@ -1,6 +1,7 @@
 /**
- * Reports a migration for as long as this node runs it: in its health, from which the metrics and the errors of waiting writes
- * take it, and in its log. The node that has asked for the migration may be long gone, as after a rollback.
+ * Reports a migration for as long as this node runs it: in its health, from which the metrics and the errors
+ * of waiting writes take it, and in its log. The node that has asked for the migration may be long gone, as
+ * after a rollback.
  */
 import * as Effect from "effect/Effect"
 import type { NotYet } from "../../raft/Application.ts"
@@ -15,8 +16,9 @@ import * as DatabaseReplica from "./DatabaseReplica.ts"
 const warningIntervalMillis = 10_000
 
 /**
- * A follower that has finished the migration does not know that its leader has not. So the leader ends a waiting write a little
- * before the follower's request timeout would, and the caller learns the reason, and often that the write had no effect.
+ * A follower that has finished the migration does not know that its leader has not. So the leader ends a
+ * waiting write a little before the follower's request timeout would, and the caller learns the reason, and
+ * often that the write had no effect.
  */
 const shareOfTimeout = 0.85
 const checksPerTimeout = 20

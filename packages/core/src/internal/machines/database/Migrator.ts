@@ -1,8 +1,9 @@
 /**
  * Has the cluster apply the migrations that this binary lists and the state lacks, all in one entry.
  *
- * The node sends them to the leader, which proposes them even if its own binary is older. Only members can send that
- * message. It has no reply: the node sees the outcome when it applies the entry, and asks again until then.
+ * The node sends them to the leader, which proposes them even if its own binary is older. Only members can
+ * send that message. It has no reply: the node sees the outcome when it applies the entry, and asks again
+ * until then.
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -37,7 +38,10 @@ export const serve = Effect.fnUntraced(function* (
   }
 })
 
-/** Names this node's engine in the log whenever it becomes the leader after one with a different engine. Its evaluator waits for that. */
+/**
+ * Names this node's engine in the log whenever it becomes the leader after one with a different engine. Its
+ * evaluator waits for that.
+ */
 export const announceEngine = Effect.fnUntraced(function* (
   node: Host,
   calls: ProposingNode,
@@ -54,7 +58,10 @@ export const announceEngine = Effect.fnUntraced(function* (
   }
 })
 
-/** Whether the database is still being created: it has at most a part of its first list, and no command has written to it since. */
+/**
+ * Whether the database is still being created: it has at most a part of its first list, and no command has
+ * written to it since.
+ */
 const isNew = ({ migrations, stateName }: DatabaseReplica): boolean =>
   migrations().hashes.length === 0 || (migrations().isPartial === true && stateName()[0] === 0)
 
@@ -77,7 +84,10 @@ const findRefusal = (replica: DatabaseReplica, batch: MigrationBatch): Migration
   })
 }
 
-/** Opens the gate when the state has all migrations of this binary. Fails, which stops the node, if it never will. */
+/**
+ * Opens the gate when the state has all migrations of this binary. Fails, which stops the node, if it never
+ * will.
+ */
 export const run = Effect.fnUntraced(function* (
   node: Host,
   replica: DatabaseReplica,
@@ -110,7 +120,8 @@ export const run = Effect.fnUntraced(function* (
     const history = migrations()
     const refusal = findRefusal(replica, batch)
     if (refusal === undefined) return yield* request(batch)
-    // Entries that this node has not applied yet may have some of the migrations, or an operator's request for a retry.
+    // Entries that this node has not applied yet may have some of the migrations, or an operator's request
+    // for a retry.
     const isCurrent = yield* Effect.isSuccess(calls.confirmRead({ mayUseLease: false }))
     if (isCurrent && migrations() === history) return yield* refusal
   })
@@ -118,7 +129,8 @@ export const run = Effect.fnUntraced(function* (
   const requestAll = Effect.gen(function* () {
     // The only voter passes its check before it has replayed its log.
     yield* node.untilApplied((applied) => applied >= startIndex)
-    // A machine that is being added waits for all members. If this node were not ready, the rollout would not reach them.
+    // A machine that is being added waits for all members. If this node were not ready, the rollout would not
+    // reach them.
     if (gate.isAdding()) node.setMigrationPending(false)
     yield* node.untilApplied(() => !node.admission.isWaiting(replica))
     while (!isDecided()) {

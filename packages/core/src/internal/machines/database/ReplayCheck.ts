@@ -1,13 +1,16 @@
 /**
- * Decides what it means when the replay of a command has a different result than its evaluation on the leader (see
- * docs/decisions/checked-replay.md). That depends on the *engine*, which for a SQL machine is the version of SQLite:
+ * Decides what it means when the replay of a command has a different result than its evaluation on the leader
+ * (see docs/decisions/checked-replay.md). That depends on the _engine_, which for a SQL machine is the
+ * version of SQLite:
  *
- * - **With the leader's engine, the majority is right.** Somebody's files are damaged, perhaps the leader's. The node keeps its
- *   own result and adds it to the digest, so that the next consistency check stops the minority.
+ * - **With the leader's engine, the majority is right.** Somebody's files are damaged, perhaps the leader's.
+ *   The node keeps its own result and adds it to the digest, so that the next consistency check stops the
+ *   minority.
  * - **With a different engine, the entry is right.** The node stops without committing.
  *
- * Every `Migration` entry names the leader's engine, and a leader evaluates commands only while the last one names its own. Such an
- * entry also renames the state. So a command that is not stale was evaluated on the engine that the log named last.
+ * Every `Migration` entry names the leader's engine, and a leader evaluates commands only while the last one
+ * names its own. Such an entry also renames the state. So a command that is not stale was evaluated on the
+ * engine that the log named last.
  */
 import * as Struct from "effect/Struct"
 import type { Difference, Engine } from "../model/OnDisk.ts"
@@ -54,7 +57,10 @@ export class ReplayCheck {
     return { ...this.saved, engine, ...(this.differsFrom(engine) && { engineChangeIndex: index }) }
   }
 
-  /** A migration has no logged result to compare with, and may even fail on one engine only. Throws `EngineMismatch`. */
+  /**
+   * A migration has no logged result to compare with, and may even fail on one engine only. Throws
+   * `EngineMismatch`.
+   */
   beforeMigration(migration: string, index: number): void {
     if (!this.differsFrom()) return
     if (!this.runsAnyMigration)

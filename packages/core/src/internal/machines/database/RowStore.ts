@@ -1,4 +1,6 @@
-/** The items of a state on disk, as rows of that state. So they are committed, copied and scrubbed with it. */
+/**
+ * The items of a state on disk, as rows of that state. So they are committed, copied and scrubbed with it.
+ */
 import type { StoredRow, Table } from "../model/OnDisk.ts"
 import { decodeItem, encodeItem, type Group, type Item, sizeOf } from "../schedule/Item.ts"
 import { type Cursor, type ItemStore, type StoredItem, toGroupKey, toStored } from "../schedule/ItemStore.ts"

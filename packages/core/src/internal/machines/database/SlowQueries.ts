@@ -35,7 +35,8 @@ export const make = (
   return (slow, ask) => {
     const seenIndex = node.applier.appliedIndex()
     const commit = Effect.gen(function* () {
-      // The query may have waited for seconds. Its first state would be linearizable, but `allow` should see a ban since then.
+      // The query may have waited for seconds. Its first state would be linearizable, but `allow` should see
+      // a ban since then.
       const currentIndex = node.applier.appliedIndex()
       // The first wait may be for a commit that has begun too early.
       for (let attempts = 0; attempts < 2 && disk.index < currentIndex; attempts++)

@@ -1,9 +1,10 @@
 /**
  * Runs the functions of a version on the state of the next one, if that state only has more top-level fields.
  *
- * Such a function sees the old fields alone, so it does exactly what it did in its own version. After a command, the old fields come
- * only from the handler's result, and the new ones from the state before. So a handler that builds its state without a spread loses no
- * new field, and one that leaves out an optional field still removes it.
+ * Such a function sees the old fields alone, so it does exactly what it did in its own version. After a
+ * command, the old fields come only from the handler's result, and the new ones from the state before. So a
+ * handler that builds its state without a spread loses no new field, and one that leaves out an optional
+ * field still removes it.
  */
 import * as Record from "effect/Record"
 import * as Signature from "../model/Signature.ts"
@@ -15,11 +16,15 @@ import * as Results from "./Results.ts"
 
 type State = AnyDefinition["state"]
 
-/** Describes how `later` differs from `earlier` other than by added top-level fields; `undefined` if it does not. */
+/**
+ * Describes how `later` differs from `earlier` other than by added top-level fields; `undefined` if it does
+ * not.
+ */
 export const findOtherChange = (earlier: State, later: State): string | undefined => {
   if (!Classes.hasFields(earlier) || !Classes.hasFields(later))
     return "the old or the new state is not a Schema.Struct or Schema.Class"
-  // Old handlers create instances of the old classes. A node that restores a snapshot would have those of the new ones.
+  // Old handlers create instances of the old classes. A node that restores a snapshot would have those of the
+  // new ones.
   const nameClass = Classes.makeNamer()
   const toSignature = (state: AnyStruct): Signature.Signature => ({
     ...SchemaSignature.of(
@@ -43,7 +48,10 @@ const listFields = (state: State) => (Classes.hasFields(state) ? Object.keys(sta
 
 type Fields = Readonly<Record<string, unknown>>
 
-/** The definition `before` with functions that take the state `later`. {@link findOtherChange} must have found nothing. */
+/**
+ * The definition `before` with functions that take the state `later`. {@link findOtherChange} must have found
+ * nothing.
+ */
 export const adapt = (before: AnyDefinition, later: State): AnyDefinition => {
   const { allow, commands, queries = {}, state: earlier } = before
   const oldFields = listFields(earlier)
@@ -58,8 +66,9 @@ export const adapt = (before: AnyDefinition, later: State): AnyDefinition => {
       run(toOldState(state), ...args)
 
   /**
-   * A handler must not change its state in place, but here it would change only a copy. Passing the change on keeps the effect that it
-   * has in its own version, and in a binary without that version. It also lets the test layers report the mistake.
+   * A handler must not change its state in place, but here it would change only a copy. Passing the change on
+   * keeps the effect that it has in its own version, and in a binary without that version. It also lets the
+   * test layers report the mistake.
    */
   const passOnMutations = (oldState: Fields, before: Fields, state: Record<string, unknown>): void => {
     for (const field of oldFields)

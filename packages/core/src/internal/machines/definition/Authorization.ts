@@ -26,8 +26,8 @@ export const checkForwarding = (
 }
 
 /**
- * Returns the caller as a handler gets it, or why it may not use a method, or without one, operate. The rules are those of the
- * state's version. `method` is a function, so that an operator's call need not be decoded.
+ * Returns the caller as a handler gets it, or why it may not use a method, or without one, operate. The rules
+ * are those of the state's version. `method` is a function, so that an operator's call need not be decoded.
  */
 export const admit = (
   machine: Machine,
@@ -87,10 +87,11 @@ export const checkQueryRole = (role: CertificateRole.CertificateRole, query: Tag
     : undefined
 
 /**
- * Why a caller may not propose a command or a `sessionCall`. It keeps denied commands out of the
- * log; `runHandler` checks again. `call` is evaluated only if it is needed.
+ * Why a caller may not propose a command or a `sessionCall`. It keeps denied commands out of the log;
+ * `runHandler` checks again. `call` is evaluated only if it is needed.
  *
- * A retry with a known idempotency key skips the method's rule, because its first call may have revoked the permission.
+ * A retry with a known idempotency key skips the method's rule, because its first call may have revoked the
+ * permission.
  */
 export const checkProposal = (
   machine: Machine,

@@ -1,6 +1,7 @@
 /**
- * Reads the call stack to find out who has read a clock or taken a random number: the user's code, perhaps through a
- * library, or something that cannot pass the value on to the handler, such as a logger that stamps its line.
+ * Reads the call stack to find out who has read a clock or taken a random number: the user's code, perhaps
+ * through a library, or something that cannot pass the value on to the handler, such as a logger that stamps
+ * its line.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -15,10 +16,16 @@ export interface CallSite {
   readonly location: string
 }
 
-/** V8 has this property; elsewhere it has no effect. Under `--frozen-intrinsics`, an assignment to it would throw. */
+/**
+ * V8 has this property; elsewhere it has no effect. Under `--frozen-intrinsics`, an assignment to it would
+ * throw.
+ */
 const errors = Error as { stackTraceLimit?: number | undefined }
 
-/** V8 writes `at name (location)` or `at location`, and other engines `name@location`. Native functions have no location. */
+/**
+ * V8 writes `at name (location)` or `at location`, and other engines `name@location`. Native functions have
+ * no location.
+ */
 const formats = [/^\s*at (.*?) \((.+:\d+:\d+)\)$/, /^\s*at ()(.+:\d+:\d+)$/, /^(.*?)@(.+:\d+:\d+)$/]
 
 /** Returns up to `limit` callers of the function that calls this one, the nearest first. */
@@ -39,13 +46,17 @@ export const captureCallers = (limit: number): ReadonlyArray<CallSite> => {
 
 export const isUserCode = ({ location }: CallSite): boolean => !/^node:|[/\\]node_modules[/\\]/.test(location)
 
-/** `Hash` takes a random number for each method of a class, so `Equal.equals` and a `HashMap` key would be reported. */
+/**
+ * `Hash` takes a random number for each method of a class, so `Equal.equals` and a `HashMap` key would be
+ * reported.
+ */
 export const isHashing = ([caller]: ReadonlyArray<CallSite>): boolean =>
   caller !== undefined && /effect[/\\](dist|src)[/\\]Hash\.[jt]s/.test(caller.location)
 
 /**
- * Whether the reading is that of `console`, or of the stream behind it: Vitest's stamps each line. While `console` formats
- * an argument, it calls that argument's getters and `toString`, whose readings are not its own.
+ * Whether the reading is that of `console`, or of the stream behind it: Vitest's stamps each line. While
+ * `console` formats an argument, it calls that argument's getters and `toString`, whose readings are not its
+ * own.
  */
 export const isConsole = (callers: ReadonlyArray<CallSite>): boolean => {
   for (const caller of callers) {
@@ -56,8 +67,9 @@ export const isConsole = (callers: ReadonlyArray<CallSite>): boolean => {
 }
 
 /**
- * Finds the place at which `Effect.log` asks the `Clock` for its timestamp, by logging once to a logger that drops the line.
- * That place is an unnamed function in the same file as `Clock.currentTimeMillis`, so only its line tells the two apart.
+ * Finds the place at which `Effect.log` asks the `Clock` for its timestamp, by logging once to a logger that
+ * drops the line. That place is an unnamed function in the same file as `Clock.currentTimeMillis`, so only
+ * its line tells the two apart.
  */
 const locateLogTimestamp = (): string | undefined => {
   let location: string | undefined

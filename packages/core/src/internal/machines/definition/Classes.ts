@@ -1,6 +1,7 @@
 /**
- * A `Schema.Class` where a `Schema.Struct` is expected: as a payload, or as a state that gains fields. The library works with the
- * plain fields, so a class has the bytes and the signature of its Struct. Only the application's functions get an instance.
+ * A `Schema.Class` where a `Schema.Struct` is expected: as a payload, or as a state that gains fields. The
+ * library works with the plain fields, so a class has the bytes and the signature of its Struct. Only the
+ * application's functions get an instance.
  */
 import { identity, memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
@@ -25,8 +26,9 @@ const unwrapClass = memoize(({ ast, fields }: AnyStruct): object =>
 )
 
 /**
- * Returns a function that makes an instance from valid fields, or `identity` if `schema` is no class. It does what decoding does.
- * `new` would check the fields again and add constructor defaults, which may differ between nodes.
+ * Returns a function that makes an instance from valid fields, or `identity` if `schema` is no class. It does
+ * what decoding does. `new` would check the fields again and add constructor defaults, which may differ
+ * between nodes.
  */
 export const makeConstructor = (schema: unknown): ((fields: object) => object) =>
   isClass(schema) ? compileConstructor(schema) : identity
@@ -37,7 +39,10 @@ const compileConstructor = memoize(({ ast }: AnyStruct): ((fields: object) => ob
   return (fields) => decode(fields) as object
 })
 
-/** How the AST of a class makes an instance from its Struct, also on the type side. `undefined` for any other AST. */
+/**
+ * How the AST of a class makes an instance from its Struct, also on the type side. `undefined` for any other
+ * AST.
+ */
 export const findLink = (ast: AST.AST): AST.Link | undefined => {
   if (!AST.isDeclaration(ast)) return undefined
   // Effect marks its classes with this annotation, and has no public function to recognize them.
@@ -47,7 +52,10 @@ export const findLink = (ast: AST.AST): AST.Link | undefined => {
 
 type DescribeConstructor = (typeParameters: ReadonlyArray<AST.AST>) => { readonly link: AST.Link }
 
-/** Returns a function that gives each class its own name, for signatures that must tell classes with the same fields apart. */
+/**
+ * Returns a function that gives each class its own name, for signatures that must tell classes with the same
+ * fields apart.
+ */
 export const makeNamer = (): ((ast: AST.Declaration) => string) => {
   const classes: Array<unknown> = []
   return ({ run }) => {

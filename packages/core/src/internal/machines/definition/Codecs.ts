@@ -1,9 +1,11 @@
 /**
- * The binary form of commands, queries and requests for streams: four bytes that name the method, and then its payload.
+ * The binary form of commands, queries and requests for streams: four bytes that name the method, and then
+ * its payload.
  *
- * The four bytes are a hash of the name, so they stay the same when methods are added, removed or reordered. A method
- * that needs a version after 0 is preceded by a marker and the number of a version that understands the call. A caller names the
- * earliest one, so that a node can serve the call before the switch, even with an earlier binary.
+ * The four bytes are a hash of the name, so they stay the same when methods are added, removed or reordered.
+ * A method that needs a version after 0 is preceded by a marker and the number of a version that understands
+ * the call. A caller names the earliest one, so that a node can serve the call before the switch, even with
+ * an earlier binary.
  */
 import * as Bytes from "effect/Bytes"
 import { memoize } from "effect/Function"
@@ -46,9 +48,15 @@ const noValue: BinaryCodec.BinaryCodec<unknown> = { encode: () => new Uint8Array
 /** How the values of a machine's Schemas become bytes: {@link binary}, or that of `JsonFormat`. */
 export interface Format {
   readonly ofPayload: (schema: ReturnType<typeof payloadOf>) => BinaryCodec.BinaryCodec<object>
-  /** For bytes that are copied into a message at once: like those of a payload, they are valid only until the next `encode`. */
+  /**
+   * For bytes that are copied into a message at once: like those of a payload, they are valid only until the
+   * next `encode`.
+   */
   readonly ofBorrowedValue: (schema: PlainSchema) => BinaryCodec.BinaryCodec<unknown>
-  /** Like `ofBorrowedValue`, for a method's `error`. The bytes of an error do not depend on which other errors the method has. */
+  /**
+   * Like `ofBorrowedValue`, for a method's `error`. The bytes of an error do not depend on which other errors
+   * the method has.
+   */
   readonly ofError: (schema: PlainSchema) => BinaryCodec.BinaryCodec<unknown>
 }
 
@@ -60,11 +68,16 @@ const ofBorrowedValue: Format["ofBorrowedValue"] = (schema) => {
   }
 }
 
-/** The check of a method's limits. A hand-written codec replaces it, as it replaces the checks of the Schema. */
+/**
+ * The check of a method's limits. A hand-written codec replaces it, as it replaces the checks of the Schema.
+ */
 export const makeLimitCheck = (schemas: AnySchemas): PayloadLimits.Check | undefined =>
   schemas.codecs?.payload === undefined ? PayloadLimits.makeCheck(payloadOf(schemas).fields) : undefined
 
-/** A node decodes every payload before it uses it or appends it to the log, so the limits hold for all callers. */
+/**
+ * A node decodes every payload before it uses it or appends it to the log, so the limits hold for all
+ * callers.
+ */
 const ofPayload: Format["ofPayload"] = (schema) => {
   const { decode } = BinaryCodec.fromSchema(schemaOf(PayloadLimits.limitText(schema.ast)))
   const checkLimits = PayloadLimits.makeCheck(schema.fields)
@@ -78,7 +91,9 @@ const ofPayload: Format["ofPayload"] = (schema) => {
   }
 }
 
-/** Only the members of a union are encoded with their tag or type. This member makes a union of every `error`. */
+/**
+ * Only the members of a union are encoded with their tag or type. This member makes a union of every `error`.
+ */
 const NoError = Schema.TaggedStruct("~NoError", {})
 
 const ofError: Format["ofError"] = (schema) =>
@@ -102,14 +117,15 @@ export const encodeKeyError = (reason: IdempotencyKeyReused | Overloaded | Comma
   Uint8Array.of(4, ...keyError.encode(reason))
 
 /**
- * A byte that says whether the success (0), the error (1), an `AccessDenied` (2) or a `QuotaExceeded` (3) follows, and then
- * that. The bytes have their own buffer, because the session table may keep them for long.
+ * A byte that says whether the success (0), the error (1), an `AccessDenied` (2) or a `QuotaExceeded` (3)
+ * follows, and then that. The bytes have their own buffer, because the session table may keep them for long.
  */
 export const ofExit = (schemas: AnySchemas, format: Format): BinaryCodec.BinaryCodec<Exit> => {
   const success =
     schemas.codecs?.success ?? (schemas.success ? format.ofBorrowedValue(schemas.success) : noValue)
   const error = schemas.error ? format.ofError(schemas.error) : noValue
-  // A Schema copies what it decodes. A hand-written codec may return views, which would keep a connection's buffer in memory.
+  // A Schema copies what it decodes. A hand-written codec may return views, which would keep a connection's
+  // buffer in memory.
   const mayReturnViews = schemas.codecs?.success !== undefined
   return {
     encode: ({ isError, value }) => {
@@ -146,8 +162,8 @@ export const isBareAnswer = ({ codecs, error }: AnySchemas): boolean =>
   codecs?.success !== undefined && error === undefined
 
 /**
- * Encodes what `read` returns, or an item of a stream, like the reply to a command. It has the leading byte even if the method has no
- * `error`, because another release may have added one.
+ * Encodes what `read` returns, or an item of a stream, like the reply to a command. It has the leading byte
+ * even if the method has no `error`, because another release may have added one.
  */
 export const ofAnswer = (schemas: AnySchemas, format: Format) => {
   if (isBareAnswer(schemas)) {
@@ -172,8 +188,9 @@ export const ofAnswer = (schemas: AnySchemas, format: Format) => {
 }
 
 /**
- * Whether parsing a value gives what encoding and decoding it would, and shares no object with it. A parser builds new structs
- * and arrays, but passes on a `Uint8Array`, a `Date`, an instance of a class or an `Unknown` as it is.
+ * Whether parsing a value gives what encoding and decoding it would, and shares no object with it. A parser
+ * builds new structs and arrays, but passes on a `Uint8Array`, a `Date`, an instance of a class or an
+ * `Unknown` as it is.
  */
 const isPlainData = (ast: AST.AST): boolean => {
   if (ast.encoding !== undefined) return false
@@ -207,7 +224,10 @@ const isPlainData = (ast: AST.AST): boolean => {
 
 const isStringLiteral = (ast: AST.AST): boolean => AST.isLiteral(ast) && typeof ast.literal === "string"
 
-/** The binary format replaces half of a surrogate pair, and JSON turns -0 into 0. All other plain data stays as it is. */
+/**
+ * The binary format replaces half of a surrogate pair, and JSON turns -0 into 0. All other plain data stays
+ * as it is.
+ */
 const survivesEncoding = (value: unknown): boolean => {
   if (typeof value === "string") return value.isWellFormed()
   if (Array.isArray(value)) return value.every(survivesEncoding)
@@ -217,8 +237,9 @@ const survivesEncoding = (value: unknown): boolean => {
 }
 
 /**
- * Copies what `read` returns for a caller in this process, who may change it while it is a part of the state. Like the codec,
- * the copy checks the Schema and drops the fields that it does not name. Plain data takes one pass; all else goes through bytes.
+ * Copies what `read` returns for a caller in this process, who may change it while it is a part of the state.
+ * Like the codec, the copy checks the Schema and drops the fields that it does not name. Plain data takes one
+ * pass; all else goes through bytes.
  */
 export const makeAnswerCopier = (
   { codecs, error, success }: AnySchemas,
@@ -272,7 +293,10 @@ export const nameIn = (variants: ReadonlyMap<string, Variant>, bytes: Uint8Array
 
 const describeId = (id: number): string => `hash ${id.toString(16)}`
 
-/** A node that lacks a method can report only its hash. The caller knows its name, and puts that into the report. */
+/**
+ * A node that lacks a method can report only its hash. The caller knows its name, and puts that into the
+ * report.
+ */
 export const restoreName = (detail: string, name: string): string =>
   detail.replace(`(${describeId(idOf(name))})`, () => `("${name}")`)
 
@@ -282,8 +306,9 @@ const namesById = memoize(
 )
 
 /**
- * Returns a test whether a call means the same to the Schemas `later` after it has passed through the codec of `earlier`. That codec
- * skips the fields that it does not know, at any depth. So each new field must be absent, `undefined`, or have its decoding default.
+ * Returns a test whether a call means the same to the Schemas `later` after it has passed through the codec
+ * of `earlier`. That codec skips the fields that it does not know, at any depth. So each new field must be
+ * absent, `undefined`, or have its decoding default.
  */
 const makeIsKept = (earlier: AnySchemas, later: AnySchemas, format: Format) => {
   const old = format.ofPayload(payloadOf(earlier))
@@ -306,8 +331,8 @@ const makeIsKept = (earlier: AnySchemas, later: AnySchemas, format: Format) => {
 const slab = new ByteSlab()
 
 /**
- * The codec of all methods of one kind, by their tags, in the versions from `first` to `last`. It decodes a method of a version
- * before those as one of `first`. Throws if two names have the same hash.
+ * The codec of all methods of one kind, by their tags, in the versions from `first` to `last`. It decodes a
+ * method of a version before those as one of `first`. Throws if two names have the same hash.
  */
 export const ofMethods = (
   machine: string,

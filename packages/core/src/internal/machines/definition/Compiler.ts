@@ -1,8 +1,8 @@
 /**
  * Compiles the definition of one version of a state machine to a `Machine`.
  *
- * A reply begins with a byte that says whether the success or the error of the command follows. Only the caller knows the
- * command and therefore the Schema, so a reply stays encoded until it reaches the method.
+ * A reply begins with a byte that says whether the success or the error of the command follows. Only the
+ * caller knows the command and therefore the Schema, so a reply stays encoded until it reaches the method.
  */
 import * as Record from "effect/Record"
 import * as Result from "effect/Result"
@@ -165,7 +165,8 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   const payloadMaker: Machine["payloadMaker"] = (tag) => {
     const schemas = { ...commands, ...queries, ...streams }[tag]!
     const schema = Codecs.payloadOf(schemas)
-    // A Struct without fields keeps every key, and `_tag` or `~caller` would replace the method or its caller.
+    // A Struct without fields keeps every key, and `_tag` or `~caller` would replace the method or its
+    // caller.
     if (Object.keys(schema.fields).length === 0) return () => ({})
     const checkLimits = Codecs.makeLimitCheck(schemas)
     return (payload = {}) => {
@@ -241,14 +242,20 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
 const hasMemoryQuota = (definition: AnyDefinition): boolean =>
   isSchema(definition.state) || (!isDatabase(definition) && definition.state.hasOwnQuota !== true)
 
-/** Returns the `meta` for a command while the alarm is raised, or throws. Only a state on disk can tell whether it has grown. */
+/**
+ * Returns the `meta` for a command while the alarm is raised, or throws. Only a state on disk can tell
+ * whether it has grown.
+ */
 const admitOverQuota = (definition: AnyDefinition, command: string, meta: HandlerMeta): HandlerMeta => {
   if (definition.commands[command]!.freesSpace === true) return { ...meta, overQuota: "Allow" }
   if (hasMemoryQuota(definition)) throw new QuotaExceeded({ resource: "memory" })
   return meta
 }
 
-/** Each release of a state on disk may have different Schemas. It only must not be taken for a state in memory. */
+/**
+ * Each release of a state on disk may have different Schemas. It only must not be taken for a state in
+ * memory.
+ */
 const diskSignature: Signature.Signature = { state: "a state on disk" }
 
 /** Queries and streams are not replicated, so they may change within a version. */
@@ -263,7 +270,10 @@ const toSignature = ({ commands, jobs = {}, state }: AnyDefinition): Signature.S
     isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" }
   )
 
-/** A machine on disk has no versions. Its API is the set of methods and jobs that this binary has, with their Schemas. */
+/**
+ * A machine on disk has no versions. Its API is the set of methods and jobs that this binary has, with their
+ * Schemas.
+ */
 const makeApi = (variants: Machine["variants"], makeExactCodecs: () => Pick<Machine, MethodKind>): Api => {
   let hash: string | undefined
   let codecs: Pick<Machine, MethodKind> | undefined

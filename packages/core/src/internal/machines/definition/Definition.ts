@@ -1,6 +1,6 @@
 /**
- * The types of a state machine's definition. A command or query has its schemas and its handler in one place, and the
- * handler's types are inferred from the schemas.
+ * The types of a state machine's definition. A command or query has its schemas and its handler in one place,
+ * and the handler's types are inferred from the schemas.
  */
 import type * as Cron from "effect/Cron"
 import type * as Effect from "effect/Effect"
@@ -22,75 +22,88 @@ export type PlainSchema = Schema.ConstraintCodec<unknown, unknown>
 // --- the state ----------------------------------------------------------------------------------------
 
 /**
- * A state in a mutable data structure, instead of an immutable value with a Schema. Its handlers must not throw, except a
- * `CommandDefect` or `QuotaExceeded` before they have changed anything: after any other exception the state is unknown, and every node stops.
- * The same happens if a handler returns a Promise. After any other invalid result, the handler's changes are kept, and the command fails with `isApplied`.
+ * A state in a mutable data structure, instead of an immutable value with a Schema. Its handlers must not
+ * throw, except a `CommandDefect` or `QuotaExceeded` before they have changed anything: after any other
+ * exception the state is unknown, and every node stops. The same happens if a handler returns a Promise.
+ * After any other invalid result, the handler's changes are kept, and the command fails with `isApplied`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Structure<State> {
   /**
-   * Returns the state in chunks. Must be cheap to call, and later commands must not change the chunks, even if they are
-   * consumed later. They are consumed at most once.
+   * Returns the state in chunks. Must be cheap to call, and later commands must not change the chunks, even
+   * if they are consumed later. They are consumed at most once.
    */
   readonly snapshot: (state: State) => Iterable<Uint8Array>
-  /** Starts decoding a snapshot that was taken after the log entry at `index`, with this `version` of the machine. */
+  /**
+   * Starts decoding a snapshot that was taken after the log entry at `index`, with this `version` of the
+   * machine.
+   */
   readonly restore: (origin: SnapshotOrigin) => StructureRestoration<State>
   /**
-   * Starts computing a digest of the state, which nodes compare to detect divergence. The returned function does a few
-   * milliseconds of work per call, and returns a natural number at the end. Later commands must not change the result.
-   * Default: the digest of a snapshot, which is correct only if equal states have equal snapshots.
+   * Starts computing a digest of the state, which nodes compare to detect divergence. The returned function
+   * does a few milliseconds of work per call, and returns a natural number at the end. Later commands must
+   * not change the result. Default: the digest of a snapshot, which is correct only if equal states have
+   * equal snapshots.
    */
   readonly digest?: (state: State) => () => number | undefined
   /**
-   * Lets a live query skip commands that cannot affect it. Calls `read`, which runs the query or `allow`. Later it calls `onChange` when anything
-   * that was read may change, including through an in-place restore, unless `read` has thrown or the returned function was called.
-   * `onChange` does not use the state. Default: every command without an error may change every answer.
+   * Lets a live query skip commands that cannot affect it. Calls `read`, which runs the query or `allow`.
+   * Later it calls `onChange` when anything that was read may change, including through an in-place restore,
+   * unless `read` has thrown or the returned function was called. `onChange` does not use the state. Default:
+   * every command without an error may change every answer.
    */
   readonly trackReads?: (state: State, read: () => void, onChange: () => void) => () => void
   /**
-   * Not for applications: `@effect-raft/sqlite` sets it to keep the state in files, and its type may change in any release.
-   * For a state on disk, use `SqlMachine`.
+   * Not for applications: `@effect-raft/sqlite` sets it to keep the state in files, and its type may change
+   * in any release. For a state on disk, use `SqlMachine`.
    */
   readonly onDisk?: OnDisk<State>
-  /** The handlers track the size of the state and limit it themselves, so `memoryQuotaBytes` does not apply. Default: `false`. */
+  /**
+   * The handlers track the size of the state and limit it themselves, so `memoryQuotaBytes` does not apply.
+   * Default: `false`.
+   */
   readonly hasOwnQuota?: boolean
   /**
-   * Identifies anything that must not change within a version, besides the Schemas of the commands: for example the format of its snapshots. A
-   * node whose data was written with a different signature fails to start with `IncompatibleSchema`.
+   * Identifies anything that must not change within a version, besides the Schemas of the commands: for
+   * example the format of its snapshots. A node whose data was written with a different signature fails to
+   * start with `IncompatibleSchema`.
    */
   readonly signature?: string
-  /** Runs before a node starts. If it throws, for example because a library is missing, the node fails with `InvalidOptions`. */
+  /**
+   * Runs before a node starts. If it throws, for example because a library is missing, the node fails with
+   * `InvalidOptions`.
+   */
   readonly validate?: () => void
 }
 
 /**
  * Decodes a snapshot while the current state stays in use. It may be abandoned at any time.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface StructureRestoration<State> extends Pick<Restoration, "add"> {
   /**
-   * Returns the state that replaces `current`, and hands its open cursors over to it. Throws, and leaves `current`
-   * unchanged, if the snapshot is invalid.
+   * Returns the state that replaces `current`, and hands its open cursors over to it. Throws, and leaves
+   * `current` unchanged, if the snapshot is invalid.
    */
   readonly finish: (current: State) => State
 }
 
 /**
- * The position of one subscriber in a stream of a state machine. The node pulls from it while the subscriber has room,
- * which provides backpressure.
+ * The position of one subscriber in a stream of a state machine. The node pulls from it while the subscriber
+ * has room, which provides backpressure.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Cursor<Item> {
   /**
-   * The next item, or `undefined` if there is none now. Called after `open`, after each item, after each `onReady`, and
-   * every 10 seconds, so that an idle stream can report progress. Must be fast. If it throws, the stream fails with
-   * `InvalidQuery` and that message.
+   * The next item, or `undefined` if there is none now. Called after `open`, after each item, after each
+   * `onReady`, and every 10 seconds, so that an idle stream can report progress. Must be fast. If it throws,
+   * the stream fails with `InvalidQuery` and that message.
    */
   readonly next: () => Item | undefined
   /** Called once, when the stream ends. Nothing is called after it. */
@@ -124,11 +137,11 @@ type QueryNames<Methods> = {
 }[keyof Methods]
 
 /**
- * The methods, commands or jobs that a version inherits from the class `P`, if it replaces or drops those with these
- * `Names`. Like {@link Commands}, it is for a constructor that wraps `Service`.
+ * The methods, commands or jobs that a version inherits from the class `P`, if it replaces or drops those
+ * with these `Names`. Like {@link Commands}, it is for a constructor that wraps `Service`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Inherited<
   P,
@@ -145,8 +158,8 @@ export type Inherited<
 /**
  * The names that `without` accepts in the version after the class `P`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Droppable<P> = P extends Previous ? keyof OwnMethods<P> | "allow" : never
 
@@ -183,13 +196,18 @@ type AllRedefined<P extends Previous, Without> = Redefined<
 
 interface Migration<From, To> {
   /**
-   * Converts the previous version's state when the group switches to this version. Before the switch, it also runs for reads that exist only in this version. Must be deterministic, and must not modify its argument; the result may share parts with it. The
-   * open cursors of a Structure keep working only if the result shares the data they use. Optional without a new `state`.
+   * Converts the previous version's state when the group switches to this version. Before the switch, it also
+   * runs for reads that exist only in this version. Must be deterministic, and must not modify its argument;
+   * the result may share parts with it. The open cursors of a Structure keep working only if the result
+   * shares the data they use. Optional without a new `state`.
    */
   readonly migrate: (previous: From) => To
 }
 
-/** Whether the handlers of the class `P` fit the state `S`, which at most adds top-level fields. `AddedFields` compares the Schemas. */
+/**
+ * Whether the handlers of the class `P` fit the state `S`, which at most adds top-level fields. `AddedFields`
+ * compares the Schemas.
+ */
 type KeepsFields<S, P extends Previous> = [S] extends [undefined]
   ? true
   : [S] extends [AnyStruct]
@@ -227,7 +245,10 @@ type ResultOfMethod<State, M> = M extends (...args: never) => Effect.Effect<infe
 
 type ErrorResult<E> = [E] extends [never] ? never : { readonly error: E; readonly state?: undefined }
 
-/** Where the state of a version comes from, and the handlers that it needs if the previous version's handlers do not fit. */
+/**
+ * Where the state of a version comes from, and the handlers that it needs if the previous version's handlers
+ * do not fit.
+ */
 export type Origin<S, P, Without> = [P] extends [Previous]
   ? [S] extends [undefined]
     ? Partial<Migration<P["~types"]["state"], P["~types"]["state"]>>
@@ -237,11 +258,14 @@ export type Origin<S, P, Without> = [P] extends [Previous]
       /** Required in the first version. */
       readonly state: unknown
       /**
-       * The number of this version, if the classes of the earlier ones were deleted. A new cluster starts at this version, and a node
-       * refuses older data and backups. Default: 0.
+       * The number of this version, if the classes of the earlier ones were deleted. A new cluster starts at
+       * this version, and a node refuses older data and backups. Default: 0.
        */
       readonly version?: number
-      /** The state of a new cluster. Only in the first version. For a Structure it is a function, because every node needs its own instance. */
+      /**
+       * The state of a new cluster. Only in the first version. For a Structure it is a function, because
+       * every node needs its own instance.
+       */
       readonly initial: InitialOf<S>
     }
 
@@ -270,8 +294,8 @@ export type Failure<S> = unknown extends S ? never : S extends Schema.Top ? S["T
 /**
  * The result of `apply`: the next state and the reply, or an error, which leaves the state unchanged.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type ApplyResult<State, A, E> =
   | ([A] extends [void]
@@ -285,12 +309,15 @@ type UndeclaredError = { readonly "the command declares no error: add its Schema
 /**
  * The result of `read`: the answer, or an error.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type ReadResult<A, E> = A | ([E] extends [never] ? never : { readonly error: E })
 
-/** The compiler does not look for excess properties in a result, so a misspelled field after a spread would pass. */
+/**
+ * The compiler does not look for excess properties in a result, so a misspelled field after a spread would
+ * pass.
+ */
 export type KnownFields<S, Result> = S extends { readonly fields: infer Fields }
   ? {
       readonly state?:
@@ -308,12 +335,14 @@ type FieldsOf<Result> = Result extends { readonly state: infer State } ? keyof S
 // The definition is inferred from one record for each kind of schema, and one for the handlers.
 
 /**
- * The `commands` of a definition, for a constructor that wraps `Service`, such as the one in `@effect-raft/sqlite`. Handlers
- * get a `State`. The compiler infers the other parameters, each a record keyed by command name: the payloads, the Schemas of successes and errors, what the handlers return, and the names
- * themselves. `Item` is what the handlers can schedule besides these commands. `Replaced` has the handlers of the previous version.
+ * The `commands` of a definition, for a constructor that wraps `Service`, such as the one in
+ * `@effect-raft/sqlite`. Handlers get a `State`. The compiler infers the other parameters, each a record
+ * keyed by command name: the payloads, the Schemas of successes and errors, what the handlers return, and the
+ * names themselves. `Item` is what the handlers can schedule besides these commands. `Replaced` has the
+ * handlers of the previous version.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Commands<
   State,
@@ -340,17 +369,17 @@ interface MetaByKind<Item extends { readonly _tag: string }> {
 /**
  * Like {@link Commands}, for the `jobs` of a definition.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Jobs<Names extends string, P> = Record<Names, JobOptions> & Payloads<P>
 
 /**
- * Each of these commands or jobs as a value with its payload. The compiler infers names and payloads before it checks any handler,
- * so a command can schedule itself.
+ * Each of these commands or jobs as a value with its payload. The compiler infers names and payloads before
+ * it checks any handler, so a command can schedule itself.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Items<Names extends string, P> = {
   readonly [K in Names]: Simplify<{ readonly _tag: K } & Payload<At<P, K>>>
@@ -359,14 +388,17 @@ export type Items<Names extends string, P> = {
 /**
  * The `crons` of a definition, keyed by names of your choice. `Item` lists the machine's commands and jobs.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Crons<Item extends { readonly _tag: string }> = Readonly<Record<string, CronOf<Item>>>
 
 type CronOf<Item extends { readonly _tag: string }> = Item extends unknown
   ? {
-      /** When it is due, such as `Cron.parseUnsafe("30 2 * * *", "Europe/Berlin")`. UTC is used if it has no time zone. */
+      /**
+       * When it is due, such as `Cron.parseUnsafe("30 2 * * *", "Europe/Berlin")`. UTC is used if it has no
+       * time zone.
+       */
       readonly cron: Cron.Cron
       /** The command or job to run. */
       readonly run: Item["_tag"]
@@ -378,8 +410,8 @@ type CronOf<Item extends { readonly _tag: string }> = Item extends unknown
 /**
  * Like {@link Commands}, for the `queries` of a definition.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Queries<State, P, A, E, Out, Kind extends "Memory" | "Disk" = "Memory"> = Payloads<P> &
   Successes<A> &
@@ -389,22 +421,25 @@ export type Queries<State, P, A, E, Out, Kind extends "Memory" | "Disk" = "Memor
 /**
  * The success type of the method `K`, taken from the parameter `A` of {@link Commands} or {@link Queries}.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type SuccessAt<A, K> = Success<At<A, K>>
 
 /**
  * The error type of the method `K`, taken from the parameter `E`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type ErrorAt<E, K> = Failure<At<E, K>>
 
 export type Payloads<P> = {
   readonly [K in keyof P]: {
-    /** The input of the method: a `Schema.Struct` or its fields, or a `Schema.Class`, in which case the handler receives an instance. Default: no input. */
+    /**
+     * The input of the method: a `Schema.Struct` or its fields, or a `Schema.Class`, in which case the
+     * handler receives an instance. Default: no input.
+     */
     readonly payload?: P[K] & PayloadSchema
   }
 }
@@ -424,25 +459,32 @@ type Appliers<State, P, A, Out, Meta, Kind, ReadState, Replaced> = {
   readonly [K in keyof Out]: {
     /** For an in-memory machine: binary codecs that replace the encoding derived from the Schemas. */
     readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
-    /** The role that a client's certificate needs for this command. Default: the role in the previous version, or `writer`. */
+    /**
+     * The role that a client's certificate needs for this command. Default: the role in the previous version,
+     * or `writer`.
+     */
     readonly role?: CertificateRole
     /**
-     * Lets the command run even while the machine is over its quota, when other commands fail with `QuotaExceeded`. For an in-memory machine, this flag may
-     * change only in a new version. Default: `false`.
+     * Lets the command run even while the machine is over its quota, when other commands fail with
+     * `QuotaExceeded`. For an in-memory machine, this flag may change only in a new version. Default:
+     * `false`.
      */
     readonly freesSpace?: boolean
     /**
-     * Marks a cheap command that keeps a lease or a lock alive. When the leader is overloaded, such commands get their own queue, with an equal share of the leader's time. Default: `false`.
+     * Marks a cheap command that keeps a lease or a lock alive. When the leader is overloaded, such commands
+     * get their own queue, with an equal share of the leader's time. Default: `false`.
      */
     readonly renewsLease?: boolean
     /** Decides who may call this method. Without it, only operators may. */
     readonly allow?: NoInfer<Allow<ReadState, Payload<At<P, K>>>>
     /**
-     * The synchronous handler. In memory it returns `{ state, success }` or `{ error }`; in SQL it returns nothing, `{ success }` or `{ error }`.
+     * The synchronous handler. In memory it returns `{ state, success }` or `{ error }`; in SQL it returns
+     * nothing, `{ success }` or `{ error }`.
      *
-     * A command that a version redefines can call `previous(state, payload, meta)`, the handler that it replaces, if the state has
-     * at most gained top-level fields. That handler sees only the old fields, and its result keeps the new ones as they were passed.
-     * It also sees only the fields of its own payload. If the payload has changed, the call throws when the old Schema rejects it.
+     * A command that a version redefines can call `previous(state, payload, meta)`, the handler that it
+     * replaces, if the state has at most gained top-level fields. That handler sees only the old fields, and
+     * its result keeps the new ones as they were passed. It also sees only the fields of its own payload. If
+     * the payload has changed, the call throws when the old Schema rejects it.
      */
     readonly apply: (
       state: State,
@@ -458,7 +500,9 @@ type Readers<State, P, A, Out, Kind> = {
     readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
     /** Decides who may call this method. Without it, only operators may. */
     readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
-    /** The synchronous handler. It returns the answer itself, without `{ success }` around it, or `{ error }`. */
+    /**
+     * The synchronous handler. It returns the answer itself, without `{ success }` around it, or `{ error }`.
+     */
     readonly read: (state: State, payload: Payload<At<P, K>>, meta: QueryMeta) => Out[K]
   }
 }
@@ -469,34 +513,42 @@ export type Openers<State, P, A, Out> = {
     /** Decides who may call this method. Without it, only operators may. */
     readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
     /**
-     * Throws if the payload is invalid. Call `onReady`, from a handler or elsewhere, when `next` may have an item again. A client
-     * that resumes may be ahead of this node: then the cursor has no item until the node has caught up.
+     * Throws if the payload is invalid. Call `onReady`, from a handler or elsewhere, when `next` may have an
+     * item again. A client that resumes may be ahead of this node: then the cursor has no item until the node
+     * has caught up.
      */
     readonly open: (state: State, payload: Payload<At<P, K>>, onReady: () => void, meta: QueryMeta) => Out[K]
   }
 }
 
 /**
- * Whether a web user, or a client that is not an operator, may call a method. Only `true` grants access; return an `AccessDenied` to give a reason for denying it. An exception denies access. The rule must be deterministic, and must not change the state.
+ * Whether a web user, or a client that is not an operator, may call a method. Only `true` grants access;
+ * return an `AccessDenied` to give a reason for denying it. An exception denies access. The rule must be
+ * deterministic, and must not change the state.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Allow<State, Payload> = (state: State, payload: Payload, caller: Caller) => boolean | AccessDenied
 
 /**
- * The rules for clients that connect to a node's ports, with results as in {@link Allow}. They are never called for a web user.
+ * The rules for clients that connect to a node's ports, with results as in {@link Allow}. They are never
+ * called for a web user.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface MachineAllow<State> {
   /**
-   * Whether a client is an operator. An operator bypasses the methods' `allow` rules, and may forward web users and use `state()`, backups,
-   * membership, leadership and the dashboard, as far as its certificate's role permits.
+   * Whether a client is an operator. An operator bypasses the methods' `allow` rules, and may forward web
+   * users and use `state()`, backups, membership, leadership and the dashboard, as far as its certificate's
+   * role permits.
    */
   readonly operate: (state: State, caller: Caller) => boolean | AccessDenied
-  /** Whether a client that is not an operator may open a session, which it needs for commands with `exactlyOnce`. Default: no. */
+  /**
+   * Whether a client that is not an operator may open a session, which it needs for commands with
+   * `exactlyOnce`. Default: no.
+   */
   readonly session?: (state: State, caller: Caller) => boolean | AccessDenied
 }
 
@@ -505,8 +557,8 @@ type CodecsAt<P, A, K> = NoInfer<MethodCodecs<Payload<At<P, K>>, Success<At<A, K
 /**
  * The commands of a definition as values. The compiler infers it; write `CommandOf<typeof Machine>`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type CommandUnion<Out, P> = {
   readonly [K in keyof Out]: Simplify<{ readonly _tag: K } & Payload<At<P, K>>>
@@ -515,8 +567,9 @@ export type CommandUnion<Out, P> = {
 type Simplify<T> = { [K in keyof T]: T[K] } & {}
 
 /**
- * Custom codecs that replace the ones derived from a method's Schemas. Their format must never change. `payload.decode` gets
- * a client's bytes unchecked, so it must validate them, and bound the depth of values and the digits of numbers.
+ * Custom codecs that replace the ones derived from a method's Schemas. Their format must never change.
+ * `payload.decode` gets a client's bytes unchecked, so it must validate them, and bound the depth of values
+ * and the digits of numbers.
  */
 export interface MethodCodecs<P, A> {
   readonly payload?: BinaryCodec<P>
@@ -528,56 +581,60 @@ export interface MethodCodecs<P, A> {
 /**
  * How up to date a query's view of the state must be.
  *
- * - "linearizable": it includes all writes that were acknowledged on any node before the query began. Costs a round trip to a
- *   quorum, but no disk write (thesis, section 6.4).
- * - "lease": the same if clocks differ by at most `maxClockDriftPercent`, but a leader with a lease needs no round trip.
- *   Without `leaseReads`, on a follower and for remote clients it is "linearizable".
+ * - "linearizable": it includes all writes that were acknowledged on any node before the query began. Costs a
+ *   round trip to a quorum, but no disk write (thesis, section 6.4).
+ * - "lease": the same if clocks differ by at most `maxClockDriftPercent`, but a leader with a lease needs no
+ *   round trip. Without `leaseReads`, on a follower and for remote clients it is "linearizable".
  * - "stale": whatever this node has applied. Costs nothing.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Consistency = "linearizable" | "lease" | "stale"
 
 /**
  * The second argument of a query.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface QueryOptions {
-  /** How up to date the query's view of the state must be; see {@link Consistency}. Default: "linearizable". */
+  /**
+   * How up to date the query's view of the state must be; see {@link Consistency}. Default: "linearizable".
+   */
   readonly consistency?: Consistency | undefined
 }
 
 /**
  * The second argument of a command.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface CommandOptions {
   /**
-   * A fencing token from `Leadership`. The command is applied only if no other leader has been elected since. Otherwise it
-   * fails with `StaleToken`.
+   * A fencing token from `Leadership`. The command is applied only if no other leader has been elected since.
+   * Otherwise it fails with `StaleToken`.
    */
   readonly token?: number | undefined
   /**
-   * Overrides the node's or client's setting. `false` suits an idempotent, urgent command such as a heartbeat, which
-   * then does not wait behind the session's other commands. Ignored with a `token`.
+   * Overrides the node's or client's setting. `false` suits an idempotent, urgent command such as a
+   * heartbeat, which then does not wait behind the session's other commands. Ignored with a `token`.
    */
   readonly exactlyOnce?: boolean | undefined
   /**
-   * For a command in a finalizer, which must not wait for a cluster that is gone. The call fails as soon as its node is not connected
-   * to a majority of the voters, or a remote client has tried all its endpoints: with `NoLeader` or `Unreachable`, or with
-   * `OutcomeUnknown` if the command was in flight. It waits for a failover, except with in-memory storage. The command is sent once, without a session, so
-   * this option cannot be combined with a `token` or `exactlyOnce: true`. Default: false.
+   * For a command in a finalizer, which must not wait for a cluster that is gone. The call fails as soon as
+   * its node is not connected to a majority of the voters, or a remote client has tried all its endpoints:
+   * with `NoLeader` or `Unreachable`, or with `OutcomeUnknown` if the command was in flight. It waits for a
+   * failover, except with in-memory storage. The command is sent once, without a session, so this option
+   * cannot be combined with a `token` or `exactlyOnce: true`. Default: false.
    */
   readonly failFast?: boolean | undefined
   /**
-   * For ten minutes, a call by the same caller with this key gets the first call's success or error, and is not applied.
-   * The key has 1 to 255 printable ASCII characters; an anonymous caller's key must be a random UUID. Fails with `IdempotencyKeyReused`
-   * if the key was used for a different command or payload, and with `Overloaded` if the caller has too many keys.
+   * For ten minutes, a call by the same caller with this key gets the first call's success or error, and is
+   * not applied. The key has 1 to 255 printable ASCII characters; an anonymous caller's key must be a random
+   * UUID. Fails with `IdempotencyKeyReused` if the key was used for a different command or payload, and with
+   * `Overloaded` if the caller has too many keys.
    */
   readonly idempotencyKey?: string | undefined
 }
@@ -585,13 +642,13 @@ export interface CommandOptions {
 /**
  * The second argument of a stream.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface StreamOptions<Item> {
   /**
-   * Whether an item says that this node does not have the requested data. A remote client then tries the other nodes, and emits
-   * the item only if none of them does better.
+   * Whether an item says that this node does not have the requested data. A remote client then tries the
+   * other nodes, and emits the item only if none of them does better.
    */
   readonly isMiss?: ((item: Item) => boolean) | undefined
 }
@@ -612,8 +669,10 @@ type Method<P, A, E, Options> =
 
 type Followed<P, A, E> = {
   /**
-   * Emits a linearizable answer at the start and after each reconnect, followed by each new answer from that node. Answers that are quickly superseded may be skipped, and the query's `error` ends the stream. A remote client fails over to another node; on a node, the stream fails when the node stops
-   * or is not up to date (see `RaftNode.outdated`).
+   * Emits a linearizable answer at the start and after each reconnect, followed by each new answer from that
+   * node. Answers that are quickly superseded may be skipped, and the query's `error` ends the stream. A
+   * remote client fails over to another node; on a node, the stream fails when the node stops or is not up to
+   * date (see `RaftNode.outdated`).
    */
   readonly changes: {} extends Input<P>
     ? (payload?: Input<P>) => Stream.Stream<A, E | RaftError>
@@ -621,18 +680,20 @@ type Followed<P, A, E> = {
 }
 
 /**
- * A remote client that loses its node calls `payload` again and continues on another node, so the payload must say where to
- * resume; then no item is lost or repeated, unless an operator such as `Stream.buffer` reads ahead of the consumer.
+ * A remote client that loses its node calls `payload` again and continues on another node, so the payload
+ * must say where to resume; then no item is lost or repeated, unless an operator such as `Stream.buffer`
+ * reads ahead of the consumer.
  */
 type StreamMethod<P, A> = (payload: () => Input<P>, options?: StreamOptions<A>) => Stream.Stream<A, RaftError>
 
-// The names come from the handlers: a method that has nothing but a handler is missing in the records of schemas.
+// The names come from the handlers: a method that has nothing but a handler is missing in the records of
+// schemas.
 
 /**
  * The methods for the commands of a definition. The compiler infers it, and names it in declaration files.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type CommandMethods<Out, P, A, E> = {
   readonly [K in keyof Out]: Method<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>, CommandOptions>
@@ -641,8 +702,8 @@ export type CommandMethods<Out, P, A, E> = {
 /**
  * The methods for the queries of a definition.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type QueryMethods<Out, P, A, E> = {
   readonly [K in keyof Out]: Method<At<P, K>, Success<At<A, K>>, Failure<At<E, K>>, QueryOptions> &
@@ -652,8 +713,8 @@ export type QueryMethods<Out, P, A, E> = {
 /**
  * The methods for the streams of a definition.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type StreamMethods<Out, P, A> = {
   readonly [K in keyof Out]: StreamMethod<At<P, K>, Success<At<A, K>>>

@@ -1,4 +1,7 @@
-/** Node runs TypeScript without checking its types, so the mistakes in a definition that `tsc` finds are checked here too. */
+/**
+ * Node runs TypeScript without checking its types, so the mistakes in a definition that `tsc` finds are
+ * checked here too.
+ */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
@@ -122,7 +125,10 @@ const checkJobs = (name: string, { commands, jobs = {} }: AnyDefinition): void =
   }
 }
 
-/** The previous version schedules its jobs until the switch, and a leader with this version's handlers must run them. */
+/**
+ * The previous version schedules its jobs until the switch, and a leader with this version's handlers must
+ * run them.
+ */
 const checkPreviousJobs = (name: string, { jobs = {}, previous }: AnyDefinition): void => {
   for (const [tag, earlier] of Object.entries(previous?.internals.machine.definition.jobs ?? {})) {
     const problem = `${name}: this version would be unable to run the job "${tag}", which the previous one schedules until the switch`
@@ -237,10 +243,12 @@ const checkSchema = (what: string, schema: { readonly ast: AST.AST } | undefined
 }
 
 /**
- * Finds the Schemas that the compiler accepts but the binary format cannot encode, such as a union of two Structs without tags. Codecs
- * are compiled at first use, so otherwise a node would start, and then fail every call of that method, or every snapshot.
+ * Finds the Schemas that the compiler accepts but the binary format cannot encode, such as a union of two
+ * Structs without tags. Codecs are compiled at first use, so otherwise a node would start, and then fail
+ * every call of that method, or every snapshot.
  *
- * Throws an error that names the first such Schema. It evaluates `Schema.suspend`, so it runs when a node starts.
+ * Throws an error that names the first such Schema. It evaluates `Schema.suspend`, so it runs when a node
+ * starts.
  */
 export const checkEncodable = ({ commands, jobs, queries, state, streams }: AnyDefinition): void => {
   if (isSchema(state)) checkSchema("the state", state)

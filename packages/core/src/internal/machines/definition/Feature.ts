@@ -1,4 +1,7 @@
-/** A feature is a contract with its handlers: a part of a machine's definition that can be written in a file of its own. */
+/**
+ * A feature is a contract with its handlers: a part of a machine's definition that can be written in a file
+ * of its own.
+ */
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import type { CertificateRole } from "../../../CertificateRole.ts"
@@ -27,7 +30,10 @@ type FailureCommand<All, Job> = All extends unknown
     }[keyof All]
   : never
 
-/** `Results` has the result of `apply` for each command, and `Others` is the union of the contracts in `schedules`. */
+/**
+ * `Results` has the result of `apply` for each command, and `Others` is the union of the contracts in
+ * `schedules`.
+ */
 export type Handlers<C, Others, State, ReadState, Meta, Results> = {
   readonly [K in keyof Commands<C>]: {
     readonly allow: Allow<ReadState, Payload<Commands<C>[K]>>
@@ -52,18 +58,25 @@ export type Handlers<C, Others, State, ReadState, Meta, Results> = {
 }
 
 export interface Options<C, Others extends ReadonlyArray<Contract>> {
-  /** The contracts of other features of the machine, whose commands and jobs `meta.schedule`, `onFailure` and `crons` may name. */
+  /**
+   * The contracts of other features of the machine, whose commands and jobs `meta.schedule`, `onFailure` and
+   * `crons` may name.
+   */
   readonly schedules?: Others
-  /** As in `Service`. The machine runs the crons of both its features and its class; their names must be unique. */
+  /**
+   * As in `Service`. The machine runs the crons of both its features and its class; their names must be
+   * unique.
+   */
   readonly crons?: NoInfer<Crons<Item<C | Others[number]>>>
 }
 
 /**
- * The result of `implement`, to be spread into the definition of a machine. The compiler infers it, and names it in declaration
- * files. The handlers' results have already been checked, so here they have a type that fits everywhere.
+ * The result of `implement`, to be spread into the definition of a machine. The compiler infers it, and names
+ * it in declaration files. The handlers' results have already been checked, so here they have a type that
+ * fits everywhere.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Feature<C, State, ReadState = State> {
   readonly commands: {

@@ -1,6 +1,6 @@
 /**
- * Finds the mistakes of handlers that would let replicas diverge or fail to snapshot in production, at the command that
- * makes them. Test layers run their machine with these checks; real nodes do not.
+ * Finds the mistakes of handlers that would let replicas diverge or fail to snapshot in production, at the
+ * command that makes them. Test layers run their machine with these checks; real nodes do not.
  */
 import * as Bytes from "effect/Bytes"
 import { messageOf } from "../../../RaftError.ts"
@@ -24,8 +24,8 @@ const alternatives: Record<Nondeterminism.Source["kind"], string> = {
 }
 
 /**
- * Checking a state means encoding it. Above this size only every second, fourth, … command is checked, so that the cost
- * per command stays the same.
+ * Checking a state means encoding it. Above this size only every second, fourth, … command is checked, so
+ * that the cost per command stays the same.
  */
 const fullCheckBytes = 16 * 1024
 
@@ -42,7 +42,8 @@ export const withChecks = (
     const before = backend.applied.current
     try {
       return Nondeterminism.observe(handle, {
-        // Publishing the new state resumes the fibers of live queries at once. They are no part of the handler.
+        // Publishing the new state resumes the fibers of live queries at once. They are no part of the
+        // handler.
         isWatching: () => violation === undefined && backend.applied.current === before,
         onUse: ({ kind, name }, location) => {
           const where = location === undefined ? "" : ` at ${location}`

@@ -1,4 +1,7 @@
-/** How often and for how long a job is attempted. Only the leader reads this, so a release may change it freely. */
+/**
+ * How often and for how long a job is attempted. Only the leader reads this, so a release may change it
+ * freely.
+ */
 import type * as Duration from "effect/Duration"
 import * as Schema from "effect/Schema"
 import * as OptionSchema from "../../util/OptionSchema.ts"
@@ -6,25 +9,27 @@ import * as OptionSchema from "../../util/OptionSchema.ts"
 /**
  * The options of a job, in addition to its `payload`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface JobOptions {
   /**
-   * The job is marked as failed when this attempt, or a later one, fails. Default: 20, which take about 7 hours with the default backoff.
-   * An attempt also fails if its node loses leadership. A leader crash uses up an attempt too, but another job may have
-   * caused it, so only the third recorded crash in a row fails the job.
+   * The job is marked as failed when this attempt, or a later one, fails. Default: 20, which take about 7
+   * hours with the default backoff. An attempt also fails if its node loses leadership. A leader crash uses
+   * up an attempt too, but another job may have caused it, so only the third recorded crash in a row fails
+   * the job.
    */
   readonly maxAttempts?: number | undefined
   /**
-   * The delay after the first failed attempt. It doubles with each further failure, up to an hour or to this value if that is greater, minus random jitter of up to a quarter. Default: 1 second.
+   * The delay after the first failed attempt. It doubles with each further failure, up to an hour or to this
+   * value if that is greater, minus random jitter of up to a quarter. Default: 1 second.
    */
   readonly backoff?: Duration.Input | undefined
   /** An attempt that takes longer is interrupted and counts as failed. Default: 5 minutes. */
   readonly timeout?: Duration.Input | undefined
   /**
-   * The name of a command that runs exactly once when the job is marked as failed. It receives those fields of the job's payload that it
-   * declares, and the last error if it declares a string field `error`.
+   * The name of a command that runs exactly once when the job is marked as failed. It receives those fields
+   * of the job's payload that it declares, and the last error if it declares a string field `error`.
    */
   readonly onFailure?: string | undefined
 }
@@ -52,7 +57,10 @@ const schema = OptionSchema.struct<JobOptions & { readonly payload?: unknown }>(
 export const resolve = (path: string, options: JobOptions) =>
   OptionSchema.decodeOrThrow(schema, options, path)
 
-/** The delay after this attempt. `random`, from 0 to 1, keeps jobs that have failed together from returning together. */
+/**
+ * The delay after this attempt. `random`, from 0 to 1, keeps jobs that have failed together from returning
+ * together.
+ */
 export const toBackoffMillis = ({ backoffMillis }: JobPolicy, attempt: number, random: number): number => {
   const fullMillis = Math.min(Math.max(hourMillis, backoffMillis), backoffMillis * 2 ** (attempt - 1))
   return Math.ceil(fullMillis * (1 - random / 4))

@@ -1,6 +1,7 @@
 /**
- * The payloads, replies and answers of a machine on disk are their Schema's JSON. Such a machine has no versions, so the reader
- * may have different Schemas than the writer. JSON names its fields and types, where the binary format would be misread.
+ * The payloads, replies and answers of a machine on disk are their Schema's JSON. Such a machine has no
+ * versions, so the reader may have different Schemas than the writer. JSON names its fields and types, where
+ * the binary format would be misread.
  */
 import { identity, memoize } from "effect/Function"
 import * as Predicate from "effect/Predicate"
@@ -16,7 +17,10 @@ import type { PlainStruct } from "./Classes.ts"
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { fatal: true })
 
-/** Effect writes `undefined` as `null`. In an optional field that may also be null, "leave it" would arrive as "clear it". */
+/**
+ * Effect writes `undefined` as `null`. In an optional field that may also be null, "leave it" would arrive as
+ * "clear it".
+ */
 const omitUndefined: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => {
   const isOptional = AST.isUnion(ast) && ast.context?.isOptional === true
   const mapPart = isOptional ? keepUndefined : omitUndefined
@@ -64,7 +68,10 @@ const ofBorrowedValue = (schema: PlainSchema): BinaryCodec<unknown> => {
 
 const hasDefault = ({ ast }: Schema.Top): boolean => ast.context?.constructorDefault !== undefined
 
-/** From JSON to a payload. A caller of an earlier release leaves out a new field, which then gets its constructor default. */
+/**
+ * From JSON to a payload. A caller of an earlier release leaves out a new field, which then gets its
+ * constructor default.
+ */
 const makePayloadDecoder = (
   payload: PlainStruct,
   options: AST.ParseOptions | undefined

@@ -1,6 +1,7 @@
 /**
- * One version of a state machine, as `Compiler` makes it from a definition: its codecs and its checked handlers. It has no
- * state; a `Replica` runs it. Its functions act for this version only. `Versions` selects the version to call.
+ * One version of a state machine, as `Compiler` makes it from a definition: its codecs and its checked
+ * handlers. It has no state; a `Replica` runs it. Its functions act for this version only. `Versions` selects
+ * the version to call.
  */
 import * as Schema from "effect/Schema"
 import type { CertificateRole } from "../../../CertificateRole.ts"
@@ -27,8 +28,8 @@ import type { JobOptions } from "./JobPolicy.ts"
 export type MethodKind = "command" | "job" | "query" | "stream"
 
 /**
- * It has a codec for each kind of method, which also decodes what the clients of earlier versions send. `encode` does not check
- * that the bytes can be decoded. The node does, before they reach the log.
+ * It has a codec for each kind of method, which also decodes what the clients of earlier versions send.
+ * `encode` does not check that the bytes can be decoded. The node does, before they reach the log.
  */
 export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
   /** The name in errors, metrics, snapshots and handshakes. It must never change. */
@@ -40,7 +41,10 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
   readonly hasGuard: boolean
   /** Whether a version has `allow.operate`. */
   readonly restrictsOperators: boolean
-  /** With `allow.operate` or built-in methods, even an anonymous client's commands and requests for streams name their caller. */
+  /**
+   * With `allow.operate` or built-in methods, even an anonymous client's commands and requests for streams
+   * name their caller.
+   */
   readonly needsCaller: boolean
   readonly crons: ReadonlyArray<CompiledCron>
 
@@ -52,7 +56,9 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
     command: Tagged,
     meta: HandlerMeta
   ) => { readonly state: unknown; readonly result: CommandResult }
-  /** Returns what the handler of a query returns, which may be a part of the state. Encode or copy it at once. */
+  /**
+   * Returns what the handler of a query returns, which may be a part of the state. Encode or copy it at once.
+   */
   readonly runQuery: (state: unknown, query: Tagged, meta: QueryMeta) => unknown
   /** Opens a stream, and encodes its items for a client that has asked with `askedTag`. */
   readonly openStream: (
@@ -66,20 +72,32 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
   // --- encoding ---
 
   readonly api: Api | undefined
-  /** The codecs for the log and the schedule. They know only this version, because another node may lack the earlier ones. */
+  /**
+   * The codecs for the log and the schedule. They know only this version, because another node may lack the
+   * earlier ones.
+   */
   readonly replicated: Readonly<Record<"command" | "job", CallCodec>>
-  /** Returns a function that adds the constructor defaults to a method's payload, and throws if that is invalid. */
+  /**
+   * Returns a function that adds the constructor defaults to a method's payload, and throws if that is
+   * invalid.
+   */
   readonly payloadMaker: (tag: string) => (payload: object | undefined) => object
   /** Throws if the result does not match its Schema. */
   readonly encodeReply: (result: CommandResult) => Uint8Array
   readonly decodeReply: (tag: string, bytes: Uint8Array) => Exit
-  /** Encodes the result of `runQuery` for a client that has asked with `tag`. Throws if it does not match its Schema. */
+  /**
+   * Encodes the result of `runQuery` for a client that has asked with `tag`. Throws if it does not match its
+   * Schema.
+   */
   readonly encodeAnswer: (tag: string, value: unknown) => Uint8Array
   /** Like `encodeAnswer` and then `decodeAnswer`, for a caller in this process. */
   readonly copyAnswer: (tag: string, value: unknown) => Exit
   /** Decodes the answer to a query, or an item of a stream. */
   readonly decodeAnswer: (tag: string, bytes: Uint8Array) => Exit
-  /** Encodes a command or job for the schedule. Throws if there is none of that name, or the payload is invalid. */
+  /**
+   * Encodes a command or job for the schedule. Throws if there is none of that name, or the payload is
+   * invalid.
+   */
   readonly encodeItem: (
     name: string,
     payload: unknown
@@ -101,13 +119,22 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
 
   // --- the state ---
 
-  /** Whether this is a SQL machine, with or without files. Only a database has an `api`, an `evaluation` and `migrations`. */
+  /**
+   * Whether this is a SQL machine, with or without files. Only a database has an `api`, an `evaluation` and
+   * `migrations`.
+   */
   readonly isDatabase: boolean
-  /** Whether the state of this version is an immutable value with a Schema. Otherwise it is a mutable `Structure`. */
+  /**
+   * Whether the state of this version is an immutable value with a Schema. Otherwise it is a mutable
+   * `Structure`.
+   */
   readonly hasSchema: boolean
   /** Whether the alarm of the heap applies to this machine. */
   readonly hasMemoryQuota: boolean
-  /** Opens the files in which a node with a directory keeps the state. The simulator replaces them, for any machine. */
+  /**
+   * Opens the files in which a node with a directory keeps the state. The simulator replaces them, for any
+   * machine.
+   */
   readonly onDisk: OnDisk<unknown> | undefined
   readonly scheduleRows: OnDisk<unknown>["schedule"]
   readonly keyRows: OnDisk<unknown>["keys"]
@@ -124,14 +151,19 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
 export interface Api {
   /** Eight hexadecimal digits for the names and Schemas of all methods and jobs. Handlers do not count. */
   readonly hash: () => string
-  /** Why well-formed bytes cannot be decoded exactly: an unknown method, an unknown field, or a value that does not fit. */
+  /**
+   * Why well-formed bytes cannot be decoded exactly: an unknown method, an unknown field, or a value that
+   * does not fit.
+   */
   readonly findMismatch: (kind: MethodKind, bytes: Uint8Array) => string | undefined
 }
 
 /** Returns the functions that replace those of a replica's backend. */
 export type Interceptor = (backend: StateBackend) => Partial<Omit<StateBackend, "applied">>
 
-/** Lets the test kit observe every replica of a machine. The interceptor that is added last is called first. */
+/**
+ * Lets the test kit observe every replica of a machine. The interceptor that is added last is called first.
+ */
 export const intercept = (machine: Machine, interceptor: Interceptor): Machine => ({
   ...machine,
   interceptors: [...machine.interceptors, interceptor]
@@ -141,8 +173,9 @@ export const intercept = (machine: Machine, interceptor: Interceptor): Machine =
 export const stateQuery = "~State"
 
 /**
- * Whether a command or query is one that every SQL machine has for `effect-raft sql`. Only operators may call it. It is no
- * method of the machine's service, and cannot be scheduled, subscribed to, or served by `MachineWeb`.
+ * Whether a command or query is one that every SQL machine has for `effect-raft sql`. Only operators may call
+ * it. It is no method of the machine's service, and cannot be scheduled, subscribed to, or served by
+ * `MachineWeb`.
  */
 export const isBuiltIn = (tag: string): boolean => tag.startsWith("~Sql")
 
@@ -159,14 +192,20 @@ export interface AnySchemas {
   readonly codecs?: MethodCodecs<object, unknown>
 }
 
-/** A method in the versions from `since` to `until`, between which it has gained at most errors and optional fields. */
+/**
+ * A method in the versions from `since` to `until`, between which it has gained at most errors and optional
+ * fields.
+ */
 export interface Variant {
   readonly name: string
   readonly since: number
   readonly until: number
   /** The Schemas in the version `until`. */
   readonly schemas: AnySchemas
-  /** The versions that have added fields to the payload, newest first, each with the Schemas of the version before it. */
+  /**
+   * The versions that have added fields to the payload, newest first, each with the Schemas of the version
+   * before it.
+   */
   readonly additions: ReadonlyArray<{ readonly version: number; readonly before: AnySchemas }>
 }
 
@@ -226,6 +265,9 @@ export const isDatabase = ({ state }: AnyDefinition): boolean =>
 export interface CallCodec extends BinaryCodec<Tagged> {
   /** Like `decode`, for an envelope that is already parsed. */
   readonly decodeBody: (envelope: Pick<Envelope, "body" | "caller">) => Tagged
-  /** The earliest version that understands all of a call: that of its variant, or a later one if the call sets an added field. */
+  /**
+   * The earliest version that understands all of a call: that of its variant, or a later one if the call sets
+   * an added field.
+   */
   readonly findFirstVersion: (call: Tagged) => number
 }

@@ -1,13 +1,17 @@
 /**
- * Notices when a handler reads a clock or takes a random number. For test layers only: it replaces global functions while
- * the handler runs. They return their usual results, so a handler cannot hide the mistake in a `catch`.
+ * Notices when a handler reads a clock or takes a random number. For test layers only: it replaces global
+ * functions while the handler runs. They return their usual results, so a handler cannot hide the mistake in
+ * a `catch`.
  */
 import * as CallSites from "./CallSites.ts"
 
 export interface Observer {
   /** Whether a use would be of interest now. Asked first, because finding its caller takes time. */
   readonly isWatching: () => boolean
-  /** `location` is the nearest line of the user's code. There is none if the handler itself is in `node_modules`. */
+  /**
+   * `location` is the nearest line of the user's code. There is none if the handler itself is in
+   * `node_modules`.
+   */
   readonly onUse: (source: Source, location: string | undefined) => void
 }
 
@@ -76,8 +80,8 @@ const prototypeOf = (value: object | undefined): unknown => value && Object.getP
 let areNodeFunctionsTrapped = false
 
 /**
- * A named import of `node:crypto` sees a replacement only after all built-in modules were synchronized, which is too slow
- * for each command. So these stay replaced.
+ * A named import of `node:crypto` sees a replacement only after all built-in modules were synchronized, which
+ * is too slow for each command. So these stay replaced.
  */
 const trapNodeFunctions = (): void => {
   areNodeFunctionsTrapped = true
@@ -91,7 +95,10 @@ const trapNodeFunctions = (): void => {
 
 const proxies = new WeakMap<Callable, Callable>()
 
-/** Runs a handler, and tells the observer of each clock or random number that it uses, except for the timestamps of logs. */
+/**
+ * Runs a handler, and tells the observer of each clock or random number that it uses, except for the
+ * timestamps of logs.
+ */
 export const observe = <A>(handle: () => A, observer: Observer): A => {
   if (!areNodeFunctionsTrapped) trapNodeFunctions()
   // Looked up each time, because a test may have installed fake timers.

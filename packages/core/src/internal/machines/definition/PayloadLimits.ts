@@ -1,10 +1,13 @@
 /**
- * The limits for values whose cost is not bounded by their size in bytes. They are the same in every encoding.
+ * The limits for values whose cost is not bounded by their size in bytes. They are the same in every
+ * encoding.
  *
  * - Depth: Schemas, handlers and snapshots recurse, and a stack overflow in a handler stops every node.
  * - Digits: the time to decode, encode or reduce a number grows with the square of its length.
- * - Repeated text: the binary encoding refers to an earlier string with a few bytes, so 1 MiB can stand for 50 GB.
- * - Items without bytes: a list of nulls is encoded as its length, so a few bytes stand for millions. Its Schema is refused.
+ * - Repeated text: the binary encoding refers to an earlier string with a few bytes, so 1 MiB can stand for 50
+ *   GB.
+ * - Items without bytes: a list of nulls is encoded as its length, so a few bytes stand for millions. Its
+ *   Schema is refused.
  *
  * Only the fields whose Schema allows such a value are visited.
  */
@@ -41,8 +44,9 @@ export class LimitExceeded extends Error {
 }
 
 /**
- * Throws `LimitExceeded`. It takes a payload or its parsed JSON, and neither need be valid, so it can run before the Schema.
- * `JSON.parse` itself takes linear time at any depth. `encodedBytes` is the size of the binary encoding that it came from.
+ * Throws `LimitExceeded`. It takes a payload or its parsed JSON, and neither need be valid, so it can run
+ * before the Schema. `JSON.parse` itself takes linear time at any depth. `encodedBytes` is the size of the
+ * binary encoding that it came from.
  */
 export type Check = (payload: unknown, encodedBytes?: number) => void
 
@@ -123,7 +127,8 @@ const isDeclared = (ast: AST.AST, ...names: ReadonlyArray<string>): boolean => {
 }
 
 const isUnbounded = (ast: AST.AST): boolean => {
-  // A class or a container is as bounded as its parameters. Nothing is known about other types, such as `Json`.
+  // A class or a container is as bounded as its parameters. Nothing is known about other types, such as
+  // `Json`.
   if (AST.isDeclaration(ast))
     return ast.typeParameters.length === 0 && !isDeclared(ast, "Uint8Array", "Date", "DateTimeUtc", "URL")
   // A Struct without fields accepts any value.
@@ -158,9 +163,10 @@ const isShallow = Schema.makeFilter(
 const depthCheck = new AST.Link(Schema.Unknown.check(isShallow).ast, SchemaTransformation.passthrough())
 
 /**
- * A Schema with the same encoding, for the values in strings, which a `Check` of its input cannot see. It refuses a long
- * number before it parses it, and deep JSON before it recurses. For JSON, pass the result of `Schema.toCodecJson`.
- * Throws if the Schema has a collection of items without bytes; inside a `suspend`, when that is first used.
+ * A Schema with the same encoding, for the values in strings, which a `Check` of its input cannot see. It
+ * refuses a long number before it parses it, and deep JSON before it recurses. For JSON, pass the result of
+ * `Schema.toCodecJson`. Throws if the Schema has a collection of items without bytes; inside a `suspend`,
+ * when that is first used.
  */
 export const limitText: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => {
   if (contains(ast, hasItemsWithoutBytes))

@@ -1,6 +1,7 @@
 /**
- * Converts the payload that a handler passes to `previous`. The types demand the old payload, but they also accept one with more fields,
- * or with instances of other classes. If the old handler stored such a value, the state would differ from what its snapshot restores.
+ * Converts the payload that a handler passes to `previous`. The types demand the old payload, but they also
+ * accept one with more fields, or with instances of other classes. If the old handler stored such a value,
+ * the state would differ from what its snapshot restores.
  */
 import { identity, memoize } from "effect/Function"
 import * as Result from "effect/Result"
@@ -18,7 +19,10 @@ import type { AnySchemas } from "./Machine.ts"
 
 const dropFields = SchemaTransformation.transform<object, object>({ decode: () => ({}), encode: identity })
 
-/** For the type side of a Schema: an AST whose decoding copies the declared fields at every depth, and makes new instances. */
+/**
+ * For the type side of a Schema: an AST whose decoding copies the declared fields at every depth, and makes
+ * new instances.
+ */
 const toCopying: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => {
   // A Struct without fields accepts any object as it is.
   if (AST.isObjects(ast) && ast.propertySignatures.length + ast.indexSignatures.length === 0)
@@ -30,8 +34,9 @@ const toCopying: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => 
 })
 
 /**
- * Returns a function that makes a payload of `earlier` from a value that has its fields, and throws if the Schema refuses that value.
- * If `later` has the same payload, the function is `identity`, so nothing is copied or checked.
+ * Returns a function that makes a payload of `earlier` from a value that has its fields, and throws if the
+ * Schema refuses that value. If `later` has the same payload, the function is `identity`, so nothing is
+ * copied or checked.
  */
 export const makeConverter = (
   tag: string,

@@ -1,9 +1,10 @@
 /**
- * Checks what the functions of a definition return. Node runs TypeScript without checking its types, so a handler may be
- * `async`, or return an Effect, a bare state or nothing.
+ * Checks what the functions of a definition return. Node runs TypeScript without checking its types, so a
+ * handler may be `async`, or return an Effect, a bare state or nothing.
  *
- * The checks run for every command, so they look only at the outermost value, and ask a Schema only about one that is
- * suspect. They decide whether a command is applied, so they use nothing that a snapshot loses, such as prototypes.
+ * The checks run for every command, so they look only at the outermost value, and ask a Schema only about one
+ * that is suspect. They decide whether a command is applied, so they use nothing that a snapshot loses, such
+ * as prototypes.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -25,7 +26,10 @@ import {
 
 type Outcome = ReturnType<AnyCommand["apply"]>
 
-/** Wraps each function of a definition in a check, whose error names the function and the fix. For commands, see `prepareHandler`. */
+/**
+ * Wraps each function of a definition in a check, whose error names the function and the fix. For commands,
+ * see `prepareHandler`.
+ */
 export const checked = (name: string, definition: AnyDefinition): AnyDefinition => {
   const { allow, commands, initial, migrate, queries = {}, state, streams = {} } = definition
   const schema = Schema.isSchema(state) ? (state as PlainSchema) : undefined
@@ -62,7 +66,10 @@ export const checked = (name: string, definition: AnyDefinition): AnyDefinition 
   }
 }
 
-/** Names a value for an error message. That error reports the mistake, so a Promise that rejects does not end the process. */
+/**
+ * Names a value for an error message. That error reports the mistake, so a Promise that rejects does not end
+ * the process.
+ */
 export const describe = (value: unknown): string => {
   if (value instanceof Promise) {
     value.catch(constVoid)
@@ -80,7 +87,10 @@ export const describe = (value: unknown): string => {
 const mustBeSynchronous =
   "It must be synchronous: do asynchronous work in the caller, and pass the result in the payload"
 
-/** Whether a value is a Promise or an Effect other than an error. That includes an `Exit`, which a Schema may still accept. */
+/**
+ * Whether a value is a Promise or an Effect other than an error. That includes an `Exit`, which a Schema may
+ * still accept.
+ */
 const isLazy = (value: unknown): boolean =>
   typeof value === "object" &&
   value !== null &&
@@ -89,7 +99,10 @@ const isLazy = (value: unknown): boolean =>
 const explain = (what: string, value: unknown, fix: string): string =>
   `${what} ${describe(value)}. ${fix}${isLazy(value) ? `. ${mustBeSynchronous}` : ""}`
 
-/** An `async` function is never called, because what follows its first `await` would change a Structure at any time. */
+/**
+ * An `async` function is never called, because what follows its first `await` would change a Structure at any
+ * time.
+ */
 export const synchronous = <Args extends Array<unknown>, A>(where: string, run: (...args: Args) => A) =>
   Object.prototype.toString.call(run).startsWith("[object Async")
     ? (): never => {
@@ -97,7 +110,10 @@ export const synchronous = <Args extends Array<unknown>, A>(where: string, run: 
       }
     : run
 
-/** Tests values against a Schema, which is compiled at first use because few machines need it. Without a Schema nothing matches. */
+/**
+ * Tests values against a Schema, which is compiled at first use because few machines need it. Without a
+ * Schema nothing matches.
+ */
 const matcher = (schema: PlainSchema | undefined): ((value: unknown) => boolean) => {
   let is: ((value: unknown) => boolean) | undefined
   return (value) =>
@@ -108,7 +124,10 @@ const matcher = (schema: PlainSchema | undefined): ((value: unknown) => boolean)
 
 // --- commands -----------------------------------------------------------------------------------------
 
-/** A command's handler, and the check for what it returns. The check is no wrapper, which keeps the handler's stack short. */
+/**
+ * A command's handler, and the check for what it returns. The check is no wrapper, which keeps the handler's
+ * stack short.
+ */
 export const prepareHandler = (tag: string, command: AnyCommand, form: AnyDefinition["state"]) => {
   const where = `the handler of ${tag}`
   const schema = isSchema(form) ? form : undefined
@@ -144,7 +163,10 @@ export const prepareHandler = (tag: string, command: AnyCommand, form: AnyDefini
   return { apply: synchronous(where, command.apply), checkOutcome }
 }
 
-/** Another field shows a misspelling, or a bare state or error that happens to have a field `state` or `error`. */
+/**
+ * Another field shows a misspelling, or a bare state or error that happens to have a field `state` or
+ * `error`.
+ */
 const isOutcome = (value: unknown): value is Outcome => {
   if (typeof value !== "object" || value === null) return false
   for (const key in value) if (key !== "state" && key !== "success" && key !== "error") return false
@@ -155,10 +177,11 @@ const isSameKind = (a: unknown, b: unknown): boolean =>
   typeof a === typeof b && (a === null) === (b === null) && Array.isArray(a) === Array.isArray(b)
 
 /**
- * The error for a handler of an immutable state that has thrown. The state is unchanged, so only this command fails.
+ * The error for a handler of an immutable state that has thrown. The state is unchanged, so only this command
+ * fails.
  *
- * That is not safe when the stack or memory is exhausted. How deep a recursion can go depends on the process, so another
- * node may have applied the command, and the states would differ. Then the node stops.
+ * That is not safe when the stack or memory is exhausted. How deep a recursion can go depends on the process,
+ * so another node may have applied the command, and the states would differ. Then the node stops.
  */
 export const toHandlerFailure = (command: string, cause: unknown): Error =>
   isShortage(cause)
@@ -217,8 +240,9 @@ const checkFunctions = (where: string, value: unknown, names: ReadonlyArray<stri
 type Rule<Args extends Array<unknown>> = (...args: Args) => boolean | AccessDenied
 
 /**
- * A mistake denies access, because any client can make a node call the rule. An exception that may occur on this node only,
- * such as one of a state on disk, is passed on: the other nodes may have applied the command.
+ * A mistake denies access, because any client can make a node call the rule. An exception that may occur on
+ * this node only, such as one of a state on disk, is passed on: the other nodes may have applied the
+ * command.
  */
 const failingClosed = <Args extends Array<unknown>>(
   where: string,

@@ -1,9 +1,10 @@
 /**
  * The forms that the methods of a state machine have had in its versions.
  *
- * A method keeps its variant from one version to the next if its Schemas stay the same, or only gain errors and optional fields.
- * Then the later version reads all that the earlier one writes, and a call that sets no new field is valid in both. After any other
- * change the next version has a new variant, and keeps the earlier one for the clients that still send it.
+ * A method keeps its variant from one version to the next if its Schemas stay the same, or only gain errors
+ * and optional fields. Then the later version reads all that the earlier one writes, and a call that sets no
+ * new field is valid in both. After any other change the next version has a new variant, and keeps the
+ * earlier one for the clients that still send it.
  */
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
@@ -67,7 +68,10 @@ const describeCodecs = ({ codecs = {} }: AnySchemas): string =>
       .map((part) => `with a ${part} codec`)
   ].join(" ")
 
-/** `freesSpace` decides whether an entry is applied, so nodes must agree on it. It makes no new variant for clients. */
+/**
+ * `freesSpace` decides whether an entry is applied, so nodes must agree on it. It makes no new variant for
+ * clients.
+ */
 export const toCommandSignature = (
   path: string,
   command: AnySchemas & { readonly freesSpace?: boolean }
@@ -102,8 +106,8 @@ const isCompatible = (kind: MethodKind, earlier: AnySchemas, later: AnySchemas):
 }
 
 /**
- * Each error is encoded with its own tag (`Codecs.binary`), so only those members of its union matter that may match it. They
- * include its own Schema, and must stay the same, in the same order.
+ * Each error is encoded with its own tag (`Codecs.binary`), so only those members of its union matter that
+ * may match it. They include its own Schema, and must stay the same, in the same order.
  */
 const keepsErrors = (earlier: AnySchemas, later: AnySchemas): boolean => {
   const listErrors = ({ error }: AnySchemas) => [...new Set(listMembers((error ?? Schema.Union([])).ast))]
@@ -137,10 +141,16 @@ const findOtherChange = (before: Signature.Signature, after: Signature.Signature
   return Signature.difference(before, Object.fromEntries(kept))?.path ?? findRowChange(before, after)
 }
 
-/** `SchemaBinary` writes the Structs of an array in one way up to this number of fields, and in another way above it. */
+/**
+ * `SchemaBinary` writes the Structs of an array in one way up to this number of fields, and in another way
+ * above it.
+ */
 const maxRowFields = 30
 
-/** The path of a Struct whose number of fields crosses that limit. Any Struct counts, because a recursive one may be in an array. */
+/**
+ * The path of a Struct whose number of fields crosses that limit. Any Struct counts, because a recursive one
+ * may be in an array.
+ */
 const findRowChange = (before: Signature.Signature, after: Signature.Signature): string | undefined => {
   const [oldCounts, newCounts] = [countFields(before), countFields(after)]
   const isWide = (count = 0) => count > maxRowFields
@@ -158,7 +168,9 @@ const countFields = (signature: Signature.Signature): ReadonlyMap<string | undef
 /** The path of the Struct that has this field; `undefined` if the path names no field. */
 const parentOf = (path: string): string | undefined => /^(.*)\.[^.[(]*$/.exec(path)?.[1]
 
-/** Whether the bytes may lack this field. In a Struct with a Record, they may already have its name as a key. */
+/**
+ * Whether the bytes may lack this field. In a Struct with a Record, they may already have its name as a key.
+ */
 const isOptionalField = (signature: Signature.Signature, path: string): boolean => {
   const parent = parentOf(path)
   const encodedType = signature[path]!.split("encoded as ").at(-1)!
@@ -174,8 +186,8 @@ export const findBreakingChange = (earlier: AnySchemas, later: AnySchemas): stri
   findOtherChange(toPayloadSignature(earlier), toPayloadSignature(later))
 
 /**
- * Whether a client with the earlier Schemas reads the later success correctly. The bytes of a value do not name its type, so
- * the only differences may be added fields, and optional ones that are gone.
+ * Whether a client with the earlier Schemas reads the later success correctly. The bytes of a value do not
+ * name its type, so the only differences may be added fields, and optional ones that are gone.
  */
 export const hasCompatibleSuccess = (earlier: AnySchemas, later: AnySchemas): boolean => {
   if (earlier.success === undefined) return true
@@ -190,8 +202,9 @@ export const hasCompatibleSuccess = (earlier: AnySchemas, later: AnySchemas): bo
 }
 
 /**
- * Whether `other` may match an error of `member`, before or after it is encoded. A union encodes and decodes a value with the first
- * member that matches, so such a member changes the bytes or the meaning of those errors. In case of doubt, two members overlap.
+ * Whether `other` may match an error of `member`, before or after it is encoded. A union encodes and decodes
+ * a value with the first member that matches, so such a member changes the bytes or the meaning of those
+ * errors. In case of doubt, two members overlap.
  */
 const mayTake = (other: AST.AST, member: AST.AST): boolean =>
   [AST.toType, AST.toEncoded].some((side) => mayMatch(unwrap(side(other)), unwrap(side(member))))

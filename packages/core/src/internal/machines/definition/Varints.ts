@@ -1,10 +1,11 @@
 /**
- * Bounds the varints that `SchemaBinary` reads from a client. It reads one of any length, in quadratic time, wherever a
- * Schema has a bigint or just a number: 120 kB take seconds.
+ * Bounds the varints that `SchemaBinary` reads from a client. It reads one of any length, in quadratic time,
+ * wherever a Schema has a bigint or just a number: 120 kB take seconds.
  *
- * A varint is a run of bytes with the high bit set. But so is Chinese text, and only the decoder knows which of them it
- * has reached. It reads a varint byte by byte, and takes long text, byte arrays and floats through views. So bytes with a
- * long run are decoded through a Proxy that counts the single reads. `payload-limits.test.ts` fails if Effect changes this.
+ * A varint is a run of bytes with the high bit set. But so is Chinese text, and only the decoder knows which
+ * of them it has reached. It reads a varint byte by byte, and takes long text, byte arrays and floats through
+ * views. So bytes with a long run are decoded through a Proxy that counts the single reads.
+ * `payload-limits.test.ts` fails if Effect changes this.
  */
 import { maxDigits, tooManyDigits } from "./PayloadLimits.ts"
 

@@ -1,11 +1,11 @@
 /**
- * Selects the version of a state machine that handles a call. Each function takes the newest `Machine` of this binary. While
- * the group runs an earlier version, the *active* one, that one gets the bytes, so the node does exactly what the earlier
- * binary does.
+ * Selects the version of a state machine that handles a call. Each function takes the newest `Machine` of
+ * this binary. While the group runs an earlier version, the _active_ one, that one gets the bytes, so the
+ * node does exactly what the earlier binary does.
  *
- * Other nodes may run a binary from which earlier versions were deleted. So whatever is replicated, such as the effect of an
- * entry, its reply and the bytes of a scheduled item, depends on the active version alone. The earlier variants of a command
- * only decide what enters the log.
+ * Other nodes may run a binary from which earlier versions were deleted. So whatever is replicated, such as
+ * the effect of an entry, its reply and the bytes of a scheduled item, depends on the active version alone.
+ * The earlier variants of a command only decide what enters the log.
  */
 import * as Bytes from "effect/Bytes"
 import { memoize } from "effect/Function"
@@ -93,7 +93,10 @@ const notAccepted = ({ name, version }: Machine, kind: MethodKind, variant: Vari
     )
   )
 
-/** Converts what an earlier client has sent to a method of `machine`. Throws if its Schema does not accept the payload. */
+/**
+ * Converts what an earlier client has sent to a method of `machine`. Throws if its Schema does not accept the
+ * payload.
+ */
 const toCurrent = (machine: Machine, kind: MethodKind, method: Tagged): Tagged => {
   if (Codecs.isNewer(method)) throw new VersionNotActive({ needed: method.since, current: machine.version })
   const variant = machine.variants[kind].get(method._tag)!
@@ -105,7 +108,10 @@ const toCurrent = (machine: Machine, kind: MethodKind, method: Tagged): Tagged =
   }
 }
 
-/** Throws unless a binary with only this version reads from `bytes` what their sender has meant, which is `method`. */
+/**
+ * Throws unless a binary with only this version reads from `bytes` what their sender has meant, which is
+ * `method`.
+ */
 const checkPayload = (machine: Machine, kind: "command" | "job", method: Tagged, bytes: Uint8Array): void => {
   const meant = toCurrent(machine, kind, method)
   if (meant === method) return
@@ -120,7 +126,9 @@ const callKinds = ["command", "query", "stream"] as const
 const findKind = ({ variants }: Machine, { _tag }: Tagged) =>
   callKinds.find((kind) => variants[kind].has(_tag))
 
-/** The error for a call that needs a version after the active one, for its method or for a field that it sets. */
+/**
+ * The error for a call that needs a version after the active one, for its method or for a field that it sets.
+ */
 export const checkActive = (machine: Machine, active: number, call: Tagged): VersionNotActive | undefined => {
   if (Codecs.isNewer(call)) return new VersionNotActive({ needed: call.since, current: active })
   const kind = active < machine.version ? findKind(machine, call) : undefined
@@ -128,7 +136,10 @@ export const checkActive = (machine: Machine, active: number, call: Tagged): Ver
   return needed > active ? new VersionNotActive({ needed, current: active }) : undefined
 }
 
-/** A call with the tag by which `version` knows it; `undefined` if that version would not understand all of it. */
+/**
+ * A call with the tag by which `version` knows it; `undefined` if that version would not understand all of
+ * it.
+ */
 export const callAt = (machine: Machine, version: number, call: Tagged): Tagged | undefined => {
   const { _tag } = call
   const { command, query, stream } = machine.variants
@@ -150,10 +161,11 @@ export const findCommand = (machine: Machine, tag: string): AnyCommand | undefin
 }
 
 /**
- * Throws if the active version cannot apply a command that `machine` has decoded from `bytes`, which keeps it out of the log.
- * Returns whether the handler of `machine` can take `command` as it is.
+ * Throws if the active version cannot apply a command that `machine` has decoded from `bytes`, which keeps it
+ * out of the log. Returns whether the handler of `machine` can take `command` as it is.
  *
- * A command that is admitted just before a switch may still follow it in the log. Then it fails when it is applied.
+ * A command that is admitted just before a switch may still follow it in the log. Then it fails when it is
+ * applied.
  */
 export const checkCommand = (
   machine: Machine,
@@ -179,8 +191,8 @@ export const checkCommand = (
 }
 
 /**
- * Decodes a command of the log as the binary of the active version does. Even an unchanged command may have another filter or
- * transformation there, because signatures do not show those.
+ * Decodes a command of the log as the binary of the active version does. Even an unchanged command may have
+ * another filter or transformation there, because signatures do not show those.
  */
 export const decodeCommand = (machine: Machine, active: number, envelope: Envelope): Tagged => {
   const { replicated } = active === machine.version ? machine : at(machine, active)

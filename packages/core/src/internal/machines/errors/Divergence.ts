@@ -6,7 +6,10 @@ import { NodeId } from "../../raft/model/NodeId.ts"
 import { replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
 import { V8Difference } from "../model/V8Version.ts"
 
-/** Why two databases differ. No handler runs when their entries are applied, so neither a handler nor V8 can be the cause. */
+/**
+ * Why two databases differ. No handler runs when their entries are applied, so neither a handler nor V8 can
+ * be the cause.
+ */
 export const databaseCause = "one of them is damaged, or the nodes have different versions of SQLite"
 
 /** Why two states differ, as the end of a sentence. */
@@ -25,10 +28,11 @@ const majoritySteps = [
 ]
 
 /**
- * The node stopped because its state differs from the majority's, or because its database differed from a voter's at startup.
+ * The node stopped because its state differs from the majority's, or because its database differed from a
+ * voter's at startup.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class StateDiverged extends Stop<StateDiverged>()("StateDiverged", {
   machine: Schema.String,
@@ -36,7 +40,10 @@ export class StateDiverged extends Stop<StateDiverged>()("StateDiverged", {
   index: LogIndex,
   /** The members with a different state. */
   others: Schema.Array(NodeId),
-  /** Present for a database, whose state does not depend on this node's handlers. `isOutvoted`: `others` are a majority that agrees. */
+  /**
+   * Present for a database, whose state does not depend on this node's handlers. `isOutvoted`: `others` are a
+   * majority that agrees.
+   */
   database: Schema.optional(Schema.Struct({ isOutvoted: Schema.Boolean })),
   /** The versions of V8, if the other state was computed on a different version. */
   v8: Schema.optional(V8Difference)
@@ -66,10 +73,11 @@ export class StateDiverged extends Stop<StateDiverged>()("StateDiverged", {
 }
 
 /**
- * The node did not start, because its handlers compute a different state from the log than they did before, or than its peers do.
+ * The node did not start, because its handlers compute a different state from the log than they did before,
+ * or than its peers do.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
   machine: Schema.String,

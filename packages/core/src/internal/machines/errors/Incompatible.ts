@@ -7,11 +7,11 @@ import { Engine } from "../model/SnapshotMeta.ts"
 import { withSteps } from "../../util/ErrorText.ts"
 
 /**
- * The node stopped because the group uses a version of the state machine that this binary does not support. The data
- * on disk is intact: start a newer binary.
+ * The node stopped because the group uses a version of the state machine that this binary does not support.
+ * The data on disk is intact: start a newer binary.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class BinaryTooOld extends Stop<BinaryTooOld>()("BinaryTooOld", {
   machine: Schema.String,
@@ -31,11 +31,11 @@ export class BinaryTooOld extends Stop<BinaryTooOld>()("BinaryTooOld", {
 }
 
 /**
- * The node did not start, because its state machine's Schemas differ from the ones its data was written with, or
- * because the version of that data was deleted from the code. Nothing was changed.
+ * The node did not start, because its state machine's Schemas differ from the ones its data was written with,
+ * or because the version of that data was deleted from the code. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()("IncompatibleSchema", {
   machine: Schema.String,
@@ -43,7 +43,10 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
   detail: Schema.String,
   /** The oldest version that this binary supports, if `version` is older. */
   firstVersion: Schema.optionalKey(Schema.Natural),
-  /** For an imported database: the number of migrations that make up the expected schema. `detail` lists every difference. */
+  /**
+   * For an imported database: the number of migrations that make up the expected schema. `detail` lists every
+   * difference.
+   */
   importedMigrations: Schema.optionalKey(Schema.Natural)
 }) {
   override get message() {
@@ -68,10 +71,11 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
 }
 
 /**
- * The node stopped because one of its new migrations failed, or because together they are too large. None of them was applied.
+ * The node stopped because one of its new migrations failed, or because together they are too large. None of
+ * them was applied.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class MigrationFailed extends Stop<MigrationFailed>()("MigrationFailed", {
   machine: Schema.String,
@@ -100,8 +104,8 @@ export class MigrationFailed extends Stop<MigrationFailed>()("MigrationFailed", 
 /**
  * The node did not start, because one of its migrations differs from the one that the cluster applied.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class MigrationChanged extends Stop<MigrationChanged>()("MigrationChanged", {
   machine: Schema.String,
@@ -118,10 +122,11 @@ export class MigrationChanged extends Stop<MigrationChanged>()("MigrationChanged
 }
 
 /**
- * The node stopped because a command or migration needs a different version of SQLite, which comes with Node.js. Its data is intact.
+ * The node stopped because a command or migration needs a different version of SQLite, which comes with
+ * Node.js. Its data is intact.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class EngineMismatch extends Stop<EngineMismatch>()("EngineMismatch", {
   machine: Schema.String,

@@ -10,8 +10,8 @@ const Denial = makeBase("Denied", { isRetryable: false })
 /**
  * The command does not match the schema of the state machine. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidCommand extends Invalid<InvalidCommand>()("InvalidCommand", {
   detail: Schema.String
@@ -24,8 +24,8 @@ export class InvalidCommand extends Invalid<InvalidCommand>()("InvalidCommand", 
 /**
  * The query does not match its schema, or its handler threw.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidQuery extends Invalid<InvalidQuery>()("InvalidQuery", {
   detail: Schema.String
@@ -36,11 +36,11 @@ export class InvalidQuery extends Invalid<InvalidQuery>()("InvalidQuery", {
 }
 
 /**
- * The reply to a command does not match the caller's Schema. With `isApplied` the command took effect. Otherwise its
- * handler returned an error, and nothing changed. It is never retried.
+ * The reply to a command does not match the caller's Schema. With `isApplied` the command took effect.
+ * Otherwise its handler returned an error, and nothing changed. It is never retried.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidReply extends Permanent<InvalidReply>()("InvalidReply", {
   command: Schema.String,
@@ -59,10 +59,11 @@ export class InvalidReply extends Permanent<InvalidReply>()("InvalidReply", {
 }
 
 /**
- * The query needed more work than its state machine allows, or more disk space than its node can spare, and was aborted.
+ * The query needed more work than its state machine allows, or more disk space than its node can spare, and
+ * was aborted.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class QueryTooExpensive extends Permanent<QueryTooExpensive>()("QueryTooExpensive", {
   /** The name of the limit. `queryTimeout` and `liveQueriesTime` are in milliseconds. */
@@ -95,11 +96,11 @@ const quotaAdvice = {
 }
 
 /**
- * The command needs space that its state machine does not have. It had no effect. Queries, backups and commands that free
- * space still work. A handler may throw it before it has changed anything.
+ * The command needs space that its state machine does not have. It had no effect. Queries, backups and
+ * commands that free space still work. A handler may throw it before it has changed anything.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class QuotaExceeded extends Permanent<QuotaExceeded>()("QuotaExceeded", {
   /** The resource that is full. "store" is a state that tracks its own size, as the key-value store does. */
@@ -113,8 +114,8 @@ export class QuotaExceeded extends Permanent<QuotaExceeded>()("QuotaExceeded", {
 /**
  * The client's certificate does not allow the request. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class Forbidden extends Denial<Forbidden>()("Forbidden", {
   /** The role of the certificate; `null` if it has none. */
@@ -131,11 +132,14 @@ export class Forbidden extends Denial<Forbidden>()("Forbidden", {
 /**
  * None of the state machine's `allow` rules admits this caller. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class AccessDenied extends Denial<AccessDenied>()("AccessDenied", {
-  /** The client has not identified itself; its credentials are wrong or have expired; or it lacks a permission. */
+  /**
+   * The client has not identified itself; its credentials are wrong or have expired; or it lacks a
+   * permission.
+   */
   kind: Schema.Literals(["Unauthenticated", "InvalidCredentials", "PermissionDenied"]),
   detail: Schema.String,
   /** Set if `allow` threw or returned no valid result. Then `detail` is about the application's code. */
@@ -149,8 +153,8 @@ export class AccessDenied extends Denial<AccessDenied>()("AccessDenied", {
 /**
  * The log no longer contains the requested entry. Its first entry is `firstHeld`.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class Compacted extends Permanent<Compacted>()("Compacted", {
   requested: LogIndex,

@@ -1,4 +1,7 @@
-/** Names a running migration as the cause of a write's failure. To Raft, a migration is the application's maintenance. */
+/**
+ * Names a running migration as the cause of a write's failure. To Raft, a migration is the application's
+ * maintenance.
+ */
 import type { Reason } from "../../raft/errors/Reason.ts"
 import { OutcomeUnknown, Overloaded } from "../../raft/errors/Unavailable.ts"
 import type { Maintenance } from "../../raft/model/Maintenance.ts"

@@ -22,10 +22,11 @@ import { AlreadyAcknowledged, IdempotencyKeyReused, SessionExpired, StaleToken }
 import { BinaryTooOld, EngineMismatch, MigrationChanged, MigrationFailed } from "./Incompatible.ts"
 
 /**
- * Exactly what happened: the `cause` of a reason that is a group, or any other reason. Transports carry these.
+ * Exactly what happened: the `cause` of a reason that is a group, or any other reason. Transports carry
+ * these.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const SpecificReason = Schema.Union([
   NotLeader,
@@ -73,40 +74,40 @@ type InGroup<Group> = Extract<SpecificReason, { readonly group: Group }>
 /**
  * The call itself is wrong, and would fail again. It had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type InvalidInput = ReasonGroup<InGroup<"InvalidInput">>
 
 /**
  * The caller, or its client's certificate, is not allowed to make the call. It had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type Denied = ReasonGroup<InGroup<"Denied">>
 
 /**
  * The call needs a release that is not fully rolled out in the cluster. It had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type RolloutPending = ReasonGroup<InGroup<"RolloutPending">>
 
 /**
  * The node is shutting down, or has stopped because of a failure. Another node may serve the call.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type NodeStopped = ReasonGroup<InGroup<"NodeStopped">>
 
 /**
  * The reasons that a state machine's methods can fail with, discriminated by `_tag`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type RaftErrorReason = InGroup<undefined> | InvalidInput | Denied | RolloutPending | NodeStopped
 
@@ -127,8 +128,8 @@ export const RaftErrorReason = SpecificReason.pipe(
 /**
  * The Schema of a method's `RaftError`, for example to declare it as the error of an RPC or of an activity.
  *
- * @category schemas
  * @since 0.1.0
+ * @category schemas
  */
 export const RaftErrorSchema = Schema.TaggedStruct("RaftError", { reason: RaftErrorReason }).pipe(
   Schema.decodeTo(

@@ -5,8 +5,8 @@ import { type Outcome, Permanent, Temporary } from "../../raft/errors/Reason.ts"
 /**
  * No node accepted a remote client's request within `waitedMillis`. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class Unreachable extends Temporary<Unreachable>()("Unreachable", {
   /** 0 if the nodes refuse the client or its request, in which case retrying will not help. */
@@ -25,11 +25,11 @@ export class Unreachable extends Temporary<Unreachable>()("Unreachable", {
 }
 
 /**
- * A node stopped responding while handling a remote client's query. The query may be the cause, so it is not sent to
- * another node.
+ * A node stopped responding while handling a remote client's query. The query may be the cause, so it is not
+ * sent to another node.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class QueryStalled extends Permanent<QueryStalled>()("QueryStalled", {
   detail: Schema.String
@@ -40,11 +40,11 @@ export class QueryStalled extends Permanent<QueryStalled>()("QueryStalled", {
 }
 
 /**
- * The answer to a remote client is larger than the node may send. With `isApplied` it is the reply to a command, which
- * took effect.
+ * The answer to a remote client is larger than the node may send. With `isApplied` it is the reply to a
+ * command, which took effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class AnswerTooLarge extends Permanent<AnswerTooLarge>()("AnswerTooLarge", {
   bytes: Schema.Natural,

@@ -1,4 +1,6 @@
-/** The reasons of a call that has to wait until a rollout is finished, which can take much longer than a call. */
+/**
+ * The reasons of a call that has to wait until a rollout is finished, which can take much longer than a call.
+ */
 import * as Schema from "effect/Schema"
 import { makeBase } from "../../raft/errors/Reason.ts"
 import { describeWait, Maintenance } from "../../raft/model/Maintenance.ts"
@@ -7,11 +9,11 @@ import { NodeId } from "../../raft/model/NodeId.ts"
 const Rollout = makeBase("RolloutPending", { isRetryable: true })
 
 /**
- * The group does not run the version of the state machine that introduced this method, because some members still run
- * an older binary. The call had no effect.
+ * The group does not run the version of the state machine that introduced this method, because some members
+ * still run an older binary. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class VersionNotActive extends Rollout<VersionNotActive>()("VersionNotActive", {
   /** The version that introduced the method. */
@@ -27,8 +29,8 @@ export class VersionNotActive extends Rollout<VersionNotActive>()("VersionNotAct
 /**
  * The state machine does not exist in the cluster: either some nodes do not list it yet, or it was removed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class MachineNotActive extends Rollout<MachineNotActive>()("MachineNotActive", {
   machine: Schema.String,
@@ -50,8 +52,8 @@ export class MachineNotActive extends Rollout<MachineNotActive>()("MachineNotAct
 /**
  * The node is still waiting for its release's migrations. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class MigrationPending extends Rollout<MigrationPending>()("MigrationPending", {
   machine: Schema.String,
@@ -68,11 +70,12 @@ export class MigrationPending extends Rollout<MigrationPending>()("MigrationPend
 }
 
 /**
- * The members have different methods or Schemas for a SQL machine, and this node cannot decode the call exactly. The call had no
- * effect. Sessions and remote clients retry it until a node that understands it has taken over or they time out.
+ * The members have different methods or Schemas for a SQL machine, and this node cannot decode the call
+ * exactly. The call had no effect. Sessions and remote clients retry it until a node that understands it has
+ * taken over or they time out.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ApiMismatch extends Rollout<ApiMismatch>()("ApiMismatch", {
   machine: Schema.String,

@@ -5,12 +5,12 @@ import { Term } from "../../raft/model/Term.ts"
 import { SessionId, show } from "../model/SessionId.ts"
 
 /**
- * The session was closed, has expired, or never existed. This call had no effect, but an earlier attempt with the
- * same command may have been applied before the session ended; then `outcome` is "unknown". Open a new session.
- * Commands of the old session with an unknown outcome cannot be retried safely.
+ * The session was closed, has expired, or never existed. This call had no effect, but an earlier attempt with
+ * the same command may have been applied before the session ended; then `outcome` is "unknown". Open a new
+ * session. Commands of the old session with an unknown outcome cannot be retried safely.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class SessionExpired extends Temporary<SessionExpired>()("SessionExpired", {
   session: SessionId,
@@ -24,11 +24,11 @@ export class SessionExpired extends Temporary<SessionExpired>()("SessionExpired"
 }
 
 /**
- * The client had already acknowledged this command: it was applied earlier, or never will be. A client must not
- * acknowledge a command that it may send again.
+ * The client had already acknowledged this command: it was applied earlier, or never will be. A client must
+ * not acknowledge a command that it may send again.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class AlreadyAcknowledged extends Permanent<AlreadyAcknowledged>()("AlreadyAcknowledged", {
   session: SessionId,
@@ -45,10 +45,11 @@ export class AlreadyAcknowledged extends Permanent<AlreadyAcknowledged>()("Alrea
 }
 
 /**
- * The caller has already used the `idempotencyKey` for a different command or payload. This call had no effect.
+ * The caller has already used the `idempotencyKey` for a different command or payload. This call had no
+ * effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class IdempotencyKeyReused extends Invalid<IdempotencyKeyReused>()("IdempotencyKeyReused", {}) {
   override get message() {
@@ -57,11 +58,11 @@ export class IdempotencyKeyReused extends Invalid<IdempotencyKeyReused>()("Idemp
 }
 
 /**
- * The command carries the fencing token of a leader that has since been replaced. It was not applied, and never will be. Stop the
- * task that the token belongs to: another node runs it now.
+ * The command carries the fencing token of a leader that has since been replaced. It was not applied, and
+ * never will be. Stop the task that the token belongs to: another node runs it now.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class StaleToken extends Permanent<StaleToken>()("StaleToken", {
   token: Schema.Natural,

@@ -1,5 +1,6 @@
 /**
- * What a node offers to `@effect-raft/archive`: its applied entries, and the digests that a majority has confirmed.
+ * What a node offers to `@effect-raft/archive`: its applied entries, and the digests that a majority has
+ * confirmed.
  */
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -13,7 +14,9 @@ export type ArchiveSource = ReturnType<typeof make>
 
 /** `context` has the registry and the attributes of the node's metrics. */
 export const make = (node: Host, context: Context.Context<never>) => ({
-  /** Calls the observer until the Scope closes, first with what is already applied. A node has at most one. */
+  /**
+   * Calls the observer until the Scope closes, first with what is already applied. A node has at most one.
+   */
   attach: Effect.fnUntraced(function* (observer: ArchiveObserver) {
     const register = (metric: Metric.Gauge<number>, read: () => number) =>
       Metric.registerUnsafe(metric, context, {
@@ -41,7 +44,10 @@ export const make = (node: Host, context: Context.Context<never>) => ({
   /** The node's log, whose last entries may not be committed. */
   log: () => node.state().log,
   snapshot: () => node.state().snapshot,
-  /** The index of the last applied change of the machines or migration, or 0. Earlier entries may need an earlier release. */
+  /**
+   * The index of the last applied change of the machines or migration, or 0. Earlier entries may need an
+   * earlier release.
+   */
   lastChangeIndex: () => node.replicas.lastChangeIndex(),
   /** From now on the node refuses proposals whenever it leads. Only for a node that is about to stop. */
   refuseProposals: node.refuseProposals,

@@ -1,4 +1,7 @@
-/** What the parts above Raft share: the state machines of a node, and what they may use of Raft (see `RaftHandle`). */
+/**
+ * What the parts above Raft share: the state machines of a node, and what they may use of Raft (see
+ * `RaftHandle`).
+ */
 import type * as MutableRef from "effect/MutableRef"
 import type * as Scope from "effect/Scope"
 import type { RaftLog } from "../../raft/consensus/RaftLog.ts"
@@ -19,7 +22,10 @@ import type { SpecificReason } from "../../../RaftError.ts"
 
 /** The archiver of a node (see ArchiveSource). Its functions run in the node's fibers, and must not throw. */
 export interface ArchiveObserver {
-  /** Called after each batch, before a snapshot can remove its entries, and before a caller gets its reply and may stop the node. */
+  /**
+   * Called after each batch, before a snapshot can remove its entries, and before a caller gets its reply and
+   * may stop the node.
+   */
   readonly onApplied: (log: RaftLog, appliedIndex: LogIndex.LogIndex) => void
   readonly onConfirmed: (digests: RecordedDigests) => void
   /** At `index`, a member had a different state than the majority. */

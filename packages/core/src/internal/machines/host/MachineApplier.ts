@@ -1,6 +1,6 @@
 /**
- * Changes the state machines for Raft's applier: passes entries and snapshots to the replicas, tells the checks and the archive
- * about them, and logs what operators should know.
+ * Changes the state machines for Raft's applier: passes entries and snapshots to the replicas, tells the
+ * checks and the archive about them, and logs what operators should know.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -28,8 +28,9 @@ export interface MachineApplier extends Pick<
   /** Logs what the last batch has done. */
   readonly reportBatch: () => Effect.Effect<void>
   /**
-   * Whether the state machine applied the command of the entry at `index`. `false` for a failed command, a stale one, a retry, a
-   * session that had expired, and an item that was no longer in the schedule. For a session entry, `index` must be after `restoredIndex`.
+   * Whether the state machine applied the command of the entry at `index`. `false` for a failed command, a
+   * stale one, a retry, a session that had expired, and an item that was no longer in the schedule. For a
+   * session entry, `index` must be after `restoredIndex`.
    */
   readonly tookEffect: (index: LogIndex.LogIndex) => boolean
 }
@@ -44,7 +45,9 @@ export const make = (node: Host, { consistencyCheck, startCheck }: StateChecks):
   let reported = describeMachines(replicas)
   let reportedUpgrades = 0
 
-  /** Logs switches of version and removals of machines, also when their entries are replayed after a restart. */
+  /**
+   * Logs switches of version and removals of machines, also when their entries are replayed after a restart.
+   */
   const logChanges = Effect.suspend(() => {
     const before = reported
     reported = describeMachines(replicas)

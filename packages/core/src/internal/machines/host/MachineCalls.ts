@@ -1,4 +1,7 @@
-/** The path of a proposal before it reaches Raft. It is checked, it waits until its machine exists, and it is offered to the log. */
+/**
+ * The path of a proposal before it reaches Raft. It is checked, it waits until its machine exists, and it is
+ * offered to the log.
+ */
 import * as Effect from "effect/Effect"
 import { CommandFailed, MachineNotActive, NotLeader, type SpecificReason } from "../../../RaftError.ts"
 import type { ForwardingApplication } from "../../raft/calls/Forwarding.ts"
@@ -23,7 +26,9 @@ export interface MachineCalls
     Pick<ForwardingNode<Reply, SpecificReason>, "forward" | "propose">,
     Pick<Steps, "check" | "queued"> {
   readonly forwarding: ForwardingApplication
-  /** Proposes entries in one turn, and reports the outcome of each, by its position, as soon as it is known. */
+  /**
+   * Proposes entries in one turn, and reports the outcome of each, by its position, as soon as it is known.
+   */
   readonly proposeAll: (
     entries: ReadonlyArray<CheckedEntry>,
     report: (position: number, outcome: Outcome<Reply, SpecificReason>) => void
@@ -32,7 +37,10 @@ export interface MachineCalls
 
 /** The steps in front of the log, which a kind of machine may wrap. */
 export interface Steps {
-  /** Validates and decodes a proposal, or returns why it is refused. Call it before `propose`. `from` has forwarded it. */
+  /**
+   * Validates and decodes a proposal, or returns why it is refused. Call it before `propose`. `from` has
+   * forwarded it.
+   */
   readonly check: (proposal: Proposal, from?: NodeId) => Proposal | SpecificReason
   /** Delays the first calls of a machine until it can take them. */
   readonly afterCreation: <A, E>(
@@ -67,7 +75,10 @@ export const makeSteps = (node: Host): Steps => {
     return machine.firstVersion > 0 && kind !== Kind.Upgrade ? new NotLeader({ leader: null }) : undefined
   }
 
-  /** Only calls wait for room. Other entries, such as the end of a job's attempt, are few and keep the system alive. */
+  /**
+   * Only calls wait for room. Other entries, such as the end of a job's attempt, are few and keep the system
+   * alive.
+   */
   const offer: Offer = (proposal) =>
     checkMachine(proposal) ??
     (proposal.kind === "Command" ||
@@ -113,8 +124,9 @@ export const make = Effect.fnUntraced(function* (node: Host, { afterCreation, ch
   const attributes = { "raft.group": node.owner.groupId, "raft.node": node.owner.nodeId }
 
   /**
-   * Records a span for each proposal that belongs to a trace, from its arrival at this node until the call ends. Its `parent` is the
-   * span of the caller, which may be in another process. The tracer is the one with which the node is provided.
+   * Records a span for each proposal that belongs to a trace, from its arrival at this node until the call
+   * ends. Its `parent` is the span of the caller, which may be in another process. The tracer is the one with
+   * which the node is provided.
    */
   const propose: MachineCalls["propose"] = (entry, parent) => {
     const call = afterCreation(entry, () => proposals.await(submit(entry)))

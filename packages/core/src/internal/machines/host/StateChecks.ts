@@ -1,5 +1,6 @@
 /**
- * Starts the fibers that check a node's state: when it starts (see StartCheck), and while it runs (see ConsistencyCheck).
+ * Starts the fibers that check a node's state: when it starts (see StartCheck), and while it runs (see
+ * ConsistencyCheck).
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -25,7 +26,10 @@ export const make = Effect.fnUntraced(function* (node: Host, commit: Effect.Effe
   const startCheck = StartCheck.make(node, replicas)
   const record = yield* StartCheck.startRecording(node, replicas, lastScope, commit)
 
-  /** Requests for a `Check` entry. Simultaneous ones share an entry; if that is refused or lost, the node asks again. */
+  /**
+   * Requests for a `Check` entry. Simultaneous ones share an entry; if that is refused or lost, the node asks
+   * again.
+   */
   const requests = yield* Queue.dropping<void>(1)
   const requestCheck = (): void => {
     const leader = NodeState.leaderOf(node.state())
@@ -78,7 +82,8 @@ export const make = Effect.fnUntraced(function* (node: Host, commit: Effect.Effe
     replayed: startCheck.replayed,
     /** Handles `RequestCheck` and `StateDigest` from a member. */
     onMessage: (from: NodeId, message: PeerMessage) => {
-      // The peers' digests belong to a different log, and must not stop the node that has the last copy of this one.
+      // The peers' digests belong to a different log, and must not stop the node that has the last copy of
+      // this one.
       if (node.state().contradiction !== undefined) return
       if (message._tag === "StateDigest") consistencyCheck.onReport(from, message)
       else if (message._tag === "RequestCheck") Queue.offerUnsafe(requests, undefined)

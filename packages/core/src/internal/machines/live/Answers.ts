@@ -1,4 +1,7 @@
-/** The stream `changes` of a query: the answer, and then each new one. `LiveQueries` computes them in the node. */
+/**
+ * The stream `changes` of a query: the answer, and then each new one. `LiveQueries` computes them in the
+ * node.
+ */
 import * as Array from "effect/Array"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -43,7 +46,10 @@ export const follow = (channel: Channel, query: Uint8Array): Stream.Stream<Uint8
 export const followSet = (channel: Channel, options: OpenOptions): Stream.Stream<Transition, RaftError> =>
   channel.local === undefined ? RemoteQuerySet.follow(channel, options) : channel.local().followSet(options)
 
-/** A client continues at another node when this one stops. That node's first answer is linearizable, so never an older one. */
+/**
+ * A client continues at another node when this one stops. That node's first answer is linearizable, so never
+ * an older one.
+ */
 const followRemote = (channel: Channel, query: Uint8Array) =>
   channel
     .subscribe({

@@ -1,6 +1,7 @@
 /**
- * Makes the first answer of a live query linearizable: it waits for a read that began after the subscription (thesis, section
- * 6.4). All subscriptions that arrive during one read share the next, so thousands that reconnect take two places in the mailbox.
+ * Makes the first answer of a live query linearizable: it waits for a read that began after the subscription
+ * (thesis, section 6.4). All subscriptions that arrive during one read share the next, so thousands that
+ * reconnect take two places in the mailbox.
  */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"

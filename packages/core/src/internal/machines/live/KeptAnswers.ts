@@ -1,8 +1,9 @@
 /**
  * Bounds the bytes of the answers that the live queries of a node keep, for each caller and in all.
  *
- * A limit on the number of subscriptions does not do that: a short payload can ask for megabytes, and each different payload has
- * its own copy. Subscribers that share an answer hold the same array, which counts once.
+ * A limit on the number of subscriptions does not do that: a short payload can ask for megabytes, and each
+ * different payload has its own copy. Subscribers that share an answer hold the same array, which counts
+ * once.
  */
 import type * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -14,7 +15,10 @@ import * as MachineMetrics from "../model/MachineMetrics.ts"
 /** Shares of the node's limit. Anonymous callers cannot be told apart, so they have one together. */
 const shares = { caller: 1 / 8, anonymous: 1 / 2 }
 
-/** The last part of the limit is only for callers who keep little, so that a few accounts cannot take it from ordinary pages. */
+/**
+ * The last part of the limit is only for callers who keep little, so that a few accounts cannot take it from
+ * ordinary pages.
+ */
 const reserve = { share: 1 / 4, sharePerCaller: 1 / 256 }
 
 /** A set of answers, in which each stays until it was removed as often as it was added. */
@@ -57,7 +61,9 @@ export class KeptAnswers {
     return this.all.counts.has(answer)
   }
 
-  /** Counts an answer, or returns why it must not be kept. Without a `caller`, only the node's limit applies. */
+  /**
+   * Counts an answer, or returns why it must not be kept. Without a `caller`, only the node's limit applies.
+   */
   keep(caller: Caller | undefined, answer: Uint8Array): Overloaded | undefined {
     const own = this.byCaller.get(toKey(caller)) ?? new Answers()
     const reason = this.check(caller, own.bytesWith(answer), answer)

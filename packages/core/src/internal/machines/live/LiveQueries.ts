@@ -1,11 +1,12 @@
 /**
  * The live queries of one machine on a node, for subscribers in this process and in remote clients.
  *
- * All subscribers with the same payload share one run and its encoded answer, unless it reads the caller: then each caller has its own.
- * Whether a caller may ask is a computation of its own, which is shared and kept current in the same way. A computation
- * runs again (`refresh`) only after something that it has read was written, and only if a subscriber waits for it or
- * asks. Nothing is queued for a subscriber: it is woken once, and takes the latest answer when it is ready.
- * `QuerySets.ts` combines several subscriptions into consistent states, and `TimeBudget.ts` decides when a slow query may run.
+ * All subscribers with the same payload share one run and its encoded answer, unless it reads the caller:
+ * then each caller has its own. Whether a caller may ask is a computation of its own, which is shared and
+ * kept current in the same way. A computation runs again (`refresh`) only after something that it has read
+ * was written, and only if a subscriber waits for it or asks. Nothing is queued for a subscriber: it is woken
+ * once, and takes the latest answer when it is ready. `QuerySets.ts` combines several subscriptions into
+ * consistent states, and `TimeBudget.ts` decides when a slow query may run.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -50,7 +51,9 @@ interface Computation {
   /** Until its first run has ended, this is one of `firstCosts`. */
   cost: TimeBudget.Cost
   subscribers: number
-  /** The subscribers that have taken `result`, and are to be woken when it differs. Each has its access check. */
+  /**
+   * The subscribers that have taken `result`, and are to be woken when it differs. Each has its access check.
+   */
   readonly waiting: Map<() => void, Computation | undefined>
   result?: Result.Result<Outcome, unknown> | undefined
   /** Set as long as `result` is current. */
@@ -84,7 +87,10 @@ const isSame = (before: Outcome | undefined, after: Outcome): before is Outcome 
     : after instanceof AccessDenied && before.kind === after.kind && before.detail === after.detail
 }
 
-/** A denial is returned, so that what the rule has read is tracked. A rule that has thrown is a failure like any other. */
+/**
+ * A denial is returned, so that what the rule has read is tracked. A rule that has thrown is a failure like
+ * any other.
+ */
 const checkAccess = (machine: Machine, at: StateAt<unknown>, caller: Sender, asked: Tagged): Outcome => {
   const admitted = Authorization.admit(machine, at, caller, () => asked)
   if (!(admitted instanceof Error)) return allowed
@@ -92,7 +98,10 @@ const checkAccess = (machine: Machine, at: StateAt<unknown>, caller: Sender, ask
   throw admitted
 }
 
-/** The shared run never learns a caller, so neither its answer nor its exception can leak one's data to another. */
+/**
+ * The shared run never learns a caller, so neither its answer nor its exception can leak one's data to
+ * another.
+ */
 const answerForAll = (machine: Machine, at: StateAt<unknown>, asked: Tagged): Uint8Array => {
   let hasReadCaller = false
   const meta = {
@@ -109,7 +118,9 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
   const { trackReads } = machine.definition.state as Partial<Structure<unknown>>
   const computations = new Map<string, Computation>()
   const changed = Latch.makeUnsafe(false)
-  /** The current computations of which it is unknown what they have read, so that every change outdates them. */
+  /**
+   * The current computations of which it is unknown what they have read, so that every change outdates them.
+   */
   const untracked = new Set<Computation>()
   /** The computations that have become outdated since the last round of `run`. */
   const outdated = new Set<Computation>()
@@ -117,7 +128,10 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
   let noticed: StateAt<unknown> | undefined
   /** How often each query has run for subscribers, by its name. */
   const runs = new Map<string, number>()
-  /** A search box makes a new query at each keystroke. So a first run is expected to cost as much as its caller's last with that name. */
+  /**
+   * A search box makes a new query at each keystroke. So a first run is expected to cost as much as its
+   * caller's last with that name.
+   */
   const firstCosts = new Map<string, TimeBudget.Cost>()
   let stopListening = constVoid
 
@@ -155,7 +169,10 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     outdated.add(computation)
   }
 
-  /** Invalidates what `trackReads` does not report. That follows one state, and ends when the state is replaced. */
+  /**
+   * Invalidates what `trackReads` does not report. That follows one state, and ends when the state is
+   * replaced.
+   */
   const noticeChange = (): void => {
     const { current } = applied
     if (noticed === current) return
@@ -170,7 +187,8 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     if (outdated.size > 0) changed.openUnsafe()
   }
 
-  // These two are outside of `refresh`, so that their closures do not keep an earlier state or answer in memory.
+  // These two are outside of `refresh`, so that their closures do not keep an earlier state or answer in
+  // memory.
   const makeInvalidate = (computation: Computation) => () => invalidate(computation)
   const trackEveryChange = (computation: Computation) => {
     untracked.add(computation)
@@ -185,7 +203,10 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     for (const onReady of subscribers) onReady()
   }
 
-  /** Runs the computation again if its result is outdated, and wakes its subscribers if the new result differs. */
+  /**
+   * Runs the computation again if its result is outdated, and wakes its subscribers if the new result
+   * differs.
+   */
   const refresh = (computation: Computation): Result.Result<Outcome, unknown> => {
     noticeChange()
     if (computation.stopTracking !== undefined) return computation.result!
@@ -212,8 +233,9 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
   }
 
   /**
-   * A query runs ahead of its subscribers only while one of them may ask it. Checking the first is enough: if it may not, all
-   * are woken, and each checks its own access before it takes the answer. They are also woken to wait for a turn.
+   * A query runs ahead of its subscribers only while one of them may ask it. Checking the first is enough: if
+   * it may not, all are woken, and each checks its own access before it takes the answer. They are also woken
+   * to wait for a turn.
    */
   const refreshAhead = (computation: Computation): void => {
     const permission = computation.waiting.values().next().value
@@ -223,7 +245,10 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     else wake(computation)
   }
 
-  /** Like `follow`, but a denial is an item, and the answer follows when the caller is allowed again. It needs `budget.pace`. */
+  /**
+   * Like `follow`, but a denial is an item, and the answer follows when the caller is allowed again. It needs
+   * `budget.pace`.
+   */
   const watch = (query: Uint8Array, caller: Sender | undefined, onReady: () => void): Watch => {
     const asked = machine.query.decode(query)
     // The request for a subscription does not carry the role of its caller.
@@ -250,13 +275,19 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     // A denied subscriber has neither of these, so it makes no query run.
     let shared: Computation | undefined
     let personal: Computation | undefined
-    /** The answer that the subscriber has taken, and a newer one for which it was woken. Both count for its caller. */
+    /**
+     * The answer that the subscriber has taken, and a newer one for which it was woken. Both count for its
+     * caller.
+     */
     const held: { last?: Uint8Array | undefined; next?: Uint8Array | undefined } = {}
     let denial: AccessDenied | undefined
     let refusal: Overloaded | undefined
     let isClosed = false
 
-    /** At the limit the subscription ends at once, because a subscriber that does not read would never close it. */
+    /**
+     * At the limit the subscription ends at once, because a subscriber that does not read would never close
+     * it.
+     */
     const hold = (slot: keyof typeof held, answer: Uint8Array | undefined): void => {
       if (held[slot] === answer) return
       if (held[slot] !== undefined) kept.release(caller, held[slot])
@@ -325,9 +356,9 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
   }
 
   /**
-   * Follows an encoded query; throws if it is invalid. `next` returns the current answer unless that equals the one
-   * before, and throws if the query does, the caller may not ask it, or the answer exceeds `KeptAnswers`.
-   * `onReady` is as in `Subscribe`.
+   * Follows an encoded query; throws if it is invalid. `next` returns the current answer unless that equals
+   * the one before, and throws if the query does, the caller may not ask it, or the answer exceeds
+   * `KeptAnswers`. `onReady` is as in `Subscribe`.
    */
   const follow = (query: Uint8Array, caller: Sender | undefined, onReady: () => void): Subscription => {
     const { close, next } = budget.pace(watch(query, caller, onReady), onReady)

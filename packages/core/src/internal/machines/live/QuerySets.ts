@@ -1,11 +1,12 @@
 /**
  * Makes the live queries of a set change together (see `model/QuerySet.ts`).
  *
- * The answers of a set are consistent whenever none of its queries is outdated, because nothing that they have read has changed
- * since. So a transition needs no snapshot, only one synchronous step that leaves no query outdated. Usually that step is short:
- * a write outdates few queries, and `LiveQueries` has run them already. Otherwise the set works in time slices. If writes keep
- * undoing that work, it runs all that is left in one longer step, and if that step is too long, the most expensive queries fail.
- * A set with an outdated slow query waits for its turn (`TimeBudget.ts`), in which it takes the longer step at once.
+ * The answers of a set are consistent whenever none of its queries is outdated, because nothing that they
+ * have read has changed since. So a transition needs no snapshot, only one synchronous step that leaves no
+ * query outdated. Usually that step is short: a write outdates few queries, and `LiveQueries` has run them
+ * already. Otherwise the set works in time slices. If writes keep undoing that work, it runs all that is left
+ * in one longer step, and if that step is too long, the most expensive queries fail. A set with an outdated
+ * slow query waits for its turn (`TimeBudget.ts`), in which it takes the longer step at once.
  */
 import {
   AccessDenied,
@@ -70,8 +71,8 @@ const maxSetbacks = 3
 const maxStarvedSteps = 3
 
 /**
- * Queries with the same payload share their answer, which `KeptAnswers` counts once. But a state is sent with a copy for each
- * of them, so the copies need a limit of their own.
+ * Queries with the same payload share their answer, which `KeptAnswers` counts once. But a state is sent with
+ * a copy for each of them, so the copies need a limit of their own.
  */
 const maxRepeatedBytes = 16 * 1024 * 1024
 
@@ -161,9 +162,10 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
   }
 
   /**
-   * A confirmed read is at least as new as all that the subscriber has seen, except during a migration: this node then answers
-   * from the old state, while a faster one may have shown the new one. An index that is not even committed comes from a
-   * different history, such as that before a backup was restored, and is ignored.
+   * A confirmed read is at least as new as all that the subscriber has seen, except during a migration: this
+   * node then answers from the old state, while a faster one may have shown the new one. An index that is not
+   * even committed comes from a different history, such as that before a backup was restored, and is
+   * ignored.
    */
   const checkNotBehind = (): void => {
     const [{ appliedIndex }, commitIndex] = [host.view(), host.commitIndex()]
@@ -232,13 +234,17 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
     return false
   }
 
-  /** Whether no query is outdated afterwards. The cheap ones go first, so that one slow query does not end the step early. */
+  /**
+   * Whether no query is outdated afterwards. The cheap ones go first, so that one slow query does not end the
+   * step early.
+   */
   const bringUpToDate = (): boolean => {
     // This throws while the set waits, so that it does no work that writes would undo.
     if (lastSlow?.hasJoined === true && !budget.isTurn()) take(lastSlow)
     const due = Array.from(members.values()).filter(isDue).toSorted(byCost)
     if (due.length === 0) return true
-    // Each step takes some queries off the list. If the list is no shorter for that, writes have outdated as many again.
+    // Each step takes some queries off the list. If the list is no shorter for that, writes have outdated as
+    // many again.
     const setbacks = progress.setbacks + (due.length >= progress.dueBefore ? 1 : 0)
     // All costs are measured before a query may fail, so that it is known which one is the most expensive.
     const isUpToDate =

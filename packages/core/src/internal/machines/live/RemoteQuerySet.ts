@@ -1,11 +1,13 @@
 /**
  * A query set over a client's connection: how the node serves it as a stream, and how the client receives it.
  *
- * A transition can be larger than an item may be, so it is sent in parts, and counts only when its last part has arrived.
+ * A transition can be larger than an item may be, so it is sent in parts, and counts only when its last part
+ * has arrived.
  *
- * A command travels to the leader on a different connection than its key travels to this node. So the node can apply the command,
- * and send that state, before it knows that it should report the key. The client therefore holds transitions back until the node
- * has said either that the key is still unused, or that it is included. That takes one round trip, however long the command takes.
+ * A command travels to the leader on a different connection than its key travels to this node. So the node
+ * can apply the command, and send that state, before it knows that it should report the key. The client
+ * therefore holds transitions back until the node has said either that the key is still unused, or that it is
+ * included. That takes one round trip, however long the command takes.
  */
 import * as Array from "effect/Array"
 import * as Schema from "effect/Schema"
@@ -152,7 +154,10 @@ export const serve = (set: QuerySet, { checkExact, maxItemBytes, onReady }: Serv
 
 // --- the client ---------------------------------------------------------------------------------------
 
-/** How often a set moves to another node because one of its queries needs a different release. Then that query fails alone. */
+/**
+ * How often a set moves to another node because one of its queries needs a different release. Then that query
+ * fails alone.
+ */
 const maxMoves = 2
 
 /** Combines the items of one stream at one node into transitions. */
@@ -160,7 +165,10 @@ const makeReceiver = () => {
   let incomplete = new Map<number, QueryResult>()
   let incompleteKeys: Array<string> = []
   let complete: (Transition & { readonly results: Map<number, QueryResult> }) | undefined
-  /** The keys of which the node has said nothing yet. It may never mention one that is no longer among the `latestKeys`. */
+  /**
+   * The keys of which the node has said nothing yet. It may never mention one that is no longer among the
+   * `latestKeys`.
+   */
   const awaitedKeys = new Set<string>()
   const latestKeys: Array<string> = []
 

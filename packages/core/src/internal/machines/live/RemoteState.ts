@@ -1,9 +1,9 @@
 /**
  * `state()` for remote clients: how a node sends the whole state, and how the client receives it.
  *
- * A state is sent in chunks, each encoded when the client has credit for it. So a slow client costs a reference to an
- * immutable state, and not a copy. After a lost connection the client drops the chunks and begins again, because the next
- * node has another state.
+ * A state is sent in chunks, each encoded when the client has credit for it. So a slow client costs a
+ * reference to an immutable state, and not a copy. After a lost connection the client drops the chunks and
+ * begins again, because the next node has another state.
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -53,8 +53,8 @@ function* encodeItems(
 }
 
 /**
- * The current state, with the index of the last entry instead of the last change. Every node reaches that index, also one
- * that was restored after the last change.
+ * The current state, with the index of the last entry instead of the last change. Every node reaches that
+ * index, also one that was restored after the last change.
  */
 const stateAtLastEntry = ({ appliedIndex, state, version }: AppliedState) => ({
   index: appliedIndex,
@@ -62,7 +62,10 @@ const stateAtLastEntry = ({ appliedIndex, state, version }: AppliedState) => ({
   version
 })
 
-/** The answer to the query for the state: the first item. If more follow, the client gets them from {@link openState}. */
+/**
+ * The answer to the query for the state: the first item. If more follow, the client gets them from
+ * {@link openState}.
+ */
 export const firstItem = (applied: AppliedState, machine: Machine): Uint8Array =>
   encodeItems(stateAtLastEntry(applied), machine).next().value!
 
@@ -86,8 +89,8 @@ export const openState = (
 // --- the client ---------------------------------------------------------------------------------------
 
 /**
- * Decodes the state, given the answer to its query. A large state follows in a stream, from any node that has applied as
- * much as the one that answered. Other fibers run between the steps of decoding.
+ * Decodes the state, given the answer to its query. A large state follows in a stream, from any node that has
+ * applied as much as the one that answered. Other fibers run between the steps of decoding.
  */
 export const receive = Effect.fnUntraced(function* (machine: Machine, channel: Channel, answer: Uint8Array) {
   let decoder: Decoder<unknown>

@@ -1,6 +1,6 @@
 /**
- * The requests of remote clients for the streams of a state machine. A client whose connection is lost sends its request again,
- * to any node.
+ * The requests of remote clients for the streams of a state machine. A client whose connection is lost sends
+ * its request again, to any node.
  */
 import * as Schema from "effect/Schema"
 import { withoutStack } from "../../util/ErrorText.ts"
@@ -18,7 +18,10 @@ const AnswersRequest = Schema.TaggedStruct("Answers", { query: Schema.Uint8Array
 /** A stream that the machine defines itself. */
 const StreamRequest = Schema.TaggedStruct("Stream", { payload: Schema.Uint8Array })
 
-/** The transitions of a query set, none of which is older than the entry at `after`. Updates of the stream add the queries. */
+/**
+ * The transitions of a query set, none of which is older than the entry at `after`. Updates of the stream add
+ * the queries.
+ */
 const QuerySetRequest = Schema.TaggedStruct("QuerySet", { after: Schema.Natural })
 
 const requestCodec = BinaryCodec.fromSchema(

@@ -1,4 +1,7 @@
-/** Serves the encoded queries and subscriptions of callers from the applied state, after checking their access. */
+/**
+ * Serves the encoded queries and subscriptions of callers from the applied state, after checking their
+ * access.
+ */
 import * as Envelope from "../model/Envelope.ts"
 import * as Sender from "../model/Sender.ts"
 import type { Subscribe, Subscription, Tagged } from "../model/Handler.ts"
@@ -52,8 +55,8 @@ export interface LiveQueryHost {
 }
 
 /**
- * Adds query sets to `open`, and the checks of live queries. One that needs another release is refused, so that its client asks
- * another node. Any other waits for a linearizable read.
+ * Adds query sets to `open`, and the checks of live queries. One that needs another release is refused, so
+ * that its client asks another node. Any other waits for a linearizable read.
  */
 export const withLiveQueries =
   ({ afterCatchUp, machine, openQuerySet, ...host }: LiveQueryHost, open: Subscribe): Subscribe =>
@@ -75,8 +78,8 @@ export const withLiveQueries =
 /**
  * Opens a subscription. Throws if its request is invalid.
  *
- * After a lost connection a client subscribes again at any node. The request for a stream says which items it has seen. If this
- * node has not applied those yet, the subscription has no item until it has.
+ * After a lost connection a client subscribes again at any node. The request for a stream says which items it
+ * has seen. If this node has not applied those yet, the subscription has no item until it has.
  */
 export const subscribe = (
   machine: Machine,

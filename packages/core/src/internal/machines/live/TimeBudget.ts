@@ -1,8 +1,9 @@
 /**
  * Limits all slow live queries of a node together to a quarter of its time.
  *
- * A subscriber that needs a slow run waits for a turn, and each slow run is followed by a rest. The turn takes the subscriber's
- * next item on its behalf. So no write can outdate the run before it is used, and a subscriber that does not read holds up nobody.
+ * A subscriber that needs a slow run waits for a turn, and each slow run is followed by a rest. The turn
+ * takes the subscriber's next item on its behalf. So no write can outdate the run before it is used, and a
+ * subscriber that does not read holds up nobody.
  */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -14,10 +15,16 @@ const share = 1 / 4
 /** A longer run counts as this long, because the process was probably suspended during it. */
 const maxRunMillis = 1000
 
-/** If a query is new or has been cheap for this long, one slow run is blamed on the garbage collector or the host. */
+/**
+ * If a query is new or has been cheap for this long, one slow run is blamed on the garbage collector or the
+ * host.
+ */
 const trustedAfterMillis = 10_000
 
-/** What is known of a query's runs. Outside of a turn, a subscription throws it instead of running a slow query. */
+/**
+ * What is known of a query's runs. Outside of a turn, a subscription throws it instead of running a slow
+ * query.
+ */
 export class Cost {
   lastMillis = 0
   isSlow = false
@@ -31,8 +38,9 @@ export const make = (
   time: (name: string, step: () => void) => void
 ) => {
   /**
-   * Weighted fair queuing: subscribers go in the order in which they would finish if all ran at once, so a query of 10 ms does not
-   * wait for ten searches. Each would have had `servedMillis` by now, and the values say at which reading it would finish.
+   * Weighted fair queuing: subscribers go in the order in which they would finish if all ran at once, so a
+   * query of 10 ms does not wait for ten searches. Each would have had `servedMillis` by now, and the values
+   * say at which reading it would finish.
    */
   const waiting = new Map<() => void, number>()
   let servedMillis = 0
@@ -49,7 +57,8 @@ export const make = (
     cost.cheapSinceMillis = isCheap ? Math.min(cost.cheapSinceMillis, beganMillis) : Infinity
     if (!cost.isSlow) return
     const dueMillis = Math.max(restUntilMillis, endMillis - tookMillis) + tookMillis / share
-    // Hundreds of queries can turn slow at once, outside of any turn. The others must not pay for that for minutes.
+    // Hundreds of queries can turn slow at once, outside of any turn. The others must not pay for that for
+    // minutes.
     restUntilMillis = Math.min(dueMillis, endMillis + maxRunMillis / share)
     servedMillis += tookMillis / Math.max(1, waiting.size)
   }

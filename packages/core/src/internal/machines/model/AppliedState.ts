@@ -1,6 +1,6 @@
 /**
- * The state of a machine on one node, and how far the log is applied to it. Reads use it, and live queries and remote
- * reads of the whole state wait on it.
+ * The state of a machine on one node, and how far the log is applied to it. Reads use it, and live queries
+ * and remote reads of the whole state wait on it.
  */
 import type { Monitor } from "./Monitor.ts"
 
@@ -14,7 +14,10 @@ export interface StateAt<State> {
 export class AppliedState<State = unknown> {
   /** Replaced at each change. Its state is in the form of the group's version; see `Versions.stateOf`. */
   current: StateAt<State>
-  /** Set by a running node. The snapshot on which a slow query is repeated has none, so that the query counts once. */
+  /**
+   * Set by a running node. The snapshot on which a slow query is repeated has none, so that the query counts
+   * once.
+   */
   monitor: Monitor | undefined
   private readonly listeners = new Set<() => void>()
   private readonly waiting = new Set<{ readonly index: number; readonly listener: () => void }>()

@@ -11,29 +11,34 @@ export interface ApplyMeta {
   readonly term: Term
 
   /**
-   * The log's time when the leader appended the command, in milliseconds since the epoch. It never decreases. When the
-   * leader's clock is changed, the timestamps approach it gradually (see `raft/consensus/Timestamps`).
+   * The log's time when the leader appended the command, in milliseconds since the epoch. It never decreases.
+   * When the leader's clock is changed, the timestamps approach it gradually (see
+   * `raft/consensus/Timestamps`).
    */
   readonly timestampMillis: number
 
   /**
-   * The timestamp of the first entry of `term`. It may be far ahead of the entry before it, because the new leader's
-   * clock may be ahead.
+   * The timestamp of the first entry of `term`. It may be far ahead of the entry before it, because the new
+   * leader's clock may be ahead.
    */
   readonly termStartMillis: number
 
   /**
-   * The clock for leases: how long the group has had a leader, in milliseconds. It advances with `timestampMillis`,
-   * except from the last entry of a term to the first of the next, so no leader's wall clock can make it jump.
+   * The clock for leases: how long the group has had a leader, in milliseconds. It advances with
+   * `timestampMillis`, except from the last entry of a term to the first of the next, so no leader's wall
+   * clock can make it jump.
    */
   readonly uptimeMillis: number
 
-  /** The version of the state machine that the group runs: 0 for the first, and one more for each `previous`. */
+  /**
+   * The version of the state machine that the group runs: 0 for the first, and one more for each `previous`.
+   */
   readonly machineVersion: number
 
   /**
-   * Set only while the machine is over its quota. With "Refuse", a command that makes a state on disk grow must throw
-   * `QuotaExceeded`. A scheduled command gets "Allow", because it would not be retried, and so does one with `freesSpace`.
+   * Set only while the machine is over its quota. With "Refuse", a command that makes a state on disk grow
+   * must throw `QuotaExceeded`. A scheduled command gets "Allow", because it would not be retried, and so
+   * does one with `freesSpace`.
    */
   readonly overQuota?: "Refuse" | "Allow"
 }
@@ -44,30 +49,42 @@ export type LogClock = Omit<ApplyMeta, "machineVersion" | "overQuota">
 /**
  * The third argument of `meta.schedule`.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface ScheduleOptions {
   /**
-   * The delay after `meta.timestampMillis`, up to 1,000 years. The item never runs earlier by the log's time. An item that becomes due during an outage runs as soon as there is a leader. A negative delay means now. Default: none.
+   * The delay after `meta.timestampMillis`, up to 1,000 years. The item never runs earlier by the log's time.
+   * An item that becomes due during an outage runs as soon as there is a leader. A negative delay means now.
+   * Default: none.
    */
   readonly after?: Duration.Input | undefined
-  /** Instead of `after`: when the item is due. A number is milliseconds since the epoch. A time in the past means now. */
+  /**
+   * Instead of `after`: when the item is due. A number is milliseconds since the epoch. A time in the past
+   * means now.
+   */
   readonly at?: DateTime.DateTime | Date | number | undefined
-  /** Names the item for `meta.cancel`, and replaces any existing item with this key. The key may have up to 1,024 characters. */
+  /**
+   * Names the item for `meta.cancel`, and replaces any existing item with this key. The key may have up to
+   * 1,024 characters.
+   */
   readonly key?: string | undefined
-  /** `false` keeps operators from cancelling an item that the machine depends on. If such a timer throws, it is retried every second. Default: true. */
+  /**
+   * `false` keeps operators from cancelling an item that the machine depends on. If such a timer throws, it
+   * is retried every second. Default: true.
+   */
   readonly cancellable?: boolean | undefined
 }
 
 /**
  * The third argument of `apply`. `Item` has the names and payloads of the machine's commands and jobs.
  *
- * `schedule` and `cancel` take effect only if the command succeeds. They throw if an argument is invalid or a payload is larger than
- * 64 KiB (`CommandFailed`), or if the schedule of a Structure with `hasOwnQuota` has reached 8 MiB (`QuotaExceeded`). So a Structure's handler must call them before it changes anything.
+ * `schedule` and `cancel` take effect only if the command succeeds. They throw if an argument is invalid or a
+ * payload is larger than 64 KiB (`CommandFailed`), or if the schedule of a Structure with `hasOwnQuota` has
+ * reached 8 MiB (`QuotaExceeded`). So a Structure's handler must call them before it changes anything.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface CommandMeta<
   Item extends { readonly _tag: string } = { readonly _tag: string }
@@ -75,8 +92,9 @@ export interface CommandMeta<
   /** The caller that sent the command. */
   readonly caller: Caller
   /**
-   * Schedules a command of this machine, which runs exactly once with a caller of the kind `timer`, or a job, which runs at least once (see
-   * `layerJobs`). A scheduled command that fails is logged and not retried. If it throws, it is kept as failed.
+   * Schedules a command of this machine, which runs exactly once with a caller of the kind `timer`, or a job,
+   * which runs at least once (see `layerJobs`). A scheduled command that fails is logged and not retried. If
+   * it throws, it is kept as failed.
    */
   readonly schedule: <const Name extends Item["_tag"]>(
     name: Name,
@@ -88,11 +106,12 @@ export interface CommandMeta<
 }
 
 /**
- * The third argument of `apply` for a state on disk, as in a `SqlMachine`. The leader runs that handler before the command is in
- * the log, so there is no index or term yet, and the times refer to when the handler ran.
+ * The third argument of `apply` for a state on disk, as in a `SqlMachine`. The leader runs that handler
+ * before the command is in the log, so there is no index or term yet, and the times refer to when the handler
+ * ran.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type EvaluationMeta<Item extends { readonly _tag: string } = { readonly _tag: string }> = Omit<
   CommandMeta<Item>,
@@ -105,11 +124,14 @@ export type HandlerMeta = LeaseTime & Pick<ApplyMeta, "overQuota"> & Partial<Que
 /**
  * The last argument of `read` and `open`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface QueryMeta {
-  /** The caller that sent the query. A live query that reads this field runs once for each caller; otherwise all subscribers share one run. */
+  /**
+   * The caller that sent the query. A live query that reads this field runs once for each caller; otherwise
+   * all subscribers share one run.
+   */
   readonly caller: Caller
 }
 
@@ -125,23 +147,30 @@ interface Lease {
 /** The parts of {@link ApplyMeta} that determine when leases expire. */
 export type LeaseTime = Pick<ApplyMeta, "timestampMillis" | "termStartMillis" | "uptimeMillis">
 
-/** The time until a lease expires if it is not renewed, in milliseconds; 0 if it has expired. See {@link hasLeaseEnded}. */
+/**
+ * The time until a lease expires if it is not renewed, in milliseconds; 0 if it has expired. See
+ * {@link hasLeaseEnded}.
+ */
 export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: LeaseTime): number => {
   const graceMillis = meta.termStartMillis + Math.min(leaseGraceMillis, ttlMillis / 2) - meta.timestampMillis
   return Math.max(0, graceMillis, renewedMillis + ttlMillis - meta.uptimeMillis)
 }
 
 /**
- * Whether a lease stored in a state machine has expired. `renewedMillis` is the `meta.uptimeMillis` of the command
- * that granted or last renewed it, `ttlMillis` is its duration in milliseconds, and `meta` belongs to the command being applied. The result is the same on every node.
+ * Whether a lease stored in a state machine has expired. `renewedMillis` is the `meta.uptimeMillis` of the
+ * command that granted or last renewed it, `ttlMillis` is its duration in milliseconds, and `meta` belongs to
+ * the command being applied. The result is the same on every node.
  *
- * - It does not expire early: since the client sent its last renewal, at least 9/10 of `ttlMillis` have passed, less a
- *   millisecond of rounding. Wall clocks may be wrong and may jump. Monotonic clocks are assumed to run at most 1 % fast.
- * - It does expire eventually, even across leader changes: each term counts from its first entry to its last, at least half as fast as
- *   real time. Time without a leader does not count, because clients cannot renew a lease then.
+ * - It does not expire early: since the client sent its last renewal, at least 9/10 of `ttlMillis` have passed,
+ *   less a millisecond of rounding. Wall clocks may be wrong and may jump. Monotonic clocks are assumed to
+ *   run at most 1 % fast.
+ * - It does expire eventually, even across leader changes: each term counts from its first entry to its last,
+ *   at least half as fast as real time. Time without a leader does not count, because clients cannot renew a
+ *   lease then.
  * - It does not expire in the first 2 seconds of a term, or for half of `ttlMillis` if that is shorter.
  *
- * Remove an expired lease from the state, because at the start of a later term the result would be `false` again.
+ * Remove an expired lease from the state, because at the start of a later term the result would be `false`
+ * again.
  *
  * **Example**
  *
@@ -150,7 +179,9 @@ export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: 
  * import { StateMachine } from "@effect-raft/core"
  *
  * class Lock extends StateMachine.Service<Lock>()("app/Lock", {
- *   state: Schema.NullOr(Schema.Struct({ owner: Schema.String, renewedMillis: Schema.Finite, ttlMillis: Schema.Int })),
+ *   state: Schema.NullOr(
+ *     Schema.Struct({ owner: Schema.String, renewedMillis: Schema.Finite, ttlMillis: Schema.Int })
+ *   ),
  *   initial: null,
  *   commands: {
  *     Acquire: {
@@ -165,8 +196,8 @@ export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: 
  * }) {}
  * ```
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const hasLeaseEnded = (lease: Lease, meta: LeaseTime): boolean =>
   leaseRemainingMillis(lease, meta) === 0

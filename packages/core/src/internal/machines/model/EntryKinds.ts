@@ -1,4 +1,7 @@
-/** The kinds of entries that the machines have besides `Command`. The codes are stored in the log, so none may change. */
+/**
+ * The kinds of entries that the machines have besides `Command`. The codes are stored in the log, so none may
+ * change.
+ */
 export const Kind = {
   /** A record of a client's session, which may contain a command (see `SessionRecord`). */
   Session: 3,

@@ -1,44 +1,46 @@
 /**
- * The envelope of a call: up to three headers, and then the body. Only this module knows the bytes of the headers.
+ * The envelope of a call: up to three headers, and then the body. Only this module knows the bytes of the
+ * headers.
  *
  * ```text
  * [session] [caller] [key] body
  * ```
  *
- * Each header is added by the layer that knows it, from right to left, so the `body` that is given to {@link encode} may already
- * begin with the later headers. All numbers are little-endian.
+ * Each header is added by the layer that knows it, from right to left, so the `body` that is given to
+ * {@link encode} may already begin with the later headers. All numbers are little-endian.
  *
  * **Session**, in every entry of the kind `Session` and nowhere else. Only a command has a body.
  *
- * | first byte | float64 numbers after it |
- * | --- | --- |
- * | 0 open | timeout in ms, largest number of replies, of their bytes, and of the group's sessions |
- * | 1 command | index and term of the session, sequence, acknowledged below, token |
- * | 2 keep alive | index and term of the session, acknowledged below |
- * | 3 close | index and term of the session |
+ * | first byte   | float64 numbers after it                                                              |
+ * | ------------ | ------------------------------------------------------------------------------------- |
+ * | 0 open       | timeout in ms, largest number of replies, of their bytes, and of the group's sessions |
+ * | 1 command    | index and term of the session, sequence, acknowledged below, token                    |
+ * | 2 keep alive | index and term of the session, acknowledged below                                     |
+ * | 3 close      | index and term of the session                                                         |
  *
- * For a remote client with an id, or of a machine with `needsCaller`, the node adds 128 to the first byte and inserts that client
- * as the caller. The client then owns the session.
+ * For a remote client with an id, or of a machine with `needsCaller`, the node adds 128 to the first byte and
+ * inserts that client as the caller. The client then owns the session.
  *
  * **Caller**, also before a query or a request for a stream:
  *
- * | bytes | what |
- * | --- | --- |
- * | 4 | `~as~`, in the place of the hash that names a method |
- * | 2 | the id's length; 0 if anonymous. The top bit marks a web user, and the next `mayUseReserve` |
- * | … | the id in UTF-8 |
+ * | bytes | what                                                                                        |
+ * | ----- | ------------------------------------------------------------------------------------------- |
+ * | 4     | `~as~`, in the place of the hash that names a method                                        |
+ * | 2     | the id's length; 0 if anonymous. The top bit marks a web user, and the next `mayUseReserve` |
+ * | …     | the id in UTF-8                                                                             |
  *
- * A client forwards a web user by sending that user's header. The node puts the client's own before it, and the pair counts as
- * one header. Any other second header is part of the body, where it names no method, so a client cannot pass for another one.
+ * A client forwards a web user by sending that user's header. The node puts the client's own before it, and
+ * the pair counts as one header. Any other second header is part of the body, where it names no method, so a
+ * client cannot pass for another one.
  *
  * **Idempotency key:**
  *
- * | bytes | what |
- * | --- | --- |
- * | 4 | `#ik#` |
- * | 1 | the length of the key |
- * | 8 | the digest of the call (float64) |
- * | … | the key in ASCII |
+ * | bytes | what                             |
+ * | ----- | -------------------------------- |
+ * | 4     | `#ik#`                           |
+ * | 1     | the length of the key            |
+ * | 8     | the digest of the call (float64) |
+ * | …     | the key in ASCII                 |
  */
 import { withoutStack } from "../../util/ErrorText.ts"
 import { maxIdBytes } from "../../../Caller.ts"
@@ -103,7 +105,10 @@ export const encode = ({ body, caller, key, session }: Envelope<SessionHeader>):
   return bytes
 }
 
-/** A copy of a session's record that names its sender. One that was invalid, or had an owner already, is invalid afterwards. */
+/**
+ * A copy of a session's record that names its sender. One that was invalid, or had an owner already, is
+ * invalid afterwards.
+ */
 export const addOwner = (record: Uint8Array, owner: Sender): Uint8Array => {
   const tag = readSessionTag(record)
   if (tag === undefined || record.byteLength < sessionHeaderBytes[tag]) return record
@@ -182,7 +187,10 @@ export const parse = (bytes: Uint8Array): Envelope => {
   return { session: undefined, caller, key, body: rest }
 }
 
-/** Parses the payload of a `Session` entry. The body is a view of it. Throws if it is damaged, or from a newer binary. */
+/**
+ * Parses the payload of a `Session` entry. The body is a view of it. Throws if it is damaged, or from a newer
+ * binary.
+ */
 export const parseRecord = (
   record: Uint8Array
 ): Envelope<SessionHeader> & { readonly session: SessionHeader } => {
@@ -207,7 +215,10 @@ export const hasOwner = (record: Uint8Array): boolean => (record[0] ?? 0) >= own
 export const readSessionTag = (record: Uint8Array): SessionHeader["_tag"] | undefined =>
   sessionTags[(record[0] ?? -1) & ~ownedFlag]
 
-/** The bytes of a caller's command without the session, as {@link parse} takes them; `undefined` for any other entry. */
+/**
+ * The bytes of a caller's command without the session, as {@link parse} takes them; `undefined` for any other
+ * entry.
+ */
 export const findCommand = ({
   kind,
   payload

@@ -4,12 +4,16 @@ import * as ErrorText from "../../util/ErrorText.ts"
 import { attach } from "../../util/LocalCause.ts"
 import { messageOf } from "../../../RaftError.ts"
 
-/** A command has exceeded a limit of its evaluation. Its input can cause that without a mistake in the handler. */
+/**
+ * A command has exceeded a limit of its evaluation. Its input can cause that without a mistake in the
+ * handler.
+ */
 export class LimitExceeded extends Error {}
 
 /**
- * The error that `apply` throws when a command has failed and the state is unchanged. The caller gets the message,
- * and the cluster continues. Any other error thrown by `apply` stops every node, because the state may be partially updated.
+ * The error that `apply` throws when a command has failed and the state is unchanged. The caller gets the
+ * message, and the cluster continues. Any other error thrown by `apply` stops every node, because the state
+ * may be partially updated.
  */
 export class CommandDefect extends Error {
   readonly isOverLimit: boolean
@@ -21,10 +25,15 @@ export class CommandDefect extends Error {
   }
 }
 
-/** The error that `apply` throws when a handler has changed a mutable state, but has returned no valid result. */
+/**
+ * The error that `apply` throws when a handler has changed a mutable state, but has returned no valid result.
+ */
 export class MissingReply extends CommandDefect {}
 
-/** A copy of what a handler has thrown, whose stack trace begins with the command, because V8 calls every handler `apply`. */
+/**
+ * A copy of what a handler has thrown, whose stack trace begins with the command, because V8 calls every
+ * handler `apply`.
+ */
 export const inCommand = (machine: string, command: string, thrown: unknown): Error => {
   if (thrown instanceof CommandDefect && thrown.cause instanceof Error)
     return inCommand(machine, command, thrown.cause)
@@ -35,7 +44,10 @@ export const inCommand = (machine: string, command: string, thrown: unknown): Er
   return error
 }
 
-/** Whether the stack or the memory of this process is exhausted. Another node may have more, so this is no {@link CommandDefect}. */
+/**
+ * Whether the stack or the memory of this process is exhausted. Another node may have more, so this is no
+ * {@link CommandDefect}.
+ */
 export const isShortage = (cause: unknown): cause is RangeError =>
   // No regular expression: near the end of the stack, compiling one throws a SyntaxError.
   cause instanceof RangeError &&
@@ -59,7 +71,9 @@ export interface CommandResult extends Exit {
   readonly tag: string
   /** The version whose handler returned it, and whose Schemas encode it. */
   readonly version: number
-  /** The reply of an evaluated command, as the leader has encoded it. Then `value` only describes an error. */
+  /**
+   * The reply of an evaluated command, as the leader has encoded it. Then `value` only describes an error.
+   */
   readonly encoded?: Uint8Array
 }
 
@@ -67,21 +81,25 @@ export interface CommandResult extends Exit {
 export const evaluatedMarker = 0x7e76657e
 
 /**
- * Opens a {@link Subscription}. `onReady` says that `next` may return an item again. It returns immediately and may be
- * called at any time, also while a command is applied. An item above `maxItemBytes` ends the stream.
+ * Opens a {@link Subscription}. `onReady` says that `next` may return an item again. It returns immediately
+ * and may be called at any time, also while a command is applied. An item above `maxItemBytes` ends the
+ * stream.
  */
 export type Subscribe = (request: Uint8Array, onReady: () => void, maxItemBytes?: number) => Subscription
 
 /** A stream of items for one remote client. It continues when the state is restored from a snapshot. */
 export interface Subscription<Item = Uint8Array> {
   /**
-   * The next item, or `undefined` if there is none now. It is called after `subscribe`, after each item, after each
-   * `onReady`, and every 10 seconds, so that a stream without items can report its progress. Must be fast. The bytes must
-   * not be modified afterwards, and several subscriptions may return the same ones. If it throws, the stream ends with
-   * that message, for example because the next item is no longer stored.
+   * The next item, or `undefined` if there is none now. It is called after `subscribe`, after each item,
+   * after each `onReady`, and every 10 seconds, so that a stream without items can report its progress. Must
+   * be fast. The bytes must not be modified afterwards, and several subscriptions may return the same ones.
+   * If it throws, the stream ends with that message, for example because the next item is no longer stored.
    */
   readonly next: () => Item | undefined
-  /** Only a query set has it. Takes an `Update` of its client, and returns how many queries it has now. If it throws, the stream ends. */
+  /**
+   * Only a query set has it. Takes an `Update` of its client, and returns how many queries it has now. If it
+   * throws, the stream ends.
+   */
   readonly update?: ((request: Uint8Array) => number) | undefined
   /** The stream has ended. Called once; nothing is called after it. */
   readonly close: () => void

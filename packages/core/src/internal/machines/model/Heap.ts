@@ -2,10 +2,11 @@ import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 
 /**
- * The heap of this process, which `RaftConfig.memoryQuotaBytes` is checked against. `NodeRaft.layer` provides V8's heap. Without this service, in-memory state has no quota.
+ * The heap of this process, which `RaftConfig.memoryQuotaBytes` is checked against. `NodeRaft.layer` provides
+ * V8's heap. Without this service, in-memory state has no quota.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class Heap extends Context.Service<
   Heap,
@@ -16,7 +17,9 @@ export class Heap extends Context.Service<
     readonly usedBytes: () => number
     /** The size right now, including garbage. Called only while an alarm is raised. */
     readonly allocatedBytes: () => number
-    /** Requests a garbage collection without waiting for it. Called often while the heap is near its quota. */
+    /**
+     * Requests a garbage collection without waiting for it. Called often while the heap is near its quota.
+     */
     readonly requestCollection: Effect.Effect<void>
   }
 >()("@effect-raft/core/Heap") {}

@@ -1,4 +1,7 @@
-/** The idempotency key of a command: what is valid, whom it belongs to, and the digest that detects its reuse for another call. */
+/**
+ * The idempotency key of a command: what is valid, whom it belongs to, and the digest that detects its reuse
+ * for another call.
+ */
 import * as Hex from "effect/encoding/Hex"
 import * as Redacted from "effect/Redacted"
 import type { Caller } from "../../../Caller.ts"
@@ -23,15 +26,20 @@ export interface KeyedCall extends IdempotencyKey {
 }
 
 /**
- * The digest of a call. `input` has no constructor defaults yet, because a default such as a new id differs for each retry. It
- * need not be cryptographic: with a collision, a caller only gets an earlier reply of its own.
+ * The digest of a call. `input` has no constructor defaults yet, because a default such as a new id differs
+ * for each retry. It need not be cryptographic: with a collision, a caller only gets an earlier reply of its
+ * own.
  *
- * `Redacted` values are left out. The digest is in the log and in backups, and would let their readers try millions of passwords.
+ * `Redacted` values are left out. The digest is in the log and in backups, and would let their readers try
+ * millions of passwords.
  */
 export const digestCall = (machine: string, method: string, input: object = {}): number =>
   StateDigest.ofBytes(encoder.encode(JSON.stringify([machine, method, toCanonical(input)])))
 
-/** JSON that tells values apart, but does not depend on the order of fields, or on fields that are `undefined`. */
+/**
+ * JSON that tells values apart, but does not depend on the order of fields, or on fields that are
+ * `undefined`.
+ */
 const toCanonical = (value: unknown): unknown => {
   if (typeof value !== "object" || value === null) return `${typeof value} ${String(value)}`
   if (value instanceof Uint8Array) return `bytes ${Hex.encode(value)}`
@@ -61,7 +69,10 @@ export const toCall = ({ digest, key }: IdempotencyKey, caller: Caller | undefin
 /** Unambiguous, because an owner is a JSON array. */
 export const toId = ({ key, owner }: Pick<KeyedCall, "key" | "owner">): string => owner + key
 
-/** Why a key is invalid, or `undefined`. Anonymous callers share their keys, so only one that cannot be guessed is private. */
+/**
+ * Why a key is invalid, or `undefined`. Anonymous callers share their keys, so only one that cannot be
+ * guessed is private.
+ */
 export const validate = ({ digest, isAnonymous, key }: KeyedCall): string | undefined => {
   if (!keyPattern.test(key) || !Number.isSafeInteger(digest) || digest < 0)
     return `expected ${expectedKey}, and a digest`

@@ -1,4 +1,7 @@
-/** Where a machine keeps its idempotency keys: in memory, or in rows of its state on disk. `KeyTable` has the rules. */
+/**
+ * Where a machine keeps its idempotency keys: in memory, or in rows of its state on disk. `KeyTable` has the
+ * rules.
+ */
 
 export interface KeptKey {
   /** The caller's kind and id, as a JSON array. */
@@ -11,7 +14,10 @@ export interface KeptKey {
   readonly reply: Uint8Array
 }
 
-/** Every result must follow from the stored keys alone, because all nodes decide by it. The node stops if a method throws. */
+/**
+ * Every result must follow from the stored keys alone, because all nodes decide by it. The node stops if a
+ * method throws.
+ */
 export interface KeyStore {
   get(owner: string, key: string): KeptKey | undefined
   /** The owner does not have this key yet, and no stored key expires later. */

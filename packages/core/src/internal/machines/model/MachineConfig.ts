@@ -12,20 +12,27 @@ export const machineSettings = {
   maxLiveQueryBytes: setting(OptionSchema.Bytes, 128 * 1024 * 1024)
 }
 
-/** The settings of a node with state machines, as numbers: those of Raft, and those of the floors above it. */
+/**
+ * The settings of a node with state machines, as numbers: those of Raft, and those of the floors above it.
+ */
 export class MachineConfig extends ResolvedConfig.extend<MachineConfig>("effect-raft/MachineConfig")({
   ...machineSettings,
   /** Pending requests of one remote client's connection. Further ones fail with `Overloaded`. */
   maxClientRequests: positive(8192),
-  /** Streams of one remote client's connection, and the live queries of its pages. Further ones fail with `Overloaded`. All users of a web process share them. */
+  /**
+   * Streams of one remote client's connection, and the live queries of its pages. Further ones fail with
+   * `Overloaded`. All users of a web process share them.
+   */
   maxClientStreams: positive(65_536),
   /** Sessions in the whole group. At the limit, opening one fails with `Overloaded`. */
   maxSessions: positive(4096),
-  /** Pending commands of one session. Further ones fail with `Overloaded`; clients wait for capacity first. */
+  /**
+   * Pending commands of one session. Further ones fail with `Overloaded`; clients wait for capacity first.
+   */
   maxSessionReplies: positive(4096),
   /**
-   * Bytes of replies that are kept for a session until its client acknowledges them. At the limit, only the lowest
-   * pending command is applied, and others fail with `Overloaded`. A client sends them again later.
+   * Bytes of replies that are kept for a session until its client acknowledges them. At the limit, only the
+   * lowest pending command is applied, and others fail with `Overloaded`. A client sends them again later.
    */
   maxSessionReplyBytes: positive(64 * 1024)
 }) {}

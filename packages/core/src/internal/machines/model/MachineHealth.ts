@@ -1,4 +1,6 @@
-/** The health of a node with state machines: that of Raft, and on top of it the migrations of a SQL machine. */
+/**
+ * The health of a node with state machines: that of Raft, and on top of it the migrations of a SQL machine.
+ */
 import * as Schema from "effect/Schema"
 import * as NodeStatus from "../../raft/model/NodeStatus.ts"
 import { formatRunningTime, Maintenance } from "../../raft/model/Maintenance.ts"
@@ -8,20 +10,34 @@ import type { RaftHandle } from "../../raft/RaftHandle.ts"
 export const Health = Schema.Struct({
   ...NodeStatus.Health.fields,
   /**
-   * One of Raft's health states (see `Raft.NodeStatus`), or one of two that replace `Healthy`. `MigrationPending`: the node answers no calls, because its release's migrations have not been applied yet. `Migrating`: it answers reads, but is running a migration. Writes wait while the leader runs one.
+   * One of Raft's health states (see `Raft.NodeStatus`), or one of two that replace `Healthy`.
+   * `MigrationPending`: the node answers no calls, because its release's migrations have not been applied
+   * yet. `Migrating`: it answers reads, but is running a migration. Writes wait while the leader runs one.
    */
   state: Schema.Literals([...NodeStatus.Health.fields.state.literals, "MigrationPending", "Migrating"]),
-  /** The migration that this node is running, whichever release requested it. It can accompany any state but `Healthy`. */
+  /**
+   * The migration that this node is running, whichever release requested it. It can accompany any state but
+   * `Healthy`.
+   */
   migration: Schema.optionalKey(Maintenance),
-  /** Present alongside `migration` if the node has not compared its state since it started. The comparison has to wait for the migration. */
+  /**
+   * Present alongside `migration` if the node has not compared its state since it started. The comparison has
+   * to wait for the migration.
+   */
   isUnchecked: Schema.optionalKey(Schema.Literal(true))
 })
 export type Health = typeof Health.Type
 
-/** Whether a node is up to date and answers reads. All nodes run a migration at the same time, so a migration must not take them out of service. */
+/**
+ * Whether a node is up to date and answers reads. All nodes run a migration at the same time, so a migration
+ * must not take them out of service.
+ */
 export const isServing = ({ state }: Health): boolean => state === "Healthy" || state === "Migrating"
 
-/** All states that apply, of which `state` is only the most urgent: a node may be running a migration while it is lagging or unchecked. */
+/**
+ * All states that apply, of which `state` is only the most urgent: a node may be running a migration while it
+ * is lagging or unchecked.
+ */
 export const statesOf = ({ isUnchecked, migration, state }: Health): ReadonlyArray<Health["state"]> => {
   const states = new Set([state])
   if (migration !== undefined) states.add("Migrating")

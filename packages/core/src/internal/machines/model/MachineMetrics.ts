@@ -1,4 +1,7 @@
-/** The metrics of a node's state machines. Like those in `raft/trace/RaftMetrics.ts`, each has the attributes `node` and `group`. */
+/**
+ * The metrics of a node's state machines. Like those in `raft/trace/RaftMetrics.ts`, each has the attributes
+ * `node` and `group`.
+ */
 import * as Metric from "effect/Metric"
 import { boundsSeconds } from "../../raft/trace/Durations.ts"
 

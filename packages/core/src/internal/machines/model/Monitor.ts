@@ -1,4 +1,7 @@
-/** What a node observes of one machine's methods: how its queries fare, and which calls are slow or come close to a limit. */
+/**
+ * What a node observes of one machine's methods: how its queries fare, and which calls are slow or come close
+ * to a limit.
+ */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -17,7 +20,10 @@ import { SlowQuery } from "./SlowQuery.ts"
 /** A call that uses this share of a limit causes a warning. */
 export const warningShare = 0.8
 
-/** A lookup in memory costs little more than reading the clock, so after its first calls such a query is only sampled. */
+/**
+ * A lookup in memory costs little more than reading the clock, so after its first calls such a query is only
+ * sampled.
+ */
 const [alwaysTimedCalls, callsPerSample] = [16, 256]
 
 const keptLatencies = 200

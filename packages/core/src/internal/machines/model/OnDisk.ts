@@ -1,10 +1,12 @@
 /**
- * The port for a state that lives in files of its own, which `@effect-raft/sqlite` gives to its `Structure` as `onDisk`.
+ * The port for a state that lives in files of its own, which `@effect-raft/sqlite` gives to its `Structure`
+ * as `onDisk`.
  *
- * Such a state need not fit in memory, and it is the node's snapshot: the node commits it several times a second, each
- * time with its *position* in the log, and after a restart applies only the entries after that position. A copy is made
- * only for a follower that needs one, or for a backup. The log is what makes a command durable, so a commit needs no fsync.
- * A node can have one such state machine, beside any number in memory.
+ * Such a state need not fit in memory, and it is the node's snapshot: the node commits it several times a
+ * second, each time with its _position_ in the log, and after a restart applies only the entries after that
+ * position. A copy is made only for a follower that needs one, or for a backup. The log is what makes a
+ * command durable, so a commit needs no fsync. A node can have one such state machine, beside any number in
+ * memory.
  *
  * `tests/support/on-disk` has the tests that SQLite's files and the simulator's must both pass.
  */
@@ -15,30 +17,36 @@ import type { ApplyMeta } from "./ApplyMeta.ts"
 import type { KeyStore } from "./KeyStore.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 
-/** Opens the files of a state. A node whose storage has no directory does not call it, and keeps the state in memory. */
+/**
+ * Opens the files of a state. A node whose storage has no directory does not call it, and keeps the state in
+ * memory.
+ */
 export interface OnDisk<State> {
   /**
-   * Opens the state until the Scope closes, which discards what is not committed. Without files it is the initial state,
-   * before any migration. The node has locked `directory`; the names in it that begin with `state` belong to the state machine.
+   * Opens the state until the Scope closes, which discards what is not committed. Without files it is the
+   * initial state, before any migration. The node has locked `directory`; the names in it that begin with
+   * `state` belong to the state machine.
    */
   readonly open: (directory: string) => Effect.Effect<Files<State>, StorageError, Scope.Scope>
   /** A state on disk has these instead of versions. Also used by a node that keeps the state in memory. */
   readonly migrations?: Migrations<State> | undefined
   /**
-   * The bytes that the data takes, which may differ between nodes. Must be fast. With it the state has a quota (see
-   * `RaftConfig.diskQuotaBytes`), and its handlers must follow `meta.overQuota`.
+   * The bytes that the data takes, which may differ between nodes. Must be fast. With it the state has a
+   * quota (see `RaftConfig.diskQuotaBytes`), and its handlers must follow `meta.overQuota`.
    */
   usedBytes?(this: void, state: State): number
   /**
-   * The rows of each table, for the dashboard. Each step takes a few milliseconds, and commands may run between two. A later
-   * item for a table replaces the earlier one; `isPartial` says that the table may have more rows.
+   * The rows of each table, for the dashboard. Each step takes a few milliseconds, and commands may run
+   * between two. A later item for a table replaces the earlier one; `isPartial` says that the table may have
+   * more rows.
    */
   countRows?(
     state: State
   ): Iterable<{ readonly name: string; readonly rows: number; readonly isPartial: boolean }>
   /**
-   * For a state that is too large for one digest: reads its next part for a few milliseconds, and keeps the hash in the state.
-   * All nodes call it before the same entries, once in every two seconds of the log's time. If it throws, the node stops.
+   * For a state that is too large for one digest: reads its next part for a few milliseconds, and keeps the
+   * hash in the state. All nodes call it before the same entries, once in every two seconds of the log's
+   * time. If it throws, the node stops.
    */
   scrub?(this: void, state: State): void
   /** What the statements of handlers cost on this node. */
@@ -49,11 +57,14 @@ export interface OnDisk<State> {
     readonly nowMillis: () => number
     observe(state: State, observer: Observer): void
   }
-  /** Only the leader runs handlers, and the log gets what they wrote. A definition must have it; simulated files don't. */
+  /**
+   * Only the leader runs handlers, and the log gets what they wrote. A definition must have it; simulated
+   * files don't.
+   */
   readonly evaluation?: Evaluation<State> | undefined
   /**
-   * The table for the node's timers, jobs and crons. Must be fast. Without it
-   * the schedule is part of each position, and is limited to 8 MiB.
+   * The table for the node's timers, jobs and crons. Must be fast. Without it the schedule is part of each
+   * position, and is limited to 8 MiB.
    */
   schedule?(this: void, state: State): Table
   /**
@@ -88,8 +99,9 @@ export interface Observer {
 }
 
 /**
- * Rows that the node keeps in a state. They are part of its commits, copies, digest and `usedBytes`, but handlers cannot see
- * them. Store them with checksums. The node writes only while it applies an entry, and stops if a method throws.
+ * Rows that the node keeps in a state. They are part of its commits, copies, digest and `usedBytes`, but
+ * handlers cannot see them. Store them with checksums. The node writes only while it applies an entry, and
+ * stops if a method throws.
  */
 export interface Table {
   get(id: string): StoredRow | undefined
@@ -124,23 +136,29 @@ export interface StoredRow extends Row {
 export interface Evaluation<State> {
   /** The library that runs the writes in this process. */
   engine(): Engine
-  /** Runs `batch`, in which each command sees the writes of those before it, and then undoes them all. Live queries notice nothing. */
+  /**
+   * Runs `batch`, in which each command sees the writes of those before it, and then undoes them all. Live
+   * queries notice nothing.
+   */
   evaluate(state: State, batch: () => void): void
   /**
-   * Runs one command of a batch. `run` calls `allow` and the handler, encodes the reply, and returns whether the writes
-   * are kept. Returns them as self-contained bytes, or `undefined` if none are kept.
+   * Runs one command of a batch. `run` calls `allow` and the handler, encodes the reply, and returns whether
+   * the writes are kept. Returns them as self-contained bytes, or `undefined` if none are kept.
    *
-   * If `run` throws or the command exceeds a limit, its writes are undone and this throws `CommandDefect`; a `QuotaExceeded`
-   * is passed on as it is. Any other exception is a fault of this node.
+   * If `run` throws or the command exceeds a limit, its writes are undone and this throws `CommandDefect`; a
+   * `QuotaExceeded` is passed on as it is. Any other exception is a fault of this node.
    */
   capture(state: State, context: CaptureContext, run: () => boolean): Uint8Array | undefined
   /**
-   * Repeats writes on the state on which they were captured, without code of the application. Reports each result that is not
-   * the captured one, keeps it, and continues. If this or `onDifference` throws, the state must answer no more reads, and the
-   * node stops.
+   * Repeats writes on the state on which they were captured, without code of the application. Reports each
+   * result that is not the captured one, keeps it, and continues. If this or `onDifference` throws, the state
+   * must answer no more reads, and the node stops.
    */
   replay(state: State, writes: Uint8Array, onDifference: (difference: Difference) => void): void
-  /** The number of rows that these writes insert, update or delete, including those of triggers and foreign keys. */
+  /**
+   * The number of rows that these writes insert, update or delete, including those of triggers and foreign
+   * keys.
+   */
   countChanges(writes: Uint8Array): number
 }
 
@@ -156,7 +174,10 @@ export interface Engine {
 export interface Difference {
   /** Names the write and both results, for the node's log. */
   readonly detail: string
-  /** Identifies this node's result. It goes into the digest, so it must follow from the state alone, in every release. */
+  /**
+   * Identifies this node's result. It goes into the digest, so it must follow from the state alone, in every
+   * release.
+   */
   readonly result: string
 }
 
@@ -165,17 +186,26 @@ export interface CaptureContext {
   readonly timestampMillis: number
   /** A safe integer, from which the random numbers of statements follow. */
   readonly seed: number
-  /** Present while the quota's alarm is raised, for a whole batch. The `meta` of the handler decides whether it may make the state grow. */
+  /**
+   * Present while the quota's alarm is raised, for a whole batch. The `meta` of the handler decides whether
+   * it may make the state grow.
+   */
   readonly overQuota?: ApplyMeta["overQuota"] | undefined
   /** Is told which share of each of its limits the command has used, unless it has exceeded one. */
   readonly onUsage?: (limit: string, share: number) => void
   /** The limit on the size of the returned bytes. */
   readonly maxBytes: number
-  /** Is asked before each statement, while one writes rows, and at the end. Once it has returned `true`, the command fails. */
+  /**
+   * Is asked before each statement, while one writes rows, and at the end. Once it has returned `true`, the
+   * command fails.
+   */
   readonly isOverdue: () => boolean
 }
 
-/** One change of a state's schema or data. It is identified by its position in the list and its text, of at most 512 KiB. */
+/**
+ * One change of a state's schema or data. It is identified by its position in the list and its text, of at
+ * most 512 KiB.
+ */
 export interface Migration {
   /** For messages and the status; at most 100 characters. */
   readonly name?: string | undefined
@@ -183,20 +213,21 @@ export interface Migration {
 }
 
 /**
- * The migrations of a state. A node that lists one that the cluster lacks has it put into the log, so every node runs it at the
- * same entry, also one whose binary is older.
+ * The migrations of a state. A node that lists one that the cluster lacks has it put into the log, so every
+ * node runs it at the same entry, also one whose binary is older.
  */
 export interface Migrations<State> {
   /** At most 2,000. A release may only append to it. */
   readonly list: ReadonlyArray<Migration>
   /**
-   * Names each difference between the schema of an imported state and the one that the first `count` migrations make. The node
-   * does not start if there is one.
+   * Names each difference between the schema of an imported state and the one that the first `count`
+   * migrations make. The node does not start if there is one.
    */
   compareSchema(state: State, count: number): ReadonlyArray<string>
   /**
-   * Runs the scripts of consecutive migrations, all of them or none. Returns the failure if one fails on every node alike, which
-   * must not depend on the scripts after it. An exception stops this node; throw a `StorageError` if the disk is full.
+   * Runs the scripts of consecutive migrations, all of them or none. Returns the failure if one fails on
+   * every node alike, which must not depend on the scripts after it. An exception stops this node; throw a
+   * `StorageError` if the disk is full.
    */
   run(
     state: State,
@@ -212,13 +243,20 @@ export interface MigrationFailure {
   readonly error: string
 }
 
-/** An open state. After a crash its files contain exactly one commit, and none before the last `flush` or `install`. */
+/**
+ * An open state. After a crash its files contain exactly one commit, and none before the last `flush` or
+ * `install`.
+ */
 export interface Files<State> {
-  /** The state, which is one object until the files are closed. Commands, migrations and `install` change it in place. */
+  /**
+   * The state, which is one object until the files are closed. Commands, migrations and `install` change it
+   * in place.
+   */
   readonly state: State
   /**
-   * The position of the commit that was found, which is durable now; `undefined` for the initial state. The node trusts these
-   * bytes, so store them with a checksum, and fail `open` with `DamagedStore` if they have changed.
+   * The position of the commit that was found, which is durable now; `undefined` for the initial state. The
+   * node trusts these bytes, so store them with a checksum, and fail `open` with `DamagedStore` if they have
+   * changed.
    */
   readonly recovered: Uint8Array | undefined
   /** The approximate size of a copy. Must be fast. */
@@ -228,39 +266,45 @@ export interface Files<State> {
   /** Fails when a query or a copy has found the files damaged or unreadable. The node then stops. */
   readonly failure?: Effect.Effect<never, StorageError> | undefined
   /**
-   * Stores all changes so far atomically with `position`, whose bytes only the node understands. Called between two
-   * entries. Must not wait for an fsync. If it throws, the node stops.
+   * Stores all changes so far atomically with `position`, whose bytes only the node understands. Called
+   * between two entries. Must not wait for an fsync. If it throws, the node stops.
    */
   readonly commit: (position: Uint8Array) => void
   /**
-   * Backpressure. The node runs it after a `commit`, and applies no entry and makes no commit until it has completed.
-   * Queries continue.
+   * Backpressure. The node runs it after a `commit`, and applies no entry and makes no commit until it has
+   * completed. Queries continue.
    */
   readonly afterCommit: Effect.Effect<void, StorageError>
   /**
-   * Runs scripts beside the event loop, and unless one fails, commits them with `position`. The node has committed all changes
-   * before, and changes nothing meanwhile. Queries see the previous state until the node calls `Migrations.run` with the same
-   * scripts, which then only takes over the outcome. If this fails or is interrupted, the node stops.
+   * Runs scripts beside the event loop, and unless one fails, commits them with `position`. The node has
+   * committed all changes before, and changes nothing meanwhile. Queries see the previous state until the
+   * node calls `Migrations.run` with the same scripts, which then only takes over the outcome. If this fails
+   * or is interrupted, the node stops.
    */
   readonly prepareMigration?: (
     scripts: ReadonlyArray<string>,
     entry: Pick<ApplyMeta, "index" | "timestampMillis">,
     position: Uint8Array
   ) => Effect.Effect<MigrationFailure | undefined, StorageError>
-  /** Frees the space that a migration has needed, while commands continue. `commit` has the node commit even if it is idle. */
+  /**
+   * Frees the space that a migration has needed, while commands continue. `commit` has the node commit even
+   * if it is idle.
+   */
   readonly afterMigration?: (commit: Effect.Effect<void>) => Effect.Effect<void>
   /** Makes all commits so far durable, while commands continue. If it fails, the node stops. */
   readonly flush: Effect.Effect<void, StorageError>
   /**
-   * Makes a copy of the last commit, while commands continue. The node makes no commit until `onPinned` is run, so run it
-   * as soon as later commits no longer affect the copy. The copy exists until the Scope closes.
-   * Called only after a commit or `install`, or with a `recovered` position. A failure affects only this copy.
+   * Makes a copy of the last commit, while commands continue. The node makes no commit until `onPinned` is
+   * run, so run it as soon as later commits no longer affect the copy. The copy exists until the Scope
+   * closes. Called only after a commit or `install`, or with a `recovered` position. A failure affects only
+   * this copy.
    */
   readonly export: (onPinned: Effect.Effect<void>) => Effect.Effect<Copy, StorageError, Scope.Scope>
   /**
-   * Stores the bytes of a copy, or of the Structure's `snapshot`, durably as a commit with `position`. Meanwhile queries
-   * see the current state, and there are no commands and no commits. The returned function replaces the state at once;
-   * until it is called, a crash may leave either state. Fails, and changes nothing, if the bytes are invalid.
+   * Stores the bytes of a copy, or of the Structure's `snapshot`, durably as a commit with `position`.
+   * Meanwhile queries see the current state, and there are no commands and no commits. The returned function
+   * replaces the state at once; until it is called, a crash may leave either state. Fails, and changes
+   * nothing, if the bytes are invalid.
    */
   readonly install: (
     bytes: Stream.Stream<Uint8Array, StorageError>,
@@ -272,11 +316,15 @@ export interface Files<State> {
 export interface Copy {
   readonly position: Uint8Array
   readonly sizeBytes: number
-  /** At least one byte, and at most `maxBytes`, from an `offset` below `sizeBytes`. Any offset may be read again. */
+  /**
+   * At least one byte, and at most `maxBytes`, from an `offset` below `sizeBytes`. Any offset may be read
+   * again.
+   */
   readonly read: (offset: number, maxBytes: number) => Effect.Effect<Uint8Array, StorageError>
   /**
-   * A check that is too slow for every copy, such as a comparison of indexes with their tables. Returns its first finding. The
-   * node runs it beside a backup, and before it sends a disputed state to a peer. An interruption may spoil the copy.
+   * A check that is too slow for every copy, such as a comparison of indexes with their tables. Returns its
+   * first finding. The node runs it beside a backup, and before it sends a disputed state to a peer. An
+   * interruption may spoil the copy.
    */
   readonly checkIntegrity?: Effect.Effect<string | undefined, StorageError> | undefined
 }

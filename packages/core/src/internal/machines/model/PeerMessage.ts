@@ -1,4 +1,7 @@
-/** The messages between the state machines of two members. Raft carries them as the bytes of an `ApplicationMessage`. */
+/**
+ * The messages between the state machines of two members. Raft carries them as the bytes of an
+ * `ApplicationMessage`.
+ */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
@@ -32,7 +35,10 @@ const RequestMigration = Schema.TaggedStruct("RequestMigration", {
 })
 export type RequestMigration = typeof RequestMigration.Type
 
-/** The digests of the sender's state after the entry at `index`, which members compare (see `ConsistencyCheck`). */
+/**
+ * The digests of the sender's state after the entry at `index`, which members compare (see
+ * `ConsistencyCheck`).
+ */
 const StateDigest = Schema.TaggedStruct("StateDigest", {
   index: LogIndex,
   digests: MachineDigests,
@@ -50,6 +56,8 @@ export const { encode } = codec
 export const decode = (payload: Uint8Array): PeerMessage | undefined =>
   Option.getOrUndefined(Option.liftThrowable(codec.decode)(payload))
 
-/** What a member has sent to the machines; `undefined` for Raft's own messages, and for those of strangers. */
+/**
+ * What a member has sent to the machines; `undefined` for Raft's own messages, and for those of strangers.
+ */
 export const ofMember = (state: NodeState, from: NodeId, message: RaftMessage): PeerMessage | undefined =>
   message._tag === "ApplicationMessage" && isMember(state, from) ? decode(message.payload) : undefined

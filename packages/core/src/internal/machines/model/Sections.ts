@@ -1,9 +1,10 @@
 /**
  * The bytes of a snapshot: one section for each state machine, in the order of `SnapshotMeta.machines`.
  *
- * The length of a section is not known before it is encoded. So it consists of frames, each with its length in four bytes
- * (little-endian), and ends with a length of 0. The last section has no frames and ends with the snapshot. A state on disk
- * comes last, so that its copy is passed on as it is, and a snapshot that omits it just ends earlier.
+ * The length of a section is not known before it is encoded. So it consists of frames, each with its length
+ * in four bytes (little-endian), and ends with a length of 0. The last section has no frames and ends with
+ * the snapshot. A state on disk comes last, so that its copy is passed on as it is, and a snapshot that omits
+ * it just ends earlier.
  */
 import * as Bytes from "effect/Bytes"
 
@@ -30,7 +31,10 @@ export const join = (sections: ReadonlyArray<Iterable<Uint8Array>>): Iterable<Ui
   }
 })
 
-/** Joins the records of a table into chunks of about `chunkBytes`. They are copied only while the chunks are read. */
+/**
+ * Joins the records of a table into chunks of about `chunkBytes`. They are copied only while the chunks are
+ * read.
+ */
 export const concatRecords = (records: Iterable<Uint8Array>, chunkBytes: number): Iterable<Uint8Array> => ({
   *[Symbol.iterator]() {
     const parts: Array<Uint8Array> = []

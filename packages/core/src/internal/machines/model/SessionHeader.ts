@@ -4,7 +4,10 @@ import type { SessionId, SessionLimits } from "./SessionId.ts"
 export type SessionHeader = Open | SessionCommand | KeepAlive | Close
 
 interface Owned {
-  /** The id of the client, set by `Envelope.addOwner`. A session accepts only records with the owner that has opened it. */
+  /**
+   * The id of the client, set by `Envelope.addOwner`. A session accepts only records with the owner that has
+   * opened it.
+   */
   readonly owner?: string | null
 }
 

@@ -1,6 +1,6 @@
 /**
- * The id of a client's session: the index and term of the entry that opened it. It is unique in the group, even after
- * an operator has forced a new log, because that begins a new term.
+ * The id of a client's session: the index and term of the entry that opened it. It is unique in the group,
+ * even after an operator has forced a new log, because that begins a new term.
  */
 import * as Schema from "effect/Schema"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
@@ -18,7 +18,9 @@ export type SessionId = typeof SessionId.Type
 export const SessionLimits = Schema.Struct({
   /** The session expires when it has been idle for this long, in milliseconds of the log's time. */
   timeoutMillis: Schema.Natural,
-  /** Replies that are kept until the client acknowledges them, and so the largest number of pending commands. */
+  /**
+   * Replies that are kept until the client acknowledges them, and so the largest number of pending commands.
+   */
   maxReplies: Schema.Natural,
   /** Bytes of kept replies. At the limit, further commands fail with `Overloaded`. */
   maxReplyBytes: Schema.Natural

@@ -1,6 +1,6 @@
 /**
- * The Schemas of one version of a state machine as data, so that a node can compare its own with those of its stored
- * data and of its peers. machines/state/SchemaSignature derives it.
+ * The Schemas of one version of a state machine as data, so that a node can compare its own with those of its
+ * stored data and of its peers. machines/state/SchemaSignature derives it.
  */
 import { memoize } from "effect/Function"
 import * as Schema from "effect/Schema"

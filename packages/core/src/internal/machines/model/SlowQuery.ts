@@ -1,6 +1,7 @@
 /**
- * How a database takes a query off the event loop. The query's handler throws {@link SlowQuery}, and whoever has asked passes
- * that to `database/SlowQueries`. The database then runs the query again, as often and on whatever snapshot it needs.
+ * How a database takes a query off the event loop. The query's handler throws {@link SlowQuery}, and whoever
+ * has asked passes that to `database/SlowQueries`. The database then runs the query again, as often and on
+ * whatever snapshot it needs.
  */
 import type * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
@@ -13,9 +14,14 @@ export interface QueryHost<A> {
   readonly ask: (state: unknown) => Exit.Exit<A, SpecificReason>
   /** Runs `work` in the time slices that all reads share. */
   readonly inTimeSlice: <B>(work: () => B) => Effect.Effect<B, SpecificReason>
-  /** Has the files commit all that the first run could see. `false` if the node cannot commit at the moment. */
+  /**
+   * Has the files commit all that the first run could see. `false` if the node cannot commit at the moment.
+   */
   readonly commit: Effect.Effect<boolean>
-  /** Has the files commit even if nothing has changed, so that their `afterCommit` runs. It gives up after a short time. */
+  /**
+   * Has the files commit even if nothing has changed, so that their `afterCommit` runs. It gives up after a
+   * short time.
+   */
   readonly commitAgain: Effect.Effect<void>
   /** Tells the node's metrics and log that the query was refused because of overload. */
   readonly countRefusals: CountRefusals

@@ -6,13 +6,17 @@ import type { InstallSnapshot } from "../../raft/model/RaftMessage.ts"
 import * as Snapshot from "../../raft/model/Snapshot.ts"
 
 /**
- * Names the contents of a state on disk, so that an entry can say what it was evaluated on. After a command it is the term of
- * the leader that has evaluated it, and a count of that leader. No name is used for two states.
+ * Names the contents of a state on disk, so that an entry can say what it was evaluated on. After a command
+ * it is the term of the leader that has evaluated it, and a count of that leader. No name is used for two
+ * states.
  */
 const StateName = Schema.Tuple([Schema.Natural, Schema.Natural])
 export type StateName = typeof StateName.Type
 
-/** The name after an entry that changes the state without an evaluation: a migration or an alarm. No leader has term 0. */
+/**
+ * The name after an entry that changes the state without an evaluation: a migration or an alarm. No leader
+ * has term 0.
+ */
 export const nameStateAt = (index: number): StateName => [0, index]
 
 /** The migrations that a state on disk has had (see `machines/database/MigrationHistory`). */
@@ -59,17 +63,25 @@ export const Section = Schema.Struct({
   itemCounts: Schema.optionalKey(
     Schema.Struct({ Pending: Schema.Natural, Failed: Schema.Natural, Cron: Schema.Natural })
   ),
-  /** The hash of that version's Schemas, so that a backup is not read with different ones. Absent for an imported state. */
+  /**
+   * The hash of that version's Schemas, so that a backup is not read with different ones. Absent for an
+   * imported state.
+   */
   signatureHash: Schema.optionalKey(Schema.Natural),
   /** Only for a state on disk. */
   stateName: Schema.optionalKey(StateName),
-  /** Only for a state on disk: the engine that the log has named last (see `machines/definition/ReplayCheck`). */
+  /**
+   * Only for a state on disk: the engine that the log has named last (see `machines/definition/ReplayCheck`).
+   */
   engine: Schema.optionalKey(Engine),
   /** The index of the entry with which that engine replaced a different one. */
   engineChangeIndex: Schema.optionalKey(LogIndex),
   /** A hash of the replays whose results were not the leader's. Absent if there was none. */
   differences: Schema.optionalKey(Schema.Natural),
-  /** The totals of a schedule whose items are rows of the state, so that a start need not count them. Absent if it is empty. */
+  /**
+   * The totals of a schedule whose items are rows of the state, so that a start need not count them. Absent
+   * if it is empty.
+   */
   scheduleRows: Schema.optionalKey(
     Schema.Array(
       Schema.Struct({
@@ -82,8 +94,8 @@ export const Section = Schema.Struct({
     )
   ),
   /**
-   * The idempotency keys; absent if there are none. `usedBytes` counts towards their quota. They are the last `savedBytes` of
-   * `sessionBytes`, unless they are rows of the state.
+   * The idempotency keys; absent if there are none. `usedBytes` counts towards their quota. They are the last
+   * `savedBytes` of `sessionBytes`, unless they are rows of the state.
    */
   keys: Schema.optionalKey(Schema.Struct({ usedBytes: Schema.Natural, savedBytes: Schema.Natural })),
   sessionBytes: Schema.Natural,
@@ -119,8 +131,9 @@ export const readMeta: (meta: Snapshot.SnapshotMeta) => SnapshotMeta = memoize(
 )
 
 /**
- * The index of the last removal or upgrade of a state machine, or change of its engine. A peer may lack the removed machine, the
- * earlier version or the earlier engine, so it must get the snapshot instead of their entries.
+ * The index of the last removal or upgrade of a state machine, or change of its engine. A peer may lack the
+ * removed machine, the earlier version or the earlier engine, so it must get the snapshot instead of their
+ * entries.
  */
 export const lastMachineChange = ({
   machines = [],

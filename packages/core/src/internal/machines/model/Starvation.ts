@@ -1,9 +1,13 @@
-/** Tells a query that is too expensive from one that has run out of time because the host was busy with other work. */
+/**
+ * Tells a query that is too expensive from one that has run out of time because the host was busy with other
+ * work.
+ */
 import { Overloaded } from "../../../RaftError.ts"
 
 /**
- * On one core that the event loop keeps busy, the child process of slow queries gets a little less than half of the time. An endless query must be called
- * too expensive there too, or its callers would repeat it forever. So the threshold is well below a half.
+ * On one core that the event loop keeps busy, the child process of slow queries gets a little less than half
+ * of the time. An endless query must be called too expensive there too, or its callers would repeat it
+ * forever. So the threshold is well below a half.
  */
 const minCpuShare = 0.25
 

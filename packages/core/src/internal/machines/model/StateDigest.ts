@@ -1,6 +1,6 @@
 /**
- * Digests of states: numbers that are equal for equal states, and almost certainly different for different ones. They
- * detect errors, but are not cryptographically secure.
+ * Digests of states: numbers that are equal for equal states, and almost certainly different for different
+ * ones. They detect errors, but are not cryptographically secure.
  */
 import * as Schema from "effect/Schema"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
@@ -25,12 +25,14 @@ export type RecordedDigests = typeof RecordedDigests.Type
 export type Captured = ReadonlyArray<{ readonly machine: string; readonly steps: Steps }>
 
 /**
- * Computes a digest in steps of at most a few milliseconds, so that a large state does not block the event loop. Call
- * it until it returns the digest, a natural number.
+ * Computes a digest in steps of at most a few milliseconds, so that a large state does not block the event
+ * loop. Call it until it returns the digest, a natural number.
  */
 export type Steps = () => number | undefined
 
-/** FNV-1a has 32 bits. Two of them with different initial values are combined to a natural number of 53 bits. */
+/**
+ * FNV-1a has 32 bits. Two of them with different initial values are combined to a natural number of 53 bits.
+ */
 const prime = 0x01000193
 const highBits = 2 ** 21
 

@@ -1,4 +1,7 @@
-/** A node's store as its state machines see it: with their fields in the identity and in the metadata of the snapshot. */
+/**
+ * A node's store as its state machines see it: with their fields in the identity and in the metadata of the
+ * snapshot.
+ */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as ClusterIdentity from "../../raft/model/ClusterIdentity.ts"
@@ -13,7 +16,10 @@ const StoredIdentity = Schema.Struct({
   machines: Schema.optionalKey(
     Schema.Array(Schema.Struct({ name: Schema.String, signatures: Schema.Array(Schema.NullOr(Signature)) }))
   ),
-  /** The state machines with which a bootstrap member has created its cluster. They mean nothing if it has joined later. */
+  /**
+   * The state machines with which a bootstrap member has created its cluster. They mean nothing if it has
+   * joined later.
+   */
   bootstrapMachines: Schema.optionalKey(Schema.Array(Schema.String)),
   /** The last known digests of the state, against which the node checks its replay of the log. */
   digests: Schema.optionalKey(RecordedDigests),
@@ -34,7 +40,9 @@ export type Store = Omit<LogStore, "recovered"> & { readonly recovered: Recovere
 export const toDamageError = (location: string, detail: string): StorageError =>
   new StorageError({ reason: new DamagedStore({ location, offset: 0, detail }) })
 
-/** Raft and the storage do not read the machines' fields, so they are validated here, before their first use. */
+/**
+ * Raft and the storage do not read the machines' fields, so they are validated here, before their first use.
+ */
 export const validate = (store: LogStore): Effect.Effect<Store, StorageError> =>
   Effect.mapBoth(Schema.decodeUnknownEffect(Found)(store.recovered), {
     onSuccess: () => store as Store,

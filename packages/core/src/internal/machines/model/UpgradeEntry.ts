@@ -1,6 +1,7 @@
 /**
- * The payload of an `Upgrade` entry: the new version of its state machine as a little-endian float64. The first entry of a
- * machine creates it, so an upgrade to the current version does only that. The version -1 removes the machine.
+ * The payload of an `Upgrade` entry: the new version of its state machine as a little-endian float64. The
+ * first entry of a machine creates it, so an upgrade to the current version does only that. The version -1
+ * removes the machine.
  */
 import * as Schema from "effect/Schema"
 

@@ -1,7 +1,7 @@
 /**
- * The version of the JavaScript engine. ECMAScript does not fix the last digits of `**` and of most `Math` functions, so the
- * same handler can make another state after an upgrade of Node.js. A node records the version with its digests and announces
- * it to its peers, only to name it when states differ.
+ * The version of the JavaScript engine. ECMAScript does not fix the last digits of `**` and of most `Math`
+ * functions, so the same handler can make another state after an upgrade of Node.js. A node records the
+ * version with its digests and announces it to its peers, only to name it when states differ.
  */
 import * as Schema from "effect/Schema"
 

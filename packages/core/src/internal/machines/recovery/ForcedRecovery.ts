@@ -1,9 +1,9 @@
 /**
  * Completes an operator's recovery (`MembershipRecovery`) when the node starts for the first time after it.
  *
- * The lost cluster may have issued indexes that this log lacks, as revisions, lease ids and fencing tokens, so the log
- * must continue above them. A log has no gaps, except before a snapshot. The operator's tool cannot take one, because
- * it does not have the state machine.
+ * The lost cluster may have issued indexes that this log lacks, as revisions, lease ids and fencing tokens,
+ * so the log must continue above them. A log has no gaps, except before a snapshot. The operator's tool
+ * cannot take one, because it does not have the state machine.
  */
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
@@ -26,10 +26,12 @@ import type { Store } from "../model/Store.ts"
 import { compareReplay } from "../checks/StartCheck.ts"
 
 /**
- * If the log ends with a recovery, applies all of it and writes a snapshot at the index after which it continues.
- * Returns the newest snapshot. `Snapshotting.reconcile` then empties the log, also after a crash in between.
+ * If the log ends with a recovery, applies all of it and writes a snapshot at the index after which it
+ * continues. Returns the newest snapshot. `Snapshotting.reconcile` then empties the log, also after a crash
+ * in between.
  *
- * The snapshot would hide an edited handler from StartCheck, so this replay must reach the `recorded` digests itself.
+ * The snapshot would hide an edited handler from StartCheck, so this replay must reach the `recorded` digests
+ * itself.
  */
 export const complete = Effect.fnUntraced(function* (
   { recovered, snapshots }: Store,

@@ -1,6 +1,7 @@
 /**
- * Starts the state machines of a node in two steps, with the Raft node in between: Raft needs to know what they have recovered.
- * The first step checks that the store's data belongs to these machines, opens their files, and completes an operator's recovery.
+ * Starts the state machines of a node in two steps, with the Raft node in between: Raft needs to know what
+ * they have recovered. The first step checks that the store's data belongs to these machines, opens their
+ * files, and completes an operator's recovery.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -185,13 +186,18 @@ const describeMachines = (
   }
 }
 
-/** Recorded digests guard against edited handlers, and no handler runs when the entries of a database are replayed. */
+/**
+ * Recorded digests guard against edited handlers, and no handler runs when the entries of a database are
+ * replayed.
+ */
 const withoutDatabase = (recorded: RecordedDigests, machines: ReadonlyArray<Machine>): RecordedDigests => {
   const database = machines.find(({ isDatabase }) => isDatabase)?.name
   return { ...recorded, digests: recorded.digests.filter(({ machine }) => machine !== database) }
 }
 
-/** What the node does about the history in its log (see StartCheck). A bootstrap member without data has none. */
+/**
+ * What the node does about the history in its log (see StartCheck). A bootstrap member without data has none.
+ */
 const decideHistory = Effect.fnUntraced(function* ({ recovered }: Store, options: Options) {
   if (!SchemaCheck.hasData(recovered) && options.membership.voters.length > 0) return "None" as const
   if (options.acceptHistory !== true) return "Check" as const

@@ -1,8 +1,9 @@
 /**
- * Decides when the entries of a state machine may enter the log. A member that lacks the machine would stop at the first
- * one, so a machine that is added to a running cluster waits until every member announces it. The machines with which the
- * cluster was created do not wait: all bootstrap members have them, and one of those may be down. But a
- * machine whose earlier versions were deleted is always created by an entry, so that the log names its version.
+ * Decides when the entries of a state machine may enter the log. A member that lacks the machine would stop
+ * at the first one, so a machine that is added to a running cluster waits until every member announces it.
+ * The machines with which the cluster was created do not wait: all bootstrap members have them, and one of
+ * those may be down. But a machine whose earlier versions were deleted is always created by an entry, so that
+ * the log names its version.
  */
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
@@ -15,8 +16,8 @@ import type { MachineConfig } from "../model/MachineConfig.ts"
 import type { RaftHandle } from "../../raft/RaftHandle.ts"
 
 /**
- * The transport attribute by which a node tells its peers which state machines it has, and the highest version of each that it
- * supports. Its value lists `id:version`, separated by commas.
+ * The transport attribute by which a node tells its peers which state machines it has, and the highest
+ * version of each that it supports. Its value lists `id:version`, separated by commas.
  */
 const attribute = "machines"
 

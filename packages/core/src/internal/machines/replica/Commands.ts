@@ -1,4 +1,6 @@
-/** Applies the commands of a replica: asks for the verdict, runs the command, and keeps its reply for a retry. */
+/**
+ * Applies the commands of a replica: asks for the verdict, runs the command, and keeps its reply for a retry.
+ */
 import { CommandFailed, EngineMismatch, messageOf } from "../../../RaftError.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { StateBackend } from "../definition/StateBackend.ts"
@@ -26,7 +28,10 @@ export interface CommandTarget {
   readonly schedule: ScheduleTable
   readonly sessions: SessionTable
   readonly keys: KeyTable
-  /** Set by the dashboard. Called after each command, whose `tag` is unknown if it could not be decoded. Must not throw. */
+  /**
+   * Set by the dashboard. Called after each command, whose `tag` is unknown if it could not be decoded. Must
+   * not throw.
+   */
   onCommand:
     | ((tag: string | undefined, result: CommandResult | CommandFailed, meta: ApplyMeta) => void)
     | undefined
@@ -86,7 +91,9 @@ export const make = (replica: CommandTarget, backend: StateBackend, planner: Pla
     return result
   }
 
-  /** Applies a command at most once, however often it is in the log under its session, its key or its timer. */
+  /**
+   * Applies a command at most once, however often it is in the log under its session, its key or its timer.
+   */
   const applyOnce = (command: Candidate, meta: ApplyMeta, decoded: Tagged | undefined): EntryResult => {
     const { caller, key, session, timerId } = command
     if (session !== undefined) sessions.renew(session, meta)

@@ -1,6 +1,6 @@
 /**
- * A stream of the commands that the state machine has applied, read from the node's log. A command that a session
- * retried appears once, and a command that the session table rejected does not appear.
+ * A stream of the commands that the state machine has applied, read from the node's log. A command that a
+ * session retried appears once, and a command that the session table rejected does not appear.
  *
  * A reader does not prevent compaction. If the log no longer contains the next entry, the stream fails with
  * `Compacted`, which contains the first index that can be read.
@@ -40,7 +40,10 @@ interface AppliedLog extends Pick<AppliedProgress, "appliedIndex" | "restoredInd
 /** The largest number of entries that the stream reads at once. */
 const pullSize = 512
 
-/** The commands from index `first` on, in order. Fails when the node stops or is outdated, or the log was compacted. */
+/**
+ * The commands from index `first` on, in order. Fails when the node stops or is outdated, or the log was
+ * compacted.
+ */
 export const from = (
   node: AppliedLog,
   machine: Machine,
@@ -62,7 +65,8 @@ export const from = (
           const command = entry.machine === machine.id ? toCommitted(entry, node) : undefined
           if (command === undefined) continue
           const restored = node.restoredIndex()
-          // A snapshot contains the final state of the sessions and the schedule, but not which earlier entries were repetitions or stale.
+          // A snapshot contains the final state of the sessions and the schedule, but not which earlier
+          // entries were repetitions or stale.
           if (
             entry.index <= restored &&
             (entry.kind !== "Command" ||
@@ -81,7 +85,10 @@ export const from = (
     })
   ).pipe(Stream.flattenIterable)
 
-/** The command of an applied entry; `undefined` if the log no longer has the entry, or it is larger than `maxBytes`. */
+/**
+ * The command of an applied entry; `undefined` if the log no longer has the entry, or it is larger than
+ * `maxBytes`.
+ */
 export const at = (node: AppliedLog, index: number, maxBytes: number): Tagged | undefined => {
   const { log } = node.state()
   const entry = index > log.base.index ? RaftLog.entryAt(log, LogIndex.LogIndex.make(index)) : undefined

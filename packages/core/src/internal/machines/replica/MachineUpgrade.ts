@@ -1,12 +1,13 @@
 /**
- * Creates and upgrades a state machine, like rabbitmq/ra: the leader proposes the highest version that every member
- * supports according to the attributes that the members exchange when they connect.
+ * Creates and upgrades a state machine, like rabbitmq/ra: the leader proposes the highest version that every
+ * member supports according to the attributes that the members exchange when they connect.
  *
- * The version changes at one index of the log, by an entry of the kind `Upgrade`, so that every copy behaves the same
- * from there on. An upgrade to a version that is not newer has no effect, except that it creates the machine. A machine
- * with which the cluster was created at version 0 needs no such entry.
+ * The version changes at one index of the log, by an entry of the kind `Upgrade`, so that every copy behaves
+ * the same from there on. An upgrade to a version that is not newer has no effect, except that it creates the
+ * machine. A machine with which the cluster was created at version 0 needs no such entry.
  *
- * A `migrate` function must not fail in the log, so the leader rehearses it (see docs/decisions/machine-version.md).
+ * A `migrate` function must not fail in the log, so the leader rehearses it (see
+ * docs/decisions/machine-version.md).
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -38,7 +39,8 @@ export const run = Effect.fnUntraced(function* (node: UpgradingNode, replica: Re
   const { lifecycle, machine, version } = replica
   const supported = highestVersion(machine, node.config)
   const current = () => (node.admission.isWaiting(replica) ? -1 : version())
-  // Peers get an election timeout to connect before the log names them. Those that a new cluster lacks are named by `Handshakes`.
+  // Peers get an election timeout to connect before the log names them. Those that a new cluster lacks are
+  // named by `Handshakes`.
   const quietUntilMillis = node.nowMillis() + node.config.electionTimeoutMillis
   let loggedWait: string | undefined
   while (lifecycle() !== "Removed" && current() < supported) {
@@ -118,8 +120,8 @@ const checkSchedule = ({ machine, schedule }: Replica.Replica, to: number): void
 }
 
 /**
- * Upgrades a copy of the state. A `migrate` that throws after its entry is committed would stop every node, and the previous
- * binary could no longer read the log.
+ * Upgrades a copy of the state. A `migrate` that throws after its entry is committed would stop every node,
+ * and the previous binary could no longer read the log.
  */
 const rehearse = Effect.fnUntraced(function* (replica: Replica.Replica, clock: LogClock, to: number) {
   const taken = yield* Effect.try(() => (replica.lifecycle() === "Absent" ? undefined : replica.snapshot()))

@@ -1,6 +1,6 @@
 /**
- * A state in memory, as in the paper: every node runs the handler of each command. The state is an immutable value with a
- * Schema or a mutable `Structure`, and `migrate` functions convert it to the next version.
+ * A state in memory, as in the paper: every node runs the handler of each command. The state is an immutable
+ * value with a Schema or a mutable `Structure`, and `migrate` functions convert it to the next version.
  */
 import { memoize } from "effect/Function"
 import { type AnyDefinition, isSchema, type Machine } from "../definition/Machine.ts"

@@ -1,6 +1,6 @@
 /**
- * Checks every proposal, from this process, from a client or from another node. An entry that cannot be decoded must not
- * get into the log, because every node would stop when it applies the entry.
+ * Checks every proposal, from this process, from a client or from another node. An entry that cannot be
+ * decoded must not get into the log, because every node would stop when it applies the entry.
  */
 import type { MachineConfig } from "../model/MachineConfig.ts"
 import {
@@ -29,8 +29,8 @@ type Rejection = CommandTooLarge | InvalidArgument | InvalidCommand | MachineNot
 type Check = (proposal: Proposal) => Proposal | Rejection
 
 /**
- * A decoded command can take 200 times its bytes, which `maxUncommittedBytes` does not count. So after commands of this size,
- * those that still wait are dropped, and the applier decodes them again.
+ * A decoded command can take 200 times its bytes, which `maxUncommittedBytes` does not count. So after
+ * commands of this size, those that still wait are dropped, and the applier decodes them again.
  */
 const maxDecodedBytes = 256 * 1024
 

@@ -1,9 +1,11 @@
 /**
- * The quotas of a node, like etcd's NOSPACE alarm. Replicas have the same state, so their disks or heaps would all be full at
- * once. A state on disk has its own quota, and the states in memory share one, for the heap.
+ * The quotas of a node, like etcd's NOSPACE alarm. Replicas have the same state, so their disks or heaps
+ * would all be full at once. A state on disk has its own quota, and the states in memory share one, for the
+ * heap.
  *
- * Sizes differ between nodes, so no command may depend on them. The leader compares its own with the quota, and raises or
- * clears the alarm of each machine with an `Alarm` entry. While it is raised, commands get `meta.overQuota`.
+ * Sizes differ between nodes, so no command may depend on them. The leader compares its own with the quota,
+ * and raises or clears the alarm of each machine with an `Alarm` entry. While it is raised, commands get
+ * `meta.overQuota`.
  */
 import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
@@ -35,10 +37,15 @@ interface Resource {
   readonly untilNeeded?: Effect.Effect<void>
 }
 
-/** The default quota. A node also needs room for garbage, and for a second state while it installs a snapshot. */
+/**
+ * The default quota. A node also needs room for garbage, and for a second state while it installs a snapshot.
+ */
 const defaultShareOfHeap = 0.4
 
-/** The interval of measurements. A full disk is measured after each batch, so that a delete takes effect at once. */
+/**
+ * The interval of measurements. A full disk is measured after each batch, so that a delete takes effect at
+ * once.
+ */
 const measureMillis = 100
 
 /** A node warns when this share of the quota is used. */
@@ -108,7 +115,8 @@ export const make = (resource: Resource, node: QuotaNode, calls: Pick<ProposingN
     quotaBytes = resource.quotaBytes()
     usedBytes = resource.measure()
     yield* report
-    // The last collection of a new leader may be older than its state, so that size alone must not clear an alarm.
+    // The last collection of a new leader may be older than its state, so that size alone must not clear an
+    // alarm.
     const isFull =
       usedBytes >= quotaBytes || (isRaised() && (resource.measureUpperBound?.() ?? 0) >= quotaBytes)
     for (const replica of present) {

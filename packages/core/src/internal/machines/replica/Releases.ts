@@ -1,8 +1,10 @@
 /**
- * The releases of a node and its peers, of which they announce the label and the API hash when they connect. Nothing is recorded.
+ * The releases of a node and its peers, of which they announce the label and the API hash when they connect.
+ * Nothing is recorded.
  *
- * While the APIs of the connected members differ, a field that this node does not know may matter to another one. So
- * the node takes only what it decodes exactly. Otherwise it ignores unknown fields, as a web server does.
+ * While the APIs of the connected members differ, a field that this node does not know may matter to another
+ * one. So the node takes only what it decodes exactly. Otherwise it ignores unknown fields, as a web server
+ * does.
  */
 import { ApiMismatch } from "../../../RaftError.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
@@ -44,8 +46,8 @@ export const make = ({ peers, state }: Pick<RaftHandle<unknown>, "peers" | "stat
     /** The connected members that have another API hash. */
     withOtherApi: () => listConnected().filter(isOther),
     /**
-     * Why this node must not take an encoded call or item while APIs differ. `from` has forwarded it, and counts even if
-     * it has disconnected since.
+     * Why this node must not take an encoded call or item while APIs differ. `from` has forwarded it, and
+     * counts even if it has disconnected since.
      */
     checkExact: ({ api, name }: Machine, kind: MethodKind, bytes: Uint8Array, from?: NodeId) => {
       if (!apisDiffer() && (from === undefined || !isOther(from))) return undefined

@@ -1,9 +1,9 @@
 /**
- * A state machine as it runs on one node: its state, its version, its schedule, its live queries, and the sessions of its
- * clients. Its `StateBackend` changes and saves the state.
+ * A state machine as it runs on one node: its state, its version, its schedule, its live queries, and the
+ * sessions of its clients. Its `StateBackend` changes and saves the state.
  *
- * Sessions belong to a machine, not to the log. Their limits depend on the sizes of replies, and a node that replays the
- * log past a state on disk lacks those.
+ * Sessions belong to a machine, not to the log. Their limits depend on the sizes of replies, and a node that
+ * replays the log past a state on disk lacks those.
  */
 import type * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -39,13 +39,16 @@ import * as ReplicaTables from "./ReplicaTables.ts"
 import { Kind } from "../model/EntryKinds.ts"
 
 /**
- * All functions are synchronous. An exception stops the node. It would also occur on every other node, except if this
- * process has used up its stack or memory, or runs an older binary.
+ * All functions are synchronous. An exception stops the node. It would also occur on every other node, except
+ * if this process has used up its stack or memory, or runs an older binary.
  */
 export interface Replica extends Commands.CommandTarget {
   /** Whether its state is in files, which snapshots leave out. */
   readonly isInFiles: boolean
-  /** The last entry that the files had when they were opened, or 0. The replica gets no entry and no snapshot up to there. */
+  /**
+   * The last entry that the files had when they were opened, or 0. The replica gets no entry and no snapshot
+   * up to there.
+   */
   readonly openedIndex: number
   /** "Absent" until the first entry of this machine is applied. */
   readonly lifecycle: () => "Absent" | "Present" | "Removed"
@@ -53,17 +56,25 @@ export interface Replica extends Commands.CommandTarget {
   readonly checkRemoved: () => MachineNotActive | undefined
   /** The version that the group runs, which may be older than `machine`. */
   readonly version: () => number
-  /** The last entry before which the log may need a different binary, such as that of an upgrade; 0 if there is none. */
+  /**
+   * The last entry before which the log may need a different binary, such as that of an upgrade; 0 if there
+   * is none.
+   */
   readonly changeIndex: () => number
   /** The fields of the status that only some kinds of state have. */
   readonly stateStatus: () => Partial<MachineStatus>
-  /** The last upgrade that has failed on this node since it started. It is no part of the replicated state, which is unchanged. */
+  /**
+   * The last upgrade that has failed on this node since it started. It is no part of the replicated state,
+   * which is unchanged.
+   */
   upgradeFailure: { readonly version: number; readonly error: string } | undefined
   /** Waits until the alarm of its quota is raised for the first time. */
   readonly firstAlarm: Effect.Effect<void>
   /** Called for every entry of the log but its own migrations, with the clock of the one before it. */
   readonly advance: (from: LogClock, to: LogClock) => void
-  /** Applies an entry of this machine. `decoded` is the entry's command, if the newest version has decoded it. */
+  /**
+   * Applies an entry of this machine. `decoded` is the entry's command, if the newest version has decoded it.
+   */
   readonly applyEntry: (entry: LogEntry, clock: LogClock, decoded?: Tagged) => EntryResult.EntryResult
   /** Copies the command of an applied entry out of the log, for its readers. */
   readonly readCommand: (envelope: Envelope.Envelope) => Tagged | undefined
@@ -75,13 +86,18 @@ export interface Replica extends Commands.CommandTarget {
   readonly upgrade: (clock: LogClock, to: number) => void
   /** Drops the state, the sessions and the schedule. */
   readonly remove: () => void
-  /** Captures the sessions, the schedule, and the state unless that is in files. Later entries do not change the chunks. */
+  /**
+   * Captures the sessions, the schedule, and the state unless that is in files. Later entries do not change
+   * the chunks.
+   */
   readonly snapshot: () => { readonly section: Section; readonly chunks: Iterable<Uint8Array> }
   /** The chunks of `snapshot` that are the state. */
   readonly encodeState: () => Iterable<Uint8Array>
   /** Captures the current state with its sessions and schedule, and returns steps that compute its digest. */
   readonly digest: () => StateDigest.Steps
-  /** Begins to replace everything with a snapshot that was taken after `index`. Its chunks may have any size. */
+  /**
+   * Begins to replace everything with a snapshot that was taken after `index`. Its chunks may have any size.
+   */
   readonly restore: (section: Section, index: LogIndex) => Restoration
 }
 

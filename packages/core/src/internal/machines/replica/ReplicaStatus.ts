@@ -38,7 +38,9 @@ export const describe = (node: ReportingNode, replica: Replica): MachineStatus =
   }
 }
 
-/** The names by which operators can select items: those of this release, and those that another one has left. */
+/**
+ * The names by which operators can select items: those of this release, and those that another one has left.
+ */
 export const listItemNames = ({ machine, schedule }: Replica): ReadonlyArray<string> => {
   const { commands, jobs } = machine.definition
   const { current: paused = [] } = schedule.pauses

@@ -1,4 +1,7 @@
-/** Saves and restores the tables that a replica has beside its state. In a snapshot, sessions, keys and schedule precede the state. */
+/**
+ * Saves and restores the tables that a replica has beside its state. In a snapshot, sessions, keys and
+ * schedule precede the state.
+ */
 import type { Restoration } from "../../raft/model/Snapshot.ts"
 import type { Section } from "../model/SnapshotMeta.ts"
 import * as StateDigest from "../model/StateDigest.ts"
@@ -7,7 +10,10 @@ import type { CommandTarget } from "./Commands.ts"
 
 type Tables = Pick<CommandTarget, "keys" | "schedule" | "sessions">
 
-/** Returns the fields of the section that describe the tables, and their chunks followed by those of the `state`. */
+/**
+ * Returns the fields of the section that describe the tables, and their chunks followed by those of the
+ * `state`.
+ */
 export const snapshot = ({ keys, schedule, sessions }: Tables, state: Iterable<Uint8Array>) => {
   const sessionTable = sessions.toSection() ?? new Uint8Array()
   const items = schedule.snapshot()
@@ -28,7 +34,10 @@ export const digest = ({ keys, schedule, sessions }: Tables): StateDigest.Steps 
     concat([sessions.toSection() ?? new Uint8Array()], keys.snapshot().chunks, schedule.snapshot().chunks)
   )
 
-/** Passes the bytes after the tables on to `state`. `onReplaced` is called before the watchers of keys are notified. */
+/**
+ * Passes the bytes after the tables on to `state`. `onReplaced` is called before the watchers of keys are
+ * notified.
+ */
 export const restore = (
   { keys, schedule, sessions }: Tables,
   section: Section,

@@ -1,8 +1,10 @@
 /**
- * The state machines of a node. They share the log and its clock, and nothing else: each entry belongs to one of them.
+ * The state machines of a node. They share the log and its clock, and nothing else: each entry belongs to one
+ * of them.
  *
- * At most one keeps its state on disk, and commits it with its own position. After a restart it may be ahead of the others,
- * which begin at the stored snapshot. So it gets no entry and no snapshot up to that position, its `openedIndex`.
+ * At most one keeps its state on disk, and commits it with its own position. After a restart it may be ahead
+ * of the others, which begin at the stored snapshot. So it gets no entry and no snapshot up to that position,
+ * its `openedIndex`.
  */
 import { constVoid } from "effect/Function"
 import type { LogClock } from "../model/ApplyMeta.ts"
@@ -100,7 +102,8 @@ export class Replicas {
     const { index } = entry
     const before = this.clock
     const clock = (this.clock = this.clockAt(entry))
-    // A migration is committed before its entry is applied (see `MigrationPlan`), so nothing may expire or be scrubbed with it.
+    // A migration is committed before its entry is applied (see `MigrationPlan`), so nothing may expire or be
+    // scrubbed with it.
     const migrated = entry.kind === Kind.Migration ? this.byId.get(entry.machine) : undefined
     for (const replica of this.all)
       if (index > replica.openedIndex && replica !== migrated) replica.advance(before, clock)
@@ -128,7 +131,10 @@ export class Replicas {
     return index
   }
 
-  /** The index of the saved state from which a machine has started, if the others have started from `snapshotIndex`. */
+  /**
+   * The index of the saved state from which a machine has started, if the others have started from
+   * `snapshotIndex`.
+   */
   savedIndex(name: string, snapshotIndex: number): number {
     return Math.max(snapshotIndex, this.all.find(({ machine }) => machine.name === name)?.openedIndex ?? 0)
   }
@@ -137,7 +143,10 @@ export class Replicas {
     return this.all.filter((replica) => replica.lifecycle() === "Present")
   }
 
-  /** A snapshot after the last entry. Of the machine on disk it has only the sessions and the schedule, which end the chunks. */
+  /**
+   * A snapshot after the last entry. Of the machine on disk it has only the sessions and the schedule, which
+   * end the chunks.
+   */
   readonly snapshot = (capture = (replica: Replica.Replica) => replica.snapshot()): ReplicasSnapshot => {
     const parts = this.present().map(capture)
     return {

@@ -1,6 +1,7 @@
 /**
- * Warns when a handler of the state machine, or a step of a snapshot, restore or digest, blocks the event loop for a fifth
- * of the election timeout. No heartbeat is sent or received meanwhile, so longer blocks cause elections.
+ * Warns when a handler of the state machine, or a step of a snapshot, restore or digest, blocks the event
+ * loop for a fifth of the election timeout. No heartbeat is sent or received meanwhile, so longer blocks
+ * cause elections.
  */
 import { lastHandler, type Subscribe } from "../model/Handler.ts"
 import * as LogThrottle from "../../util/LogThrottle.ts"
@@ -12,11 +13,17 @@ const quietMillis = 60_000
 
 const lessWork = "do less work in it"
 
-/** The library chooses the size of a step of a snapshot, restore or digest, but cannot divide some values of a state in memory. */
+/**
+ * The library chooses the size of a step of a snapshot, restore or digest, but cannot divide some values of a
+ * state in memory.
+ */
 const moreCpuTime = "give the process more CPU time"
 const smallerValues = `${moreCpuTime}, look in the state for a very large Record (use a HashMap) or Schema.Json value`
 
-/** Runs `step`. The warning has the name of the handler that it has called, or else `name`, and advises `cure`. */
+/**
+ * Runs `step`. The warning has the name of the handler that it has called, or else `name`, and advises
+ * `cure`.
+ */
 type Timer = <A>(name: string, step: () => A, cure?: string) => A
 
 export type SlowSteps = ReturnType<typeof make>

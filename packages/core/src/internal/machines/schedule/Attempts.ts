@@ -1,10 +1,11 @@
 /**
  * Records in the log how the attempts of jobs and timers begin and end.
  *
- * An item that ends its process cannot report that, and an entry before every run would double the cost of a job. So only a new
- * leader records a start, for the items that its predecessor may have been running. A recorded attempt whose end nobody reports
- * is a crash, until a late report shows that the process has survived. An item's neighbours crash with it, so after two crashes
- * an item runs alone, and only a third one fails it.
+ * An item that ends its process cannot report that, and an entry before every run would double the cost of a
+ * job. So only a new leader records a start, for the items that its predecessor may have been running. A
+ * recorded attempt whose end nobody reports is a crash, until a late report shows that the process has
+ * survived. An item's neighbours crash with it, so after two crashes an item runs alone, and only a third one
+ * fails it.
  */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -58,7 +59,10 @@ export const retryMillis = 100
 const misfitRetryMillis = 1_000
 const crashesBeforeAlone = 2
 
-/** A readers-writer lock for the runs of all machines of a node. One that waits to run alone keeps new ones from starting. */
+/**
+ * A readers-writer lock for the runs of all machines of a node. One that waits to run alone keeps new ones
+ * from starting.
+ */
 export const makeIsolation = () => {
   const allPermits = 2 ** 30
   const turnstile = Semaphore.makeUnsafe(1)
@@ -88,8 +92,8 @@ export const mustRunAlone = (item: Item, term: number): boolean =>
   countCrash(item, term).crashes >= crashesBeforeAlone
 
 /**
- * Whether an item may have been running when a leader was lost, so that its next attempt is recorded. `isAmongFirst`: leaders
- * take the oldest items first, so no others can have been running without a record.
+ * Whether an item may have been running when a leader was lost, so that its next attempt is recorded.
+ * `isAmongFirst`: leaders take the oldest items first, so no others can have been running without a record.
  */
 export const needsRecord = (item: Item, { sinceMillis }: Leadership, isAmongFirst: boolean): boolean =>
   item.startedTerm !== undefined ||
@@ -180,7 +184,10 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
     return item?.state === "Pending" && item.dueMillis <= logMillis() ? item : undefined
   }
 
-  /** Records and logs the start of an attempt, or fails an item that has crashed while it ran alone or has no attempts left. */
+  /**
+   * Records and logs the start of an attempt, or fails an item that has crashed while it ran alone or has no
+   * attempts left.
+   */
   const start = Effect.fnUntraced(function* (taken: Item, term: number, maxAttempts = Infinity) {
     const item = findDue(taken, term)
     if (item === undefined || item.startedTerm === term) return
@@ -190,7 +197,8 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
     if (crashes > crashesBeforeAlone || isExhausted)
       return yield* fail(item, item.startedTerm ?? term, crashError)
     yield* proposeAsLeader(term, { _tag: "AttemptStarted", id: item.id })
-    // Not rate-limited, because this may be the last line of the process. Only a change of the leader causes it.
+    // Not rate-limited, because this may be the last line of the process. Only a change of the leader causes
+    // it.
     const text = `${machine.name}: attempt ${attempts + 1} of ${describe(item)} is starting`
     if (crashes === 0) yield* Effect.logInfo(`${text}; the previous leader may have been running it`)
     else if (crashes < crashesBeforeAlone) yield* Effect.logWarning(`${text}; a leader was lost while it ran`)
@@ -206,8 +214,9 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
   }
 
   /**
-   * Takes the due items that this binary can run. Another release may have scheduled the others, so they wait while APIs
-   * differ, and are failed after that. An `onFailure` command of a later version waits until that is active.
+   * Takes the due items that this binary can run. Another release may have scheduled the others, so they wait
+   * while APIs differ, and are failed after that. An `onFailure` command of a later version waits until that
+   * is active.
    */
   const takeFitting = Effect.fnUntraced(function* (queue: DueQueue, max: number, term: number) {
     const fitting: Array<Item> = []

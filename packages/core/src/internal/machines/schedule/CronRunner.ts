@@ -1,6 +1,6 @@
 /**
- * The leader records the crons of its release in the log, and fires them. It alone computes due times, because the time zone
- * data of nodes may differ.
+ * The leader records the crons of its release in the log, and fires them. It alone computes due times,
+ * because the time zone data of nodes may differ.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -17,7 +17,10 @@ import type { ScheduleTable } from "./ScheduleTable.ts"
 
 /** After a failed proposal, and while an upgrade, a migration or a backlog is awaited. */
 const pollMillis = 500
-/** A cron waits while this many items of its name are overdue. Without workers it would otherwise fill the node. */
+/**
+ * A cron waits while this many items of its name are overdue. Without workers it would otherwise fill the
+ * node.
+ */
 const maxBacklog = 1000
 
 export const hasCrons = ({ crons, previous }: Machine): boolean =>

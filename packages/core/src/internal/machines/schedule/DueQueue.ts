@@ -1,6 +1,7 @@
 /**
- * The pending items of a schedule in the order in which they become due. Only the leader has such queues, each for one term.
- * A queue holds a bounded window of the earliest items, and reads the next ones from the table when that is empty.
+ * The pending items of a schedule in the order in which they become due. Only the leader has such queues,
+ * each for one term. A queue holds a bounded window of the earliest items, and reads the next ones from the
+ * table when that is empty.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -42,7 +43,10 @@ class Window {
   }
 }
 
-/** Follows the pending items for which `accepts` holds, until the Scope closes. `logMillis` is the log's time now. */
+/**
+ * Follows the pending items for which `accepts` holds, until the Scope closes. `logMillis` is the log's time
+ * now.
+ */
 export const make = Effect.fnUntraced(function* (
   table: ScheduleTable,
   logMillis: () => number,
@@ -105,8 +109,8 @@ export const make = Effect.fnUntraced(function* (
   }
 
   /**
-   * Waits until an item is due, and returns at most `max` of those that are, the oldest first. An item is returned again only
-   * after `retry`, after the table has updated it, or after a pause or a resumption.
+   * Waits until an item is due, and returns at most `max` of those that are, the oldest first. An item is
+   * returned again only after `retry`, after the table has updated it, or after a pause or a resumption.
    */
   const take = Effect.fnUntraced(function* (max: number) {
     while (true) {
@@ -130,8 +134,8 @@ export const make = Effect.fnUntraced(function* (
   })
 
   /**
-   * Returns an item that was taken, so that it is taken again after this delay, if it is still in the table. The delay is
-   * approximate if more than a window of items wait like this.
+   * Returns an item that was taken, so that it is taken again after this delay, if it is still in the table.
+   * The delay is approximate if more than a window of items wait like this.
    */
   const retry = ({ id }: Item, delayMillis: number): void => {
     const item = table.get(id)
@@ -159,6 +163,8 @@ export const make = Effect.fnUntraced(function* (
   return { take, retry }
 })
 
-/** The log's time runs faster than the monotonic clock while it catches up with a wall clock that has jumped. */
+/**
+ * The log's time runs faster than the monotonic clock while it catches up with a wall clock that has jumped.
+ */
 export const toSleepMillis = (remainingMillis: number): number =>
   Math.ceil(remainingMillis > 100 ? remainingMillis / fastest : remainingMillis)

@@ -1,12 +1,12 @@
 /**
  * A scheduled command or job, and its record in snapshots, rows and evaluated commands. Little-endian:
  *
- * | bytes | what |
- * | --- | --- |
- * | 4 | the length of the record |
- * | 4 | the length of the fields |
- * | … | the fields, as a JSON array in UTF-8 |
- * | … | the encoded command or job |
+ * | bytes | what                                 |
+ * | ----- | ------------------------------------ |
+ * | 4     | the length of the record             |
+ * | 4     | the length of the fields             |
+ * | …     | the fields, as a JSON array in UTF-8 |
+ * | …     | the encoded command or job           |
  */
 import * as Bytes from "effect/Bytes"
 import * as Predicate from "effect/Predicate"

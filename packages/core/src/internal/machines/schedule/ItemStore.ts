@@ -4,7 +4,10 @@ import type { Group, Item } from "./Item.ts"
 /** A place in the order of items. */
 export interface Cursor {
   readonly dueMillis: number
-  /** Orders the items that are due at the same time as they were put. Nodes agree on that order, but not on the numbers. */
+  /**
+   * Orders the items that are due at the same time as they were put. Nodes agree on that order, but not on
+   * the numbers.
+   */
   readonly sequence: number
 }
 
@@ -17,7 +20,9 @@ export const beforeAll: Cursor = { dueMillis: -Number.MAX_VALUE, sequence: 0 }
 /** Short, because every row has it. */
 export const toGroupKey = ({ kind, name, state }: Group): string => state[0]! + kind[0]! + name
 
-/** Takes the payload from the item's `record`, because the given one may be a view of a much larger buffer. */
+/**
+ * Takes the payload from the item's `record`, because the given one may be a view of a much larger buffer.
+ */
 export const toStored = (item: Item, sequence: number, record: Uint8Array): StoredItem => ({
   id: item.id,
   name: item.name,

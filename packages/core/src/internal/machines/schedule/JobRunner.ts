@@ -1,6 +1,7 @@
 /**
- * Runs the handlers of a machine's jobs. A run outlives the term in which it began, so that it can report its end to the next
- * leader. A handler has a detached fiber, because it may ignore interruption, and then nothing must wait for it.
+ * Runs the handlers of a machine's jobs. A run outlives the term in which it began, so that it can report its
+ * end to the next leader. A handler has a detached fiber, because it may ignore interruption, and then
+ * nothing must wait for it.
  */
 import * as Cause from "effect/Cause"
 import * as Data from "effect/Data"
@@ -23,10 +24,11 @@ import type { Item } from "./Item.ts"
 import { deposedError, toLastError } from "./ScheduleRules.ts"
 
 /**
- * Fail a job's handler with this error to stop retries: the job gets no more attempts, and `message` becomes its last error.
+ * Fail a job's handler with this error to stop retries: the job gets no more attempts, and `message` becomes
+ * its last error.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class PermanentFailure extends Data.TaggedError("PermanentFailure")<{ readonly message: string }> {}
 
@@ -65,7 +67,10 @@ const end = (run: Run | undefined, reason: End): void => {
   if (run !== undefined) Deferred.doneUnsafe(run.ended, Effect.succeed(reason))
 }
 
-/** A tagged error often has only fields, and the message with which `Effect.tryPromise` wraps a rejection says nothing. */
+/**
+ * A tagged error often has only fields, and the message with which `Effect.tryPromise` wraps a rejection says
+ * nothing.
+ */
 const describeError = (thrown: unknown): string => {
   const error = Cause.isUnknownError(thrown) ? (thrown.cause ?? thrown) : thrown
   if (!(error instanceof Error)) return typeof error === "string" ? error : Formatter.format(error)
@@ -155,7 +160,8 @@ export const make = Effect.fnUntraced(function* (
         `${Attempts.describe(item)} was interrupted after the grace period of ${gracePeriodMillis / 1000} s, and will run again`
       )
     if (reason === "HandedOver" || reason === "GraceExpired") yield* reportInterruption(run)
-    // The job may have caused the election by blocking the event loop, so the attempt counts. Without a report it would be a crash.
+    // The job may have caused the election by blocking the event loop, so the attempt counts. Without a
+    // report it would be a crash.
     if (reason === "LeadershipLost" && run.isRecorded && node.stopped() === undefined)
       yield* reportFailure(run, item, Cause.fail(deposedError))
     if (reason === "TimedOut")

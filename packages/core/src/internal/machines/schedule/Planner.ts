@@ -1,6 +1,6 @@
 /**
- * Implements `meta.schedule` and `meta.cancel`. It collects the calls of one handler, and changes the table only if the
- * command succeeds.
+ * Implements `meta.schedule` and `meta.cancel`. It collects the calls of one handler, and changes the table
+ * only if the command succeeds.
  */
 import * as DateTime from "effect/DateTime"
 import * as Formatter from "effect/Formatter"
@@ -16,9 +16,14 @@ import type { ScheduleTable } from "./ScheduleTable.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 
-/** A command that is due goes into a log entry, which must fit into a message whatever `maxCommandBytes` is. */
+/**
+ * A command that is due goes into a log entry, which must fit into a message whatever `maxCommandBytes` is.
+ */
 const maxItemBytes = 64 * 1024
-/** For a machine whose schedule no quota of the node covers. A constant, because every node must reject the same commands. */
+/**
+ * For a machine whose schedule no quota of the node covers. A constant, because every node must reject the
+ * same commands.
+ */
 const maxTableBytes = 8 * 1024 * 1024
 const maxKeyLength = 1024
 /** A thousand years. A due time stays a valid date. */
@@ -30,8 +35,9 @@ export const cronKeyPrefix = "~cron/"
 const encoder = new TextEncoder()
 
 /**
- * Numbers an item by its name, and by how many of that name the handler has scheduled before, which `counts` tracks. So when
- * the log is replayed by a handler that now also cancels or schedules something else, a job keeps its idempotency key.
+ * Numbers an item by its name, and by how many of that name the handler has scheduled before, which `counts`
+ * tracks. So when the log is replayed by a handler that now also cancels or schedules something else, a job
+ * keeps its idempotency key.
  */
 export const nextItemNumber = (counts: Map<number, number>, name: string): number => {
   const hash = StateDigest.ofBytes(encoder.encode(name)) >>> 0
@@ -40,7 +46,10 @@ export const nextItemNumber = (counts: Map<number, number>, name: string): numbe
   return count * 2 ** 32 + hash
 }
 
-/** `itemNumber` is unique within one command. The id has the time, because a restored cluster may reuse an index. */
+/**
+ * `itemNumber` is unique within one command. The id has the time, because a restored cluster may reuse an
+ * index.
+ */
 export const toItemId = (meta: Pick<ApplyMeta, "index" | "timestampMillis">, itemNumber: number): string =>
   [meta.timestampMillis, meta.index, itemNumber].map((part) => part.toString(36)).join("-")
 

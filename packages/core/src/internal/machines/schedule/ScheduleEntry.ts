@@ -1,9 +1,9 @@
 /**
- * The payload of a `Schedule` entry; ScheduleRules has its effect. An entry carries all that is random or depends on the
- * application, so that it can be applied without the application's code.
+ * The payload of a `Schedule` entry; ScheduleRules has its effect. An entry carries all that is random or
+ * depends on the application, so that it can be applied without the application's code.
  *
- * The first byte is a code. After 0 (`Fire`) and 1 (`Done`), which nearly every item needs, come the length of the id in one byte,
- * the id, and the command of a `Fire`. After 2 comes any other entry as JSON.
+ * The first byte is a code. After 0 (`Fire`) and 1 (`Done`), which nearly every item needs, come the length
+ * of the id in one byte, the id, and the command of a `Fire`. After 2 comes any other entry as JSON.
  */
 import * as Bytes from "effect/Bytes"
 import * as Result from "effect/Result"
@@ -15,7 +15,10 @@ export const maxErrorLength = 500
 
 const id = Schema.String
 const error = Schema.String.check(Schema.isMaxLength(maxErrorLength))
-/** Names an attempt, so that a report that is late or repeated has no effect. A `Retry` restarts the count, but changes `dueMillis`. */
+/**
+ * Names an attempt, so that a report that is late or repeated has no effect. A `Retry` restarts the count,
+ * but changes `dueMillis`.
+ */
 const attempt = { id, dueMillis: Schema.Finite, term: Schema.Natural, attempt: Schema.Natural }
 
 const JsonEntry = Schema.TaggedUnion({
@@ -93,7 +96,10 @@ export const toProposal = (machine: { readonly id: MachineId }, entry: ScheduleE
 
 const reports = new Set<ScheduleEntry["_tag"]>(["Done", "AttemptInterrupted", "AttemptFailed", "Failed"])
 
-/** Whether the entry says how an attempt has ended. Only these may be forwarded, by a node that no longer leads. */
+/**
+ * Whether the entry says how an attempt has ended. Only these may be forwarded, by a node that no longer
+ * leads.
+ */
 export const isReport = (payload: Uint8Array): boolean => {
   const entry = Result.try(() => decode(payload))
   return Result.isSuccess(entry) && reports.has(entry.success._tag)

@@ -1,12 +1,14 @@
 /**
- * What a `Schedule` entry does to the table, on every node alike. Its item may have been fired, cancelled or replaced since the
- * entry was proposed, and the entry may be in the log twice, so each rule first checks that it still applies.
+ * What a `Schedule` entry does to the table, on every node alike. Its item may have been fired, cancelled or
+ * replaced since the entry was proposed, and the entry may be in the log twice, so each rule first checks
+ * that it still applies.
  *
- * A cron is an item in the state "Cron". When it is due, an entry adds an ordinary item for
- * that run and moves the cron to its next time, so nothing that happens to a run can end the cron.
+ * A cron is an item in the state "Cron". When it is due, an entry adds an ordinary item for that run and
+ * moves the cron to its next time, so nothing that happens to a run can end the cron.
  *
- * No time fires twice, whichever releases lead in turn: a time fires only when the log's time has reached it, a firing only
- * moves a cron forward, and a cron that is added or changed only gets a time that the log has not reached.
+ * No time fires twice, whichever releases lead in turn: a time fires only when the log's time has reached it,
+ * a firing only moves a cron forward, and a cron that is added or changed only gets a time that the log has
+ * not reached.
  */
 import * as Predicate from "effect/Predicate"
 import { CommandFailed } from "../../../RaftError.ts"
@@ -17,7 +19,10 @@ import { cronKeyPrefix, toItemId } from "./Planner.ts"
 import * as ScheduleEntry from "./ScheduleEntry.ts"
 import type { ScheduleTable } from "./ScheduleTable.ts"
 
-/** Beyond this size of a machine's failed items the oldest are dropped. A constant, because all nodes must agree. */
+/**
+ * Beyond this size of a machine's failed items the oldest are dropped. A constant, because all nodes must
+ * agree.
+ */
 const maxFailedBytes = 4 * 1024 * 1024
 const maxExpiredPerEntry = 256
 const timerRetryMillis = 1_000
@@ -55,7 +60,10 @@ export const apply = (
   return item !== undefined && change(table, item, entry, meta)
 }
 
-/** Runs the command of a timer that is due. In a database, what its handler has thrown is the same text on every node. */
+/**
+ * Runs the command of a timer that is due. In a database, what its handler has thrown is the same text on
+ * every node.
+ */
 export const fire = (
   table: ScheduleTable,
   id: string,
@@ -135,8 +143,9 @@ const isCurrent = (item: Item, { attempt, dueMillis, term }: Entry<"AttemptFaile
   (item.startedTerm ?? term) === term
 
 /**
- * A leader that was paused or cut off reports its attempt after the next leader has counted it as a crash. The report proves that
- * its process has survived. The crashes in a row are the item's last attempts, so only those after the reported one remain.
+ * A leader that was paused or cut off reports its attempt after the next leader has counted it as a crash.
+ * The report proves that its process has survived. The crashes in a row are the item's last attempts, so only
+ * those after the reported one remain.
  */
 const retractCrash = (
   table: ScheduleTable,
@@ -158,8 +167,9 @@ const endAttempt = (item: Item, { attempt, error }: Entry<"AttemptFailed" | "Fai
 })
 
 /**
- * An error that the command declares is an outcome like a success. The message of an exception in memory may depend on the
- * node's JavaScript engine, so it must not get into the table here: the leader sends its own in an `ErrorReported`.
+ * An error that the command declares is an outcome like a success. The message of an exception in memory may
+ * depend on the node's JavaScript engine, so it must not get into the table here: the leader sends its own in
+ * an `ErrorReported`.
  */
 const findThrown = (result: CommandResult | CommandFailed, isDatabase: boolean): string | undefined => {
   if (result instanceof CommandFailed) {
@@ -171,7 +181,10 @@ const findThrown = (result: CommandResult | CommandFailed, isDatabase: boolean):
     : undefined
 }
 
-/** A machine does not work without a timer that is not cancellable, such as the expiry of leases, so that one is repeated. */
+/**
+ * A machine does not work without a timer that is not cancellable, such as the expiry of leases, so that one
+ * is repeated.
+ */
 const onTimerThrown = (table: ScheduleTable, item: Item, meta: ApplyMeta): void => {
   if (item.isCancellable) return fail(table, item, meta)
   table.put({

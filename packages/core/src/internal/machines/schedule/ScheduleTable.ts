@@ -1,6 +1,7 @@
 /**
- * The commands and jobs that a state machine has scheduled. Like the sessions, the table depends only on the log, is the same
- * on every node, and is part of every snapshot. It may have millions of items, so every read has a limit.
+ * The commands and jobs that a state machine has scheduled. Like the sessions, the table depends only on the
+ * log, is the same on every node, and is part of every snapshot. It may have millions of items, so every read
+ * has a limit.
  */
 import type { Restoration } from "../../raft/model/Snapshot.ts"
 import type { Paused, Section } from "../model/SnapshotMeta.ts"
@@ -35,8 +36,8 @@ type SectionFields = Pick<Section, "scheduleBytes" | "scheduleRows">
 const pageSize = 256
 
 /**
- * What operators have paused in the schedule of a machine. It is replicated, but only the leader acts on it, by not starting
- * those items: no rule of an entry depends on it.
+ * What operators have paused in the schedule of a machine. It is replicated, but only the leader acts on it,
+ * by not starting those items: no rule of an entry depends on it.
  */
 class Pauses {
   private readonly listeners = new Set<() => void>()
@@ -111,7 +112,10 @@ export class ScheduleTable {
     return totals
   }
 
-  /** The first items by their due time, in the same order on every node. To continue, pass the last one as `after`. */
+  /**
+   * The first items by their due time, in the same order on every node. To continue, pass the last one as
+   * `after`.
+   */
   scan(filter: Filter, limit: number, after: Cursor = beforeAll): ReadonlyArray<StoredItem> {
     return this.groups(filter)
       .flatMap((group) => this.store.scan(group, after, limit))
@@ -155,19 +159,28 @@ export class ScheduleTable {
     for (const listener of this.removeListeners) listener(stored)
   }
 
-  /** Calls `listener` for each new or updated item, and for the first after a restore, until the returned function is called. */
+  /**
+   * Calls `listener` for each new or updated item, and for the first after a restore, until the returned
+   * function is called.
+   */
   onPut(listener: Listener): () => void {
     this.putListeners.add(listener)
     return () => void this.putListeners.delete(listener)
   }
 
-  /** Calls `listener` for each item that is removed, or replaced through its key. An update or a restore does not count. */
+  /**
+   * Calls `listener` for each item that is removed, or replaced through its key. An update or a restore does
+   * not count.
+   */
   onRemove(listener: Listener): () => void {
     this.removeListeners.add(listener)
     return () => void this.removeListeners.delete(listener)
   }
 
-  /** Later changes do not affect the result. Rows are in the snapshot of their state, so they have no chunks here. */
+  /**
+   * Later changes do not affect the result. Rows are in the snapshot of their state, so they have no chunks
+   * here.
+   */
   snapshot(): { readonly section: SectionFields; readonly chunks: Iterable<Uint8Array> } {
     const { byGroup, size, store } = this
     if (size === 0) return { section: { scheduleBytes: 0 }, chunks: [] }
@@ -177,7 +190,10 @@ export class ScheduleTable {
     return { section: { scheduleBytes: 0, scheduleRows }, chunks: [] }
   }
 
-  /** Reads a {@link snapshot}. Its `finish` throws if that is invalid, and `install` then replaces the table, after its state. */
+  /**
+   * Reads a {@link snapshot}. Its `finish` throws if that is invalid, and `install` then replaces the table,
+   * after its state.
+   */
   restore({
     scheduleBytes,
     scheduleRows = []

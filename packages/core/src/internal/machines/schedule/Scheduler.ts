@@ -1,10 +1,10 @@
 /**
  * Fires the schedule of one state machine while this node leads.
  *
- * For a command that is due, the leader proposes an entry that removes the item and applies the command. A second such
- * entry, for example by the next leader, finds no item, so the command runs exactly once. For a job the leader first runs the
- * handler (see JobRunner), and proposes the removal when that has succeeded. A leader may fail in between, so a job runs at
- * least once.
+ * For a command that is due, the leader proposes an entry that removes the item and applies the command. A
+ * second such entry, for example by the next leader, finds no item, so the command runs exactly once. For a
+ * job the leader first runs the handler (see JobRunner), and proposes the removal when that has succeeded. A
+ * leader may fail in between, so a job runs at least once.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -41,7 +41,10 @@ export interface SchedulingNode extends Attempts.AttemptingNode, Pick<ReadingNod
 
 export type Scheduler = ReturnType<typeof make>
 
-/** The commands that are proposed together. The next ones wait until these are applied, which leaves room for clients. */
+/**
+ * The commands that are proposed together. The next ones wait until these are applied, which leaves room for
+ * clients.
+ */
 const batchSize = 128
 /** `layerJobs` is built after the node, so a due job may have to wait for it at a start. */
 const handlerGraceMillis = 10_000
@@ -51,7 +54,9 @@ export const allAtOnce = { concurrency: "unbounded", discard: true } as const
 
 type ReportError = (item: Item, reason: CommandFailed) => Effect.Effect<void>
 
-/** Fires a machine's timers during one term. A database has its own loop (see `database/EvaluatedTimers.ts`). */
+/**
+ * Fires a machine's timers during one term. A database has its own loop (see `database/EvaluatedTimers.ts`).
+ */
 export type TimerLoop = (timers: {
   readonly leadership: Attempts.Leadership
   readonly table: ScheduleTable
@@ -86,7 +91,10 @@ export const make = (
   /** Set by `runJobs`. */
   let drainJobs: Effect.Effect<void> | undefined
 
-  /** The read makes sure that the table has the removals of earlier leaders, so that no job is repeated needlessly. */
+  /**
+   * The read makes sure that the table has the removals of earlier leaders, so that no job is repeated
+   * needlessly.
+   */
   const whileLeading = (
     task: (leadership: Attempts.Leadership) => Effect.Effect<void>,
     awaitWork: Effect.Effect<void> = awaitItem(table, {})

@@ -1,5 +1,6 @@
 /**
- * Values in an order, in chunks. In one array of 200,000 values, each change would take a quarter of a millisecond.
+ * Values in an order, in chunks. In one array of 200,000 values, each change would take a quarter of a
+ * millisecond.
  */
 const maxChunk = 512
 

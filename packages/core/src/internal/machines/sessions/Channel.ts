@@ -1,9 +1,9 @@
 /**
- * The one path from a method to a state machine. It carries bytes: `Methods` encodes and decodes for callers, and the
- * replica for handlers. Only the answer to a query that stays in its process is a value.
+ * The one path from a method to a state machine. It carries bytes: `Methods` encodes and decodes for callers,
+ * and the replica for handlers. Only the answer to a query that stays in its process is a value.
  *
- * A channel ends at the node of this process (`LocalChannel`) or at a cluster (`RemoteChannel`).
- * `Session` and `Authorization` wrap one.
+ * A channel ends at the node of this process (`LocalChannel`) or at a cluster (`RemoteChannel`). `Session`
+ * and `Authorization` wrap one.
  */
 import * as Exit from "effect/Exit"
 import type * as Effect from "effect/Effect"
@@ -33,8 +33,9 @@ import { StorageError } from "../../raft/ports/RaftStorage.ts"
 
 export interface Channel {
   /**
-   * Replicates a command, and returns the reply. Fails with `InvalidCommand` if the bytes are not a command. Interruption
-   * drops a command that still waits in front of the log. The caller does not learn that: it may also be applied.
+   * Replicates a command, and returns the reply. Fails with `InvalidCommand` if the bytes are not a command.
+   * Interruption drops a command that still waits in front of the log. The caller does not learn that: it may
+   * also be applied.
    */
   readonly propose: (command: Uint8Array, options?: ProposeOptions) => Effect.Effect<Uint8Array, RaftError>
   /** Answers a query. Fails with `InvalidQuery` if the bytes are not a query. */
@@ -45,13 +46,20 @@ export interface Channel {
    */
   readonly subscribe: (options: {
     /**
-     * A client that has lost its connection calls this again, when the consumer waits for the next item, and continues
-     * at any node. So no item is lost or repeated, unless an operator such as `Stream.buffer` reads ahead.
+     * A client that has lost its connection calls this again, when the consumer waits for the next item, and
+     * continues at any node. So no item is lost or repeated, unless an operator such as `Stream.buffer` reads
+     * ahead.
      */
     readonly request: () => Uint8Array
-    /** Whether an item says that this node lacks what the request needs. A client then tries the other nodes first. */
+    /**
+     * Whether an item says that this node lacks what the request needs. A client then tries the other nodes
+     * first.
+     */
     readonly isMiss?: ((item: Uint8Array) => boolean) | undefined
-    /** The node runs a query for the first item. If it stops responding before that, the stream fails with `QueryStalled`. */
+    /**
+     * The node runs a query for the first item. If it stops responding before that, the stream fails with
+     * `QueryStalled`.
+     */
     readonly isQuery?: boolean | undefined
     readonly onOpen?: OnOpen | undefined
   }) => Stream.Stream<Uint8Array, RaftError>
@@ -92,7 +100,10 @@ export type Answer = Uint8Array | MethodExit
 export interface LocalState {
   /** `f` runs synchronously. */
   readonly read: <A>(f: (applied: AppliedState) => A, options?: ReadOptions) => Effect.Effect<A, RaftError>
-  /** The encoded answer to a query, and then each new one. With a `caller`, while the machine's rules allow it to ask. */
+  /**
+   * The encoded answer to a query, and then each new one. With a `caller`, while the machine's rules allow it
+   * to ask.
+   */
   readonly follow: (query: Uint8Array, caller?: Caller) => Stream.Stream<Uint8Array, RaftError>
   /** The transitions of a new query set, for a `caller` as in `follow`. */
   readonly followSet: (options: OpenOptions, caller?: Caller) => Stream.Stream<Transition, RaftError>
@@ -137,8 +148,8 @@ export const toQueryFailure = (cause: unknown): SpecificReason => {
 export const invalidQuery = (cause: unknown): RaftError => fromReason(toQueryFailure(cause))
 
 /**
- * Like `Effect.try`, but runs `code` at once, so that `Effect.flatMapEager` continues without a step of the fiber. Only for
- * pure code such as a codec, which on the path of every call costs less than that step.
+ * Like `Effect.try`, but runs `code` at once, so that `Effect.flatMapEager` continues without a step of the
+ * fiber. Only for pure code such as a codec, which on the path of every call costs less than that step.
  */
 export const tryEager = <A>(
   code: () => A,

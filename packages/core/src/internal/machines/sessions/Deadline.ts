@@ -4,7 +4,9 @@ import * as Effect from "effect/Effect"
 import * as Monotonic from "../../../Monotonic.ts"
 import { fromReason, NoLeader, type RaftError, Unreachable } from "../../../RaftError.ts"
 
-/** It starts when it is first read, so that a command and its first attempt share one reading of the clock. */
+/**
+ * It starts when it is first read, so that a command and its first attempt share one reading of the clock.
+ */
 export class Deadline {
   private readonly clock: Clock.Clock
   private readonly timeoutMillis: number

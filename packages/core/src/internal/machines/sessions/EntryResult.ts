@@ -1,4 +1,7 @@
-/** What applying an entry has done. Raft passes it on without looking at it, as the `reply` of a proposal or of a trace. */
+/**
+ * What applying an entry has done. Raft passes it on without looking at it, as the `reply` of a proposal or
+ * of a trace.
+ */
 import * as Formatter from "effect/Formatter"
 import { CommandFailed } from "../../../RaftError.ts"
 import type { CommandResult } from "../model/Handler.ts"
@@ -19,19 +22,31 @@ export type EntryResult =
   | typeof ignored
   | typeof stale
 
-/** What the proposer of an entry gets from the node that has applied it. Raft turns a `CommandFailed` into the error of the call. */
+/**
+ * What the proposer of an entry gets from the node that has applied it. Raft turns a `CommandFailed` into the
+ * error of the call.
+ */
 export type Reply = Exclude<EntryResult, CommandFailed>
 
 /** An entry without a command has had its effect, such as an upgrade or a change of the schedule. */
 export const done = { _tag: "Done" } as const
 
-/** No effect: the entry's item or machine is gone, its timer is not due, or the files of a state on disk already have the entry. */
+/**
+ * No effect: the entry's item or machine is gone, its timer is not due, or the files of a state on disk
+ * already have the entry.
+ */
 export const ignored = { _tag: "Ignored" } as const
 
-/** No effect: the command was evaluated on a different state. No caller sees this, because the leader evaluates it again. */
+/**
+ * No effect: the command was evaluated on a different state. No caller sees this, because the leader
+ * evaluates it again.
+ */
 export const stale = { _tag: "Stale" } as const
 
-/** Narrows the reply that a `RaftTracer` gets. A tracer may observe any application, so Raft cannot give it a type. */
+/**
+ * Narrows the reply that a `RaftTracer` gets. A tracer may observe any application, so Raft cannot give it a
+ * type.
+ */
 export const fromReply = (reply: unknown): EntryResult => reply as EntryResult
 
 /** The failure that every node logs for an entry. */
@@ -48,7 +63,10 @@ export const findFailure = ({ index, kind }: LogEntry, applied: EntryResult): Co
   return new CommandFailed({ index, isApplied: false, detail })
 }
 
-/** Whether the state machine has done what the entry asks for. A session's record counts only if its command has run. */
+/**
+ * Whether the state machine has done what the entry asks for. A session's record counts only if its command
+ * has run.
+ */
 export const tookEffect = (applied: EntryResult): boolean => {
   switch (applied._tag) {
     case "Executed":

@@ -1,9 +1,11 @@
 /**
- * The idempotency keys of callers, each with the reply to its first call. A session recognises the retries of one process. A
- * key also recognises those that arrive through another one, as from a browser that has reconnected.
+ * The idempotency keys of callers, each with the reply to its first call. A session recognises the retries of
+ * one process. A key also recognises those that arrive through another one, as from a browser that has
+ * reconnected.
  *
- * Like the sessions, the table depends only on the log, and needs no code of the application. So its limits are the same in
- * every configuration. At a limit the new call is refused: if keys were evicted, a stranger could get a retry applied twice.
+ * Like the sessions, the table depends only on the log, and needs no code of the application. So its limits
+ * are the same in every configuration. At a limit the new call is refused: if keys were evicted, a stranger
+ * could get a retry applied twice.
  */
 import type { Caller } from "../../../Caller.ts"
 import type { KeptKey, KeyStore } from "../model/KeyStore.ts"
@@ -27,7 +29,10 @@ const [kibibyte, mebibyte] = [1024, 1024 * 1024]
 export const inMemory = {
   callerBytes: mebibyte,
   tableBytes: 64 * mebibyte,
-  /** The upper half of the table is only for callers below this, so that a few busy accounts cannot lock out all others. */
+  /**
+   * The upper half of the table is only for callers below this, so that a few busy accounts cannot lock out
+   * all others.
+   */
   lightCallerBytes: 4 * kibibyte
 }
 
@@ -74,8 +79,8 @@ export class KeyTable {
   }
 
   /**
-   * Calls `listener` once, when a command with this key has run, or at once if one has. It may be called while an entry is applied,
-   * and must be fast. The returned function ends the wait.
+   * Calls `listener` once, when a command with this key has run, or at once if one has. It may be called
+   * while an entry is applied, and must be fast. The returned function ends the wait.
    */
   watch(key: string, caller: Caller | undefined, listener: () => void): () => void {
     const call = toCall({ key, digest: 0 }, caller)
@@ -94,7 +99,10 @@ export class KeyTable {
     for (const { call } of Array.from(this.watchers.values())) this.notifyIfKept(call)
   }
 
-  /** The encoded reply to a call that must not be applied; `undefined` for a new one that has room. Changes nothing. */
+  /**
+   * The encoded reply to a call that must not be applied; `undefined` for a new one that has room. Changes
+   * nothing.
+   */
   findReply(call: KeyedCall): Uint8Array | undefined {
     if (this.bytes === 0) return undefined
     const store = this.store()
@@ -137,7 +145,10 @@ export class KeyTable {
     return { totals: { usedBytes: this.bytes, savedBytes: sizeBytes }, chunks }
   }
 
-  /** Replaces the table with a {@link snapshot}, or empties it. Throws if the bytes are invalid. Rows come with their state. */
+  /**
+   * Replaces the table with a {@link snapshot}, or empties it. Throws if the bytes are invalid. Rows come with
+   * their state.
+   */
   restore(totals?: Section["keys"], saved?: Uint8Array): void {
     this.memory = new MemoryKeys(saved)
     this.bytes = totals?.usedBytes ?? 0
@@ -170,7 +181,10 @@ export class KeyTable {
 const refuse = (limit: number) =>
   encodeKeyError(new Overloaded({ kind: "CallerQuota", bound: "idempotencyKeys", limit }))
 
-/** Without the failure's own message, which may differ between nodes. These texts are replicated, so they must not change. */
+/**
+ * Without the failure's own message, which may differ between nodes. These texts are replicated, so they must
+ * not change.
+ */
 const encodeMissingReply = (index: LogClock["index"], answer: Uint8Array | CommandFailed): Uint8Array =>
   encodeKeyError(
     answer instanceof Uint8Array

@@ -1,4 +1,7 @@
-/** The idempotency keys of a machine in memory. They are kept encoded, so that a snapshot only has to copy their list. */
+/**
+ * The idempotency keys of a machine in memory. They are kept encoded, so that a snapshot only has to copy
+ * their list.
+ */
 import { toId } from "../model/IdempotencyKey.ts"
 import type { KeptKey, KeyStore, Removal } from "../model/KeyStore.ts"
 import { Reader, Writer } from "../../raft/wire/MessageBytes.ts"

@@ -1,9 +1,9 @@
 /**
  * Limits how many commands a process has on their way to the leader. The others wait here.
  *
- * A leader pays for each command that it receives, also for one that it drops. With cheap handlers, a load spike would use up all its
- * time like that. So most of the queue stands where it costs least, at the caller. A command keeps its place while it backs off,
- * so retries replace new commands instead of adding to them.
+ * A leader pays for each command that it receives, also for one that it drops. With cheap handlers, a load
+ * spike would use up all its time like that. So most of the queue stands where it costs least, at the caller.
+ * A command keeps its place while it backs off, so retries replace new commands instead of adding to them.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -36,9 +36,15 @@ interface Host {
 }
 
 export class SendQueue {
-  /** Why the latest attempt has failed, if nothing was answered since. If there is no leader, the waiting commands fail with that. */
+  /**
+   * Why the latest attempt has failed, if nothing was answered since. If there is no leader, the waiting
+   * commands fail with that.
+   */
   obstacle: RaftError | undefined
-  /** The migration for which an attempt has failed, if nothing was answered since. The commands here wait for it too. */
+  /**
+   * The migration for which an attempt has failed, if nothing was answered since. The commands here wait for
+   * it too.
+   */
   migration: Maintenance | undefined
   private readonly host: Host
   private readonly waiting: AdmissionQueue<Turn["call"]>
@@ -61,7 +67,10 @@ export class SendQueue {
     return true
   }
 
-  /** Waits for its turn, and then runs `send`, which must not call `end`. Call it in the same step as `tryStart`. */
+  /**
+   * Waits for its turn, and then runs `send`, which must not call `end`. Call it in the same step as
+   * `tryStart`.
+   */
   whenRoom<A>(deadline: Deadline, send: () => Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> {
     const arrivedMillis = this.host.nowMillis()
     if (this.waiting.refusesNew(arrivedMillis)) return this.refuse(1, flooded)

@@ -3,8 +3,9 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 
 /**
- * The sequence numbers of one session's commands. The group keeps the reply to a command until all earlier commands have
- * ended. So a command is sent only if its number is less than `window` above the lowest pending one.
+ * The sequence numbers of one session's commands. The group keeps the reply to a command until all earlier
+ * commands have ended. So a command is sent only if its number is less than `window` above the lowest pending
+ * one.
  */
 export class Sequences {
   /** The lowest pending number. All lower ones are acknowledged. */
@@ -44,8 +45,8 @@ export class Sequences {
   }
 
   /**
-   * The group refused this command without applying it: the kept replies to the commands from `acknowledgedBelow` up to it
-   * fill `maxSessionReplyBytes`. So fewer commands are sent at a time.
+   * The group refused this command without applying it: the kept replies to the commands from
+   * `acknowledgedBelow` up to it fill `maxSessionReplyBytes`. So fewer commands are sent at a time.
    */
   refused(sequence: number, acknowledgedBelow: number): void {
     this.window = Math.min(this.window, sequence - acknowledgedBelow)

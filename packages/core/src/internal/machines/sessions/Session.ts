@@ -1,14 +1,15 @@
 /**
  * Exactly-once commands: a client's session with the group (thesis, section 6.3).
  *
- * If the reply to a command is lost, the command may or may not have been applied. In a session the client sends it
- * again with the same sequence number. The group applies it once and repeats the first reply.
+ * If the reply to a command is lost, the command may or may not have been applied. In a session the client
+ * sends it again with the same sequence number. The group applies it once and repeats the first reply.
  *
  * {@link make} wraps a channel, so that its commands use a session.
  *
- * A session is kept alive in the background and closed with its Scope. If the group receives nothing from the client
- * for the session's timeout, the session expires: calls fail with `SessionExpired`, and the outcome of pending
- * commands is unknown. Commands of one session that are pending at the same time may be applied in any order.
+ * A session is kept alive in the background and closed with its Scope. If the group receives nothing from the
+ * client for the session's timeout, the session expires: calls fail with `SessionExpired`, and the outcome of
+ * pending commands is unknown. Commands of one session that are pending at the same time may be applied in
+ * any order.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -45,8 +46,8 @@ import type { Request, SessionAnswer } from "./SessionRecord.ts"
 /** A channel to a node, which also carries the records of sessions. Its own `propose` uses none. */
 export interface NodeChannel extends Channel {
   /**
-   * Proposes a record once. A remote client ends the attempt at `deadline`, if that is before its own timeout.
-   * `error.outcome` only concerns this attempt. A `Close` fails fast (see `CommandOptions`).
+   * Proposes a record once. A remote client ends the attempt at `deadline`, if that is before its own
+   * timeout. `error.outcome` only concerns this attempt. A `Close` fails fast (see `CommandOptions`).
    */
   readonly proposeRecord: (record: Request, deadline?: Deadline) => Effect.Effect<SessionAnswer, RaftError>
 }
@@ -64,8 +65,8 @@ export type Session = Effect.Success<ReturnType<typeof open>>
 /** The options of a session. */
 export interface Options {
   /**
-   * The time for opening a session, and for a command with all its waits and attempts, in milliseconds. Default: 30,000.
-   * On a node, the first and the last attempt may each take the request timeout longer.
+   * The time for opening a session, and for a command with all its waits and attempts, in milliseconds.
+   * Default: 30,000. On a node, the first and the last attempt may each take the request timeout longer.
    */
   readonly timeoutMillis?: number
 }
@@ -125,7 +126,8 @@ export const open = (channel: Records, { timeoutMillis = defaultTimeoutMillis }:
       hasWaited = false
     ): Effect.Effect<Applied, RaftError> =>
       Effect.uninterruptibleMask((restore) => {
-        // A renewal takes no place in the queue: it must not wait, and a flood of renewals would keep all places.
+        // A renewal takes no place in the queue: it must not wait, and a flood of renewals would keep all
+        // places.
         const needsPlace = !hasWaited && options?.isRenewal !== true
         if (needsPlace && !queue.tryStart())
           return restore(queue.whenRoom(deadline, () => proposeUntil(deadline, command, options, true)))
@@ -148,7 +150,8 @@ export const open = (channel: Records, { timeoutMillis = defaultTimeoutMillis }:
             onSuccess: (answer) => {
               if (answer._tag === "Applied") return Effect.succeed(answer)
               const error = noteObstacle(fromReason(toReason(answer, record)))
-              // The group always has room for the lowest command's reply, so the others can wait for that command.
+              // The group always has room for the lowest command's reply, so the others can wait for that
+              // command.
               if (answer._tag !== "Full" || sequence === acknowledgedBelow) return Effect.fail(error)
               sequences.refused(sequence, acknowledgedBelow)
               return attempt
@@ -195,8 +198,8 @@ export const open = (channel: Records, { timeoutMillis = defaultTimeoutMillis }:
        * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried.
        * If the call fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
        *
-       * Interruption abandons the command: it may have been applied, or may still be applied later. It can no longer be
-       * applied once a later command has succeeded that was sent while no earlier one was pending.
+       * Interruption abandons the command: it may have been applied, or may still be applied later. It can no
+       * longer be applied once a later command has succeeded that was sent while no earlier one was pending.
        */
       propose: (command: Uint8Array, options?: ProposeOptions) =>
         Effect.suspend(() => proposeUntil(new Deadline(clock, timeoutMillis), command, options)),
@@ -221,12 +224,12 @@ const idleCheckMillis = 10_000
 const maxIdleChecks = 6
 
 /**
- * Wraps a channel, so that its commands are applied exactly once. The session is opened with the
- * first command, closed about a minute after the last one or with the Scope, and replaced when it has expired. A
+ * Wraps a channel, so that its commands are applied exactly once. The session is opened with the first
+ * command, closed about a minute after the last one or with the Scope, and replaced when it has expired. A
  * command that certainly was not applied in an expired session is retried in the next one.
  *
- * One fiber holds the session for all commands. With an `RcRef`, each command would need a Scope, and a single caller
- * would start and cancel the idle timer once per command.
+ * One fiber holds the session for all commands. With an `RcRef`, each command would need a Scope, and a
+ * single caller would start and cancel the idle timer once per command.
  */
 export const make = (
   channel: NodeChannel,
@@ -286,8 +289,9 @@ export const make = (
     })
 
     /**
-     * If an attempt to open the session fails, the commands that have time left wait for the next one. A command's first
-     * wait needs no timer: that attempt began no later than the command, and has the same timeout.
+     * If an attempt to open the session fails, the commands that have time left wait for the next one. A
+     * command's first wait needs no timer: that attempt began no later than the command, and has the same
+     * timeout.
      */
     const awaitOpen = (
       deadline: Deadline,
@@ -374,8 +378,8 @@ const pauses = Schedule.jittered(
 )
 
 /**
- * Retries transient errors. The outcome of the last error applies to all attempts: if an earlier one may have taken
- * effect, the outcome stays unknown.
+ * Retries transient errors. The outcome of the last error applies to all attempts: if an earlier one may have
+ * taken effect, the outcome stays unknown.
  */
 const retry = <A>(
   call: Effect.Effect<A, RaftError>,
@@ -405,7 +409,10 @@ const retry = <A>(
     )
   })
 
-/** An attempt that ends without an answer, as a remote client's last one does at its deadline, says nothing new about the cause. */
+/**
+ * An attempt that ends without an answer, as a remote client's last one does at its deadline, says nothing
+ * new about the cause.
+ */
 const latestMigration = ({ reason }: RaftError, earlier: Maintenance | undefined) =>
   migrationOf(reason) ?? (reason._tag === "OutcomeUnknown" ? earlier : undefined)
 
@@ -419,7 +426,10 @@ const retryAfter = <A>(
     ? Effect.delay(retry(call, deadline, error), initialBackoffMillis)
     : Effect.fail(deadline.withTotalWait(error))
 
-/** A session retries what is retryable, unless that needs another node, another session, or a wait that would hold up its later commands. */
+/**
+ * A session retries what is retryable, unless that needs another node, another session, or a wait that would
+ * hold up its later commands.
+ */
 const shouldRetry = ({ reason }: RaftError): boolean =>
   reason.isRetryable &&
   reason._tag !== "NodeStopped" &&

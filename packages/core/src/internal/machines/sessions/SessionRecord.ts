@@ -1,6 +1,6 @@
 /**
- * The payload of `Session` entries (thesis, section 6.3): opens a session, applies a client's command once, keeps a
- * session alive, or closes it. `model/Envelope.ts` has its bytes.
+ * The payload of `Session` entries (thesis, section 6.3): opens a session, applies a client's command once,
+ * keeps a session alive, or closes it. `model/Envelope.ts` has its bytes.
  */
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
@@ -57,11 +57,13 @@ const SessionBound = Schema.Literals(["maxSessions", "maxSessionReplies", "maxSe
 /** The answer of the session table to a `Session` entry. It is the same on every node. */
 export const SessionAnswer = Schema.TaggedUnion({
   Opened: { session: SessionId, limits: SessionLimits },
-  /** The encoded reply, and where the command was applied. `isRepeated`: it was applied by an earlier entry. */
+  /**
+   * The encoded reply, and where the command was applied. `isRepeated`: it was applied by an earlier entry.
+   */
   Applied: { index: LogIndex, term: Term, reply: Schema.Uint8Array, isRepeated: Schema.Boolean },
   /**
-   * The state machine threw on the command, or applied it and its reply does not match the schema (`reason.isApplied`).
-   * `isRepeated`: that happened at an earlier entry.
+   * The state machine threw on the command, or applied it and its reply does not match the schema
+   * (`reason.isApplied`). `isRepeated`: that happened at an earlier entry.
    */
   Failed: { reason: CommandFailed, isRepeated: Schema.Boolean },
   /** The session was kept alive or closed. */
@@ -83,12 +85,12 @@ const answerCodes = { other: 0, applied: 1, repeated: 2 } as const
 const appliedHeadBytes = 1 + 2 * 8
 
 /**
- * Encodes an answer, for a node that has forwarded the entry, or for a remote client. Nearly every answer is `Applied`, so
- * that has a fixed layout. A decoded reply is a view of the bytes.
+ * Encodes an answer, for a node that has forwarded the entry, or for a remote client. Nearly every answer is
+ * `Applied`, so that has a fixed layout. A decoded reply is a view of the bytes.
  *
- * | first byte | then |
- * | --- | --- |
- * | 0 | any other answer, encoded by its Schema |
+ * | first byte                               | then                                    |
+ * | ---------------------------------------- | --------------------------------------- |
+ * | 0                                        | any other answer, encoded by its Schema |
  * | 1 applied, 2 applied by an earlier entry | index and term (float64), and the reply |
  */
 export const answerCodec: BinaryCodec.BinaryCodec<SessionAnswer> = {

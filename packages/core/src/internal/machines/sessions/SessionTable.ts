@@ -1,14 +1,14 @@
 /**
- * The clients' sessions, replicated beside the state machine (thesis, section 6.3). The table records which commands
- * were applied, and their replies, so that a command that is in the log twice is applied once.
+ * The clients' sessions, replicated beside the state machine (thesis, section 6.3). The table records which
+ * commands were applied, and their replies, so that a command that is in the log twice is applied once.
  *
- * It depends only on the log: the limits are in the entry that opens a session, and the time is that of the entries.
- * So it is the same on every node, and part of every snapshot.
+ * It depends only on the log: the limits are in the entry that opens a session, and the time is that of the
+ * entries. So it is the same on every node, and part of every snapshot.
  *
  * A session is a lease that each entry from its client renews (`Machine.hasLeaseEnded`).
  *
- * The size is bounded by `maxSessions`, for each session by `maxReplies` and `maxReplyBytes`, and for all of them by
- * {@link maxTableBytes}. At a limit, the request fails; other sessions are never removed for it.
+ * The size is bounded by `maxSessions`, for each session by `maxReplies` and `maxReplyBytes`, and for all of
+ * them by {@link maxTableBytes}. At a limit, the request fails; other sessions are never removed for it.
  */
 import * as Schema from "effect/Schema"
 import { type ApplyMeta, hasLeaseEnded, type LeaseTime } from "../model/ApplyMeta.ts"
@@ -26,8 +26,8 @@ const KeptReply = Schema.Struct({
   index: LogIndex,
   term: Term,
   /**
-   * The encoded reply, or that there is none: the command failed, or its reply was not kept. Without the message, which
-   * may differ between binaries.
+   * The encoded reply, or that there is none: the command failed, or its reply was not kept. Without the
+   * message, which may differ between binaries.
    */
   answer: Schema.Union([
     Schema.Uint8Array,
@@ -51,7 +51,10 @@ const SavedSession = Schema.Struct({
 
 type OpenSession = typeof SavedSession.Type & { readonly replies: Map<number, typeof KeptReply.Type> }
 
-/** The sessions' part of a snapshot. It precedes the state machine's bytes; `SnapshotMeta` contains its length. */
+/**
+ * The sessions' part of a snapshot. It precedes the state machine's bytes; `SnapshotMeta` contains its
+ * length.
+ */
 const SavedTable = Schema.Array(SavedSession)
 
 const savedTable = BinaryCodec.fromSchema(SavedTable)
@@ -60,9 +63,10 @@ const savedTable = BinaryCodec.fromSchema(SavedTable)
 const sweepEveryMillis = 1_000
 
 /**
- * The memory for the replies of all sessions. A command of a few bytes can have a reply of megabytes, and every node keeps
- * it. So above half of this, a reply that is not small is returned but not kept: the command is still applied once, and a
- * retry learns only that it was. At the limit, each session gets only its lowest command applied.
+ * The memory for the replies of all sessions. A command of a few bytes can have a reply of megabytes, and
+ * every node keeps it. So above half of this, a reply that is not small is returned but not kept: the command
+ * is still applied once, and a retry learns only that it was. At the limit, each session gets only its lowest
+ * command applied.
  */
 export const maxTableBytes = 64 * 1024 * 1024
 const smallReplyBytes = 1024
@@ -109,7 +113,10 @@ export class SessionTable {
     this.bytes = othersBytes + bytesOf(session)
   }
 
-  /** The answer to a command that must not run, such as a duplicate (thesis, section 6.3); `undefined` for a new one. Changes nothing. */
+  /**
+   * The answer to a command that must not run, such as a duplicate (thesis, section 6.3); `undefined` for a
+   * new one. Changes nothing.
+   */
   findAnswer(record: SessionCommand, at: ApplyMeta): SessionAnswer | undefined {
     const session = this.find(record)
     if (session === undefined || hasExpired(session, at)) return { _tag: "Expired" }
@@ -128,9 +135,9 @@ export class SessionTable {
     if (sequence < session.acknowledgedBelow) {
       return { _tag: "Acknowledged", acknowledgedBelow: session.acknowledgedBelow }
     }
-    // This answer is final for earlier attempts too, and `Session` relies on it: only an entry of the token's term can apply
-    // the command, and every such entry is before this one or will never be committed. If one has applied it, its reply was
-    // found above.
+    // This answer is final for earlier attempts too, and `Session` relies on it: only an entry of the token's
+    // term can apply the command, and every such entry is before this one or will never be committed. If one
+    // has applied it, its reply was found above.
     if (record.token !== undefined && record.token !== at.term) return { _tag: "StaleToken", term: at.term }
     if (replies.size >= limits.maxReplies) {
       return { _tag: "Full", bound: "maxSessionReplies", limit: limits.maxReplies }

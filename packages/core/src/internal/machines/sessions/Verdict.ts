@@ -1,8 +1,9 @@
 /**
- * Decides whether a command runs. Every replica asks when it applies the command's entry, and that verdict counts. The leader of
- * a SQL machine also asks before it evaluates the command, to predict that verdict.
+ * Decides whether a command runs. Every replica asks when it applies the command's entry, and that verdict
+ * counts. The leader of a SQL machine also asks before it evaluates the command, to predict that verdict.
  *
- * The `allow` rules and the quotas are checked later, as part of running the command, and their refusal is its reply.
+ * The `allow` rules and the quotas are checked later, as part of running the command, and their refusal is
+ * its reply.
  */
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"
@@ -50,6 +51,7 @@ export const decideWhetherToRun = (tables: Tables, command: Candidate, at: Apply
   const reply = key && tables.keys.findReply(toCall(key, caller))
   if (reply !== undefined) return { _tag: "KeyReply", reply }
 
-  // This comes last, because the leader does not evaluate a duplicate. Its entry would be stale at every attempt.
+  // This comes last, because the leader does not evaluate a duplicate. Its entry would be stale at every
+  // attempt.
   return tables.isStale?.(command, at) === true ? EntryResult.stale : run
 }

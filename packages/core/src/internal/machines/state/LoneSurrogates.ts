@@ -1,9 +1,10 @@
 /**
- * Keeps half of a surrogate pair in a snapshot. A handler makes one with `"😀".slice(0, 1)`, and `SchemaBinary` writes
- * UTF-8, which replaces it with U+FFFD. A restored node would have a different state than the others, and two keys could
- * become one.
+ * Keeps half of a surrogate pair in a snapshot. A handler makes one with `"😀".slice(0, 1)`, and
+ * `SchemaBinary` writes UTF-8, which replaces it with U+FFFD. A restored node would have a different state
+ * than the others, and two keys could become one.
  *
- * A transformation of every string is slow, so only a value whose bytes contain U+FFFD is encoded again, with escapes.
+ * A transformation of every string is slow, so only a value whose bytes contain U+FFFD is encoded again, with
+ * escapes.
  */
 import * as Bytes from "effect/Bytes"
 import { memoize } from "effect/Function"
@@ -24,7 +25,10 @@ export const makeCodec = (ast: AST.AST): BinaryCodec.BinaryCodec<unknown> => {
   }
 }
 
-/** The first byte of a value with escapes. A plain frame of `SchemaBinary` begins with its length, which is never 0. */
+/**
+ * The first byte of a value with escapes. A plain frame of `SchemaBinary` begins with its length, which is
+ * never 0.
+ */
 const escapedMark = 0
 
 /** Whether the bytes contain U+FFFD in UTF-8. */

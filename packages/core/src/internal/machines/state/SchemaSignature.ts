@@ -1,19 +1,26 @@
 /**
- * The signature of a Schema: whatever determines the bytes of a value, or which values are valid. Annotations and the order
- * of fields are not part of it. Transformations and filters are functions, so only their presence is.
+ * The signature of a Schema: whatever determines the bytes of a value, or which values are valid. Annotations
+ * and the order of fields are not part of it. Transformations and filters are functions, so only their
+ * presence is.
  */
 import * as Predicate from "effect/Predicate"
 import type * as SchemaAST from "effect/SchemaAST"
 import type { Signature } from "../model/Signature.ts"
 import { fieldIdOf } from "./StateShape.ts"
 
-/** The signature of the Schemas that are given by their paths. All classes are alike in it, unless `nameClass` tells them apart. */
+/**
+ * The signature of the Schemas that are given by their paths. All classes are alike in it, unless `nameClass`
+ * tells them apart.
+ */
 export const of = (
   schemas: Readonly<Record<string, { readonly ast: SchemaAST.AST } | undefined>>,
   nameClass?: (ast: SchemaAST.Declaration) => string
 ): Signature => {
   const signature: Record<string, string> = {}
-  /** The path of each suspended Schema. It is described only once, because recursive ones have very many paths. */
+  /**
+   * The path of each suspended Schema. It is described only once, because recursive ones have very many
+   * paths.
+   */
   const described = new Map<SchemaAST.AST, string>()
   const add = (path: string, ...words: ReadonlyArray<string | false | undefined>) =>
     void (signature[path] = [signature[path], ...words].filter(Boolean).join(" "))
@@ -124,7 +131,9 @@ const checksOf = (checks: ReadonlyArray<SchemaAST.Check<unknown>> = []): Readonl
     check._tag === "FilterGroup" ? checksOf(check.checks) : [representationOf(check.annotations) ?? "filter"]
   )
 
-/** Effect's stable name of a built-in declaration or check, with its arguments: `isMaxLength{"maxLength":3}`. */
+/**
+ * Effect's stable name of a built-in declaration or check, with its arguments: `isMaxLength{"maxLength":3}`.
+ */
 const representationOf = (
   annotations: { readonly representation?: unknown } | undefined
 ): string | undefined => {

@@ -1,8 +1,9 @@
 /**
  * The digest of a value with a Schema, in steps.
  *
- * It is computed from the value and not from its snapshot, so it depends neither on the order within a map or a set nor
- * on where a snapshot is cut. An absent field adds nothing, so an optional field that is not used yet keeps the digest.
+ * It is computed from the value and not from its snapshot, so it depends neither on the order within a map or
+ * a set nor on where a snapshot is cut. An absent field adds nothing, so an optional field that is not used
+ * yet keeps the digest.
  */
 import { memoize } from "effect/Function"
 import type * as AST from "effect/SchemaAST"
@@ -61,7 +62,9 @@ function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Gener
   }
 }
 
-/** The digest of a value that does not match its Schema. A state without a digest would pass every comparison. */
+/**
+ * The digest of a value that does not match its Schema. A state without a digest would pass every comparison.
+ */
 const invalidDigest = 4
 
 /** The units of work that one call of an encoder costs. */

@@ -1,9 +1,9 @@
 /**
  * Encodes, decodes and digests an immutable state in steps of a few milliseconds, derived from its Schema.
  *
- * A small value is one `SchemaBinary` frame. A large container is opened: its small items are encoded in batches, and its
- * large ones are opened in turn (see `StateShape` and `StateFrames`). Fields are found by name and union members by
- * their tags, so a Schema can evolve as it can with `SchemaBinary`.
+ * A small value is one `SchemaBinary` frame. A large container is opened: its small items are encoded in
+ * batches, and its large ones are opened in turn (see `StateShape` and `StateFrames`). Fields are found by
+ * name and union members by their tags, so a Schema can evolve as it can with `SchemaBinary`.
  */
 import { constVoid, identity, memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
@@ -27,8 +27,8 @@ export interface Decoder<State> {
 
 export const make = <State, E>({ ast }: Schema.ConstraintCodec<State, E>) => ({
   /**
-   * Returns at once; each chunk is encoded when it is consumed. The iterator throws if the state does not match the
-   * Schema, or could not be decoded again.
+   * Returns at once; each chunk is encoded when it is consumed. The iterator throws if the state does not
+   * match the Schema, or could not be decoded again.
    */
   encode: (state: State): Iterable<Uint8Array> => ({
     [Symbol.iterator]: () => toChunks(framesOfState(ast, state))
@@ -39,8 +39,8 @@ export const make = <State, E>({ ast }: Schema.ConstraintCodec<State, E>) => ({
 })
 
 /**
- * A codec whose `encode` also throws if `decode` rejects the bytes, for example because a value is nested too deeply. A
- * snapshot that cannot be decoded would stop every node that starts from it.
+ * A codec whose `encode` also throws if `decode` rejects the bytes, for example because a value is nested too
+ * deeply. A snapshot that cannot be decoded would stop every node that starts from it.
  */
 const verified = <A>({ decode, encode }: BinaryCodec<A>): BinaryCodec<A> => ({
   encode: (value) => {
@@ -58,8 +58,9 @@ const makeBatchCodec = memoize(({ item }: Shape.Collection) =>
 )
 
 /**
- * A Schema with the same values, whose encoding has the order of every Record in it. `SchemaBinary` sorts the keys, so a handler that
- * takes the first entry of `Object.entries` would take another one on a restored node. Here a Record is encoded as a list of entries.
+ * A Schema with the same values, whose encoding has the order of every Record in it. `SchemaBinary` sorts the
+ * keys, so a handler that takes the first entry of `Object.entries` would take another one on a restored
+ * node. Here a Record is encoded as a list of entries.
  */
 const keepRecordOrder: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => {
   const rebuilt = Shape.mapEncoded(ast, keepRecordOrder)
@@ -81,7 +82,9 @@ const asEntries = SchemaTransformation.transform({
   encode: (record) => ({ entries: Object.entries(record) })
 })
 
-/** A container within unions and transformations. `finish` runs their checks, and returns the outermost value. */
+/**
+ * A container within unions and transformations. `finish` runs their checks, and returns the outermost value.
+ */
 interface FoundContainer {
   readonly container: Shape.Container
   readonly finish: (value: unknown) => unknown

@@ -8,8 +8,8 @@
 import * as Bytes from "effect/Bytes"
 
 /**
- * `Whole` has a value, and `Items` some items of a collection or one field, both in `SchemaBinary`. `Open` has the id of
- * a container, and `Field` the label of a field.
+ * `Whole` has a value, and `Items` some items of a collection or one field, both in `SchemaBinary`. `Open`
+ * has the id of a container, and `Field` the label of a field.
  */
 const kinds = ["Whole", "Open", "Items", "Field", "Close"] as const
 

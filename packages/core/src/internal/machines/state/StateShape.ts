@@ -1,6 +1,6 @@
 /**
- * How a value of a Schema is taken apart and put together again, one level at a time. `StateCodec` and `ShapeDigest`
- * use it to work on a large state in small steps.
+ * How a value of a Schema is taken apart and put together again, one level at a time. `StateCodec` and
+ * `ShapeDigest` use it to work on a large state in small steps.
  *
  * Children are given as ASTs and resolved when they are reached, so a Schema may be recursive.
  */
@@ -18,7 +18,10 @@ export type Shape = Container | Transformed | Choice | Opaque
 
 export type Container = Collection | Fields
 
-/** Any number of items with one Schema. The items of a map are `[key, value]`; those of a string are its slices. */
+/**
+ * Any number of items with one Schema. The items of a map are `[key, value]`; those of a string are its
+ * slices.
+ */
 export interface Collection {
   readonly _tag: "Collection"
   /** Tells the members of a union apart. It is stored in snapshots. */

@@ -1,7 +1,8 @@
 /**
  * Operator calls: membership changes and leadership transfers.
  *
- * Like client requests, they go through the mailbox to the rules. They complete with the rules' result, or fail after the request timeout.
+ * Like client requests, they go through the mailbox to the rules. They complete with the rules' result, or
+ * fail after the request timeout.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -57,7 +58,9 @@ export const make = (options: Options) => {
       )
     })
 
-  /** Transfers leadership to `to`, or to the best successor. Completes when this node knows the next leader. */
+  /**
+   * Transfers leadership to `to`, or to the best successor. Completes when this node knows the next leader.
+   */
   const transferLeadership = (to: NodeId | null): Effect.Effect<NodeId, TransferFailed | Refusal> =>
     transfers.run(
       (requestId) => ({ _tag: "TransferRequested", requestId, to }),
@@ -76,7 +79,10 @@ export const make = (options: Options) => {
     return reachability.hasQuorum() ? undefined : "this node is not connected to a majority of the voters"
   }
 
-  /** Settles the transfers that began in an earlier term than the current leader's, and those that cannot succeed. */
+  /**
+   * Settles the transfers that began in an earlier term than the current leader's, and those that cannot
+   * succeed.
+   */
   const settleTransfers = (state: NodeState): void => {
     if (transfers.isEmpty) return
     const leader = leaderOf(state)
@@ -137,7 +143,10 @@ export const make = (options: Options) => {
   return {
     changeMembership,
     transferLeadership,
-    /** A membership change is in this leader's log, and other nodes may get it. Call it before the log is written. */
+    /**
+     * A membership change is in this leader's log, and other nodes may get it. Call it before the log is
+     * written.
+     */
     onAppended: ({ index, requestId, term }: MembershipAppended) => changes.begin(requestId, { index, term }),
     /** Call this after every turn. Answers the calls that are complete. */
     onTurn: (before: NodeState, after: NodeState, actions: ReadonlyArray<Action>) => {
@@ -156,7 +165,10 @@ export const make = (options: Options) => {
   }
 }
 
-/** The error for a transfer that failed without being refused, so the leader may have changed or may still change. */
+/**
+ * The error for a transfer that failed without being refused, so the leader may have changed or may still
+ * change.
+ */
 const unfinished = (to: NodeId | null, detail: string) => new TransferFailed({ to, detail, hasBegun: true })
 
 const rejected = (

@@ -1,16 +1,25 @@
 /**
- * A queue of calls that are waiting for a busy resource. A waiting call has had no effect yet, so it can safely be refused, or dropped when its caller leaves.
+ * A queue of calls that are waiting for a busy resource. A waiting call has had no effect yet, so it can
+ * safely be refused, or dropped when its caller leaves.
  *
- * While callers wait for their answers, calls are served in FIFO order, however long the queue is. But when calls arrive faster than they can be served, FIFO is the worst order: the wait grows until it reaches the callers' timeout, and then each call starts just before its caller gives up. So whenever a caller near the front gives up, the next few turns go to the newest calls, which can still be answered in time. This is known as adaptive LIFO.
+ * While callers wait for their answers, calls are served in FIFO order, however long the queue is. But when
+ * calls arrive faster than they can be served, FIFO is the worst order: the wait grows until it reaches the
+ * callers' timeout, and then each call starts just before its caller gives up. So whenever a caller near the
+ * front gives up, the next few turns go to the newest calls, which can still be answered in time. This is
+ * known as adaptive LIFO.
  *
- * The queue does not know the callers' deadlines, so calls that are passed over stay queued. Once such a call has waited twice as long as the callers who give up, they no longer trigger LIFO, and the call gets its turn. New calls are refused immediately only in a *flood*, when thousands are waiting and hundreds give up. Holding them until their callers leave would then cost more than serving the others.
+ * The queue does not know the callers' deadlines, so calls that are passed over stay queued. Once such a call
+ * has waited twice as long as the callers who give up, they no longer trigger LIFO, and the call gets its
+ * turn. New calls are refused immediately only in a _flood_, when thousands are waiting and hundreds give up.
+ * Holding them until their callers leave would then cost more than serving the others.
  */
 
 /**
- * A call's place in an {@link AdmissionQueue}. It stays valid after the call has been taken, until the call has ended.
+ * A call's place in an {@link AdmissionQueue}. It stays valid after the call has been taken, until the call
+ * has ended.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Place<A> {
   readonly call: A
@@ -24,21 +33,31 @@ export interface Place<A> {
 /** A caller who leaves sooner than this is not a sign of overload. */
 const minTimeoutMillis = 100
 
-/** With this many LIFO turns per abandoned call, at most a fifth of the turns go to callers who are about to leave. */
+/**
+ * With this many LIFO turns per abandoned call, at most a fifth of the turns go to callers who are about to
+ * leave.
+ */
 const turnsPerLoss = 4
 
-/** A flood starts when this many LIFO turns have accumulated. During a flood, only half as many new calls may wait. */
+/**
+ * A flood starts when this many LIFO turns have accumulated. During a flood, only half as many new calls may
+ * wait.
+ */
 const floodTurns = 512
 
-/** A flood ends when all callers have left, or `floodQuietMillis` after the last refusal. Refusals extend it by at most `maxFloodMillis`, or it could sustain itself forever. */
+/**
+ * A flood ends when all callers have left, or `floodQuietMillis` after the last refusal. Refusals extend it
+ * by at most `maxFloodMillis`, or it could sustain itself forever.
+ */
 const [floodQuietMillis, maxFloodMillis] = [1000, 10_000]
 
 /**
- * A queue that is first come, first served while callers wait, and prefers the newest calls when callers give up.
- * It has no timer and no limit on its size: its owner calls `expire`, and checks `size` and `refusesNew` before `add`.
+ * A queue that is first come, first served while callers wait, and prefers the newest calls when callers give
+ * up. It has no timer and no limit on its size: its owner calls `expire`, and checks `size` and `refusesNew`
+ * before `add`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export class AdmissionQueue<A> {
   /** The number of waiting calls. */
@@ -51,12 +70,18 @@ export class AdmissionQueue<A> {
   private readonly flood = { untilMillis: Number.NEGATIVE_INFINITY, latestMillis: 0, newCalls: 0 }
   private readonly onDropped: ((waitedMillis: number, call: A) => void) | undefined
 
-  /** `onDropped` is for monitoring: it is called for each waiting call whose caller gave up because the queue was too long. */
+  /**
+   * `onDropped` is for monitoring: it is called for each waiting call whose caller gave up because the queue
+   * was too long.
+   */
   constructor(onDropped?: (waitedMillis: number, call: A) => void) {
     this.onDropped = onDropped
   }
 
-  /** Whether to refuse a new call: there is a flood, and enough recent calls are already waiting to fill the next turns. */
+  /**
+   * Whether to refuse a new call: there is a flood, and enough recent calls are already waiting to fill the
+   * next turns.
+   */
   refusesNew(nowMillis: number): boolean {
     const { flood } = this
     if (nowMillis >= flood.untilMillis || flood.newCalls < floodTurns / 2) return false
@@ -101,7 +126,10 @@ export class AdmissionQueue<A> {
     return true
   }
 
-  /** Records that the caller gave up, before or after its call was taken. If the call was still waiting, removes it and returns `true`. */
+  /**
+   * Records that the caller gave up, before or after its call was taken. If the call was still waiting,
+   * removes it and returns `true`.
+   */
   abandon(place: Place<A>, nowMillis: number): boolean {
     const waitedMillis = nowMillis - place.arrivedMillis
     const longestMillis = nowMillis - (this.oldest?.arrivedMillis ?? Number.NEGATIVE_INFINITY)
@@ -119,7 +147,10 @@ export class AdmissionQueue<A> {
     return hasWaited
   }
 
-  /** Removes the calls that arrived at `untilMillis` or earlier, for the owner to refuse. Their callers may have left silently. */
+  /**
+   * Removes the calls that arrived at `untilMillis` or earlier, for the owner to refuse. Their callers may
+   * have left silently.
+   */
   expire(untilMillis: number): Array<A> {
     const expired: Array<A> = []
     while (this.oldest !== undefined && this.oldest.arrivedMillis <= untilMillis) {

@@ -1,8 +1,9 @@
 /**
  * Runs a call on the leader, which may be this node or another one. If there is no leader, waits for one.
  *
- * A call that fails with `NotLeader` is retried at the current leader until the request timeout. Any other error fails the call immediately: after `OutcomeUnknown` a command could take effect twice, and after `Overloaded` a retry would add
- * to the load.
+ * A call that fails with `NotLeader` is retried at the current leader until the request timeout. Any other
+ * error fails the call immediately: after `OutcomeUnknown` a command could take effect twice, and after
+ * `Overloaded` a retry would add to the load.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -15,7 +16,9 @@ import type { NodeId } from "../model/NodeId.ts"
 import type { AnnouncedStatus } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
 
-/** What these calls need to know about their node. `Failure` covers both Raft's reasons and the application's. */
+/**
+ * What these calls need to know about their node. `Failure` covers both Raft's reasons and the application's.
+ */
 export interface ObservedNode<Failure = Reason> {
   /** The state as of the last turn. */
   readonly state: () => NodeState.NodeState
@@ -24,14 +27,16 @@ export interface ObservedNode<Failure = Reason> {
   /** Why the node has stopped; `undefined` while it runs. */
   readonly stopped: () => Failure | undefined
   /**
-   * Completes at the next status change, or at `dueMillis` on the monotonic clock. Call it in the same step that read the state, or a change in between will be missed.
+   * Completes at the next status change, or at `dueMillis` on the monotonic clock. Call it in the same step
+   * that read the state, or a change in between will be missed.
    */
   readonly nextStatus: (dueMillis: number) => Effect.Effect<void>
 }
 
 /**
- * Implements `nextStatus`. Thousands of calls may wait for a leader, and a subscription for each would block the event
- * loop at the next change (0.4 s for 16,000). So they share one subscription, and calls with the same deadline share a timer.
+ * Implements `nextStatus`. Thousands of calls may wait for a leader, and a subscription for each would block
+ * the event loop at the next change (0.4 s for 16,000). So they share one subscription, and calls with the
+ * same deadline share a timer.
  */
 export const makeStatusWatch = (
   status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>,
@@ -65,8 +70,8 @@ export const makeStatusWatch = (
 }
 
 /**
- * Runs `attempt` at the leader of the current term, and retries it when it fails with `NotLeader`. The request timeout
- * begins at `beganMillis`, or now if that is not given.
+ * Runs `attempt` at the leader of the current term, and retries it when it fails with `NotLeader`. The
+ * request timeout begins at `beganMillis`, or now if that is not given.
  */
 export const atLeader = <A, Failure>(
   node: ObservedNode<Failure>,
@@ -87,14 +92,18 @@ export const atLeader = <A, Failure>(
         : Effect.catchIf(attempt(leader, state.currentTerm), isNotLeader, () => tryLater(leader))
     })
 
-    /** Called when `tried` turns out not to be the leader. Waits for a different leader, or for one heartbeat interval. */
+    /**
+     * Called when `tried` turns out not to be the leader. Waits for a different leader, or for one heartbeat
+     * interval.
+     */
     const tryLater = (tried: NodeId | null): Effect.Effect<A, Failure | NoLeader> => {
       const nowMillis = node.nowMillis()
       if (nowMillis >= deadlineMillis)
         return Effect.fail(new NoLeader({ waitedMillis: requestTimeoutMillis }))
       const leader = NodeState.leaderOf(node.state())
       if (node.stopped() !== undefined || (leader !== null && leader !== tried)) return tryNow
-      // A known leader refuses a call if it has stepped down or is transferring leadership, and misses it if it is disconnected or its send queue is full. None of these lasts long.
+      // A known leader refuses a call if it has stepped down or is transferring leadership, and misses it if
+      // it is disconnected or its send queue is full. None of these lasts long.
       const retryMillis = leader === null ? deadlineMillis : nowMillis + heartbeatIntervalMillis
       return Effect.andThen(node.nextStatus(Math.min(deadlineMillis, retryMillis)), tryNow)
     }

@@ -1,16 +1,18 @@
 /**
- * Limits the number of calls in flight. By Little's law, a call takes about one period if as many calls are in flight as were answered in the last period. Additional calls would only queue downstream, where they cost more and can't be cancelled.
+ * Limits the number of calls in flight. By Little's law, a call takes about one period if as many calls are
+ * in flight as were answered in the last period. Additional calls would only queue downstream, where they
+ * cost more and can't be cancelled.
  */
 
 /** Longer than a commit takes between regions, and short compared with a caller's timeout. */
 const periodMillis = 300
 
 /**
- * Always allows a minimum number of calls, plus as many as were answered in about the last 300 ms. So the limit doubles
- * with each round trip, like TCP's slow start.
+ * Always allows a minimum number of calls, plus as many as were answered in about the last 300 ms. So the
+ * limit doubles with each round trip, like TCP's slow start.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export class ConcurrencyLimit {
   private readonly nowMillis: () => number
@@ -30,7 +32,9 @@ export class ConcurrencyLimit {
     this.newAnswers += count
   }
 
-  /** Whether another call may start while `calls` are in flight. Does not read the clock below the minimum. */
+  /**
+   * Whether another call may start while `calls` are in flight. Does not read the clock below the minimum.
+   */
   allows(calls: number): boolean {
     if (calls < this.minCalls) return true
     const nowMillis = this.nowMillis()

@@ -1,10 +1,10 @@
 /**
  * Detects duplicates of forwarded commands, so that a message that arrives twice is accepted only once.
  *
- * Only the leader of the term in the message accepts a command. A node leads a term at most once, and never again
- * after a restart, so this state does not have to survive a restart. A refusal lets the sender retry elsewhere, so a
- * command may be refused only if it has definitely never been accepted. Otherwise there is no reply, and the sender's
- * call fails with `OutcomeUnknown`.
+ * Only the leader of the term in the message accepts a command. A node leads a term at most once, and never
+ * again after a restart, so this state does not have to survive a restart. A refusal lets the sender retry
+ * elsewhere, so a command may be refused only if it has definitely never been accepted. Otherwise there is no
+ * reply, and the sender's call fails with `OutcomeUnknown`.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import type { Term } from "../model/Term.ts"
@@ -17,15 +17,17 @@ export type Decision =
   /** The command is a duplicate, or too old to tell. */
   | "Ignore"
 
-/** How many out-of-order ids are remembered per term for each run of a sender. Older ids count as duplicates. */
+/**
+ * How many out-of-order ids are remembered per term for each run of a sender. Older ids count as duplicates.
+ */
 const windowSize = 100_000
 
 /** The number of a sender's runs whose ids are remembered. All ids from earlier runs count as duplicates. */
 const maxRuns = 4
 
 /**
- * Each run of a node numbers its commands from a random start below 2^45. So two runs have the same `runOf` only once in
- * 8192 restarts. A run that crosses a multiple of 2^32 counts as two.
+ * Each run of a node numbers its commands from a random start below 2^45. So two runs have the same `runOf`
+ * only once in 8192 restarts. A run that crosses a multiple of 2^32 counts as two.
  */
 const runOf = (id: number): number => Math.floor(id / 2 ** 32)
 
@@ -101,7 +103,10 @@ class AcceptedIds {
 
 /** A set of ids that arrive roughly in order: a range, and the ids outside it. */
 class IdsOfRun {
-  /** The range, initially empty. It only ever grows, absorbing ids that are too old to tell, so no accepted id is forgotten. */
+  /**
+   * The range, initially empty. It only ever grows, absorbing ids that are too old to tell, so no accepted id
+   * is forgotten.
+   */
   private first = 0
   private last = -1
   private readonly outOfOrder = new Set<number>()
@@ -124,7 +129,10 @@ class IdsOfRun {
     this.outOfOrder.clear()
   }
 
-  /** Extends the range across the gap left by a lost message. Otherwise the set would stay full, and this would run for every id. */
+  /**
+   * Extends the range across the gap left by a lost message. Otherwise the set would stay full, and this
+   * would run for every id.
+   */
   private forgetOldest(): void {
     const [oldest] = this.outOfOrder
     this.outOfOrder.delete(oldest!)

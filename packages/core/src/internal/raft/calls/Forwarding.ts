@@ -1,9 +1,10 @@
 /**
  * Forwards commands to the leader, and handles commands that other nodes have forwarded.
  *
- * This is not part of consensus: the leader treats a forwarded command like one of its own clients' commands. If no
- * reply arrives, the command may or may not have reached the leader, so the call fails with `OutcomeUnknown`. When a caller
- * gives up, the leader is told, so that it can drop a command that is still waiting for admission.
+ * This is not part of consensus: the leader treats a forwarded command like one of its own clients' commands.
+ * If no reply arrives, the command may or may not have reached the leader, so the call fails with
+ * `OutcomeUnknown`. When a caller gives up, the leader is told, so that it can drop a command that is still
+ * waiting for admission.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -30,20 +31,26 @@ import type { Applied, ExplainWait, ForwardingNode, Proposal } from "./Proposals
 
 /** What an application needs to provide so that commands can be forwarded. */
 export interface ForwardingApplication {
-  /** On the leader: checks and proposes a command forwarded by `from`, and waits for its encoded reply. `caller` is the span of that call. */
+  /**
+   * On the leader: checks and proposes a command forwarded by `from`, and waits for its encoded reply.
+   * `caller` is the span of that call.
+   */
   readonly propose: (
     proposal: Proposal,
     from: NodeId,
     caller: Tracer.AnySpan | undefined
   ) => Effect.Effect<Applied<Uint8Array>, Reason>
-  /** The application encodes reasons, because only it knows both its own and Raft's. Neither function throws. */
+  /**
+   * The application encodes reasons, because only it knows both its own and Raft's. Neither function throws.
+   */
   readonly encodeReason: (reason: Reason) => string
   readonly decodeReason: (text: string) => Reason
 }
 
 /**
- * Encodes the `reasons` for which a leader fails a forwarded command. If the fault is the leader's own, the sender gets `NotLeader`
- * when the outcome is `"none"`, so that it tries the next leader, and otherwise `OutcomeUnknown`.
+ * Encodes the `reasons` for which a leader fails a forwarded command. If the fault is the leader's own, the
+ * sender gets `NotLeader` when the outcome is `"none"`, so that it tries the next leader, and otherwise
+ * `OutcomeUnknown`.
  */
 export const makeReasonCodec = <Known extends Reason, Encoded>(
   reasons: Schema.Codec<Known, Encoded>,
@@ -58,7 +65,10 @@ export const makeReasonCodec = <Known extends Reason, Encoded>(
       : new OutcomeUnknown({ detail: `the leader has stopped: ${reason.message}` })
   }
   return {
-    /** Under overload, thousands of commands in a row are refused for the same reason, and a refusal must be cheap. */
+    /**
+     * Under overload, thousands of commands in a row are refused for the same reason, and a refusal must be
+     * cheap.
+     */
     encodeReason: rememberLast((reason: Reason): string => toJson(forSender(reason))),
     /** The leader may run a newer binary, with reasons that this one does not know. */
     decodeReason: rememberLast((text: string): Known | OutcomeUnknown =>
@@ -100,18 +110,23 @@ export const make = (options: {
   readonly explainWait: ExplainWait
 }) => {
   const waiting = new PendingCalls<ForwardedCommand>(options.firstRequestId)
-  /** On the leader: each peer's commands that had to wait for admission, with the functions that drop them. */
+  /**
+   * On the leader: each peer's commands that had to wait for admission, with the functions that drop them.
+   */
   const queued = new Map<NodeId, Map<number, () => void>>()
   /**
-   * When the leader last answered the oldest command, or reported that it is still queued. Timeouts start no earlier than this: a leader that is working through its queue is slow, not dead, and will itself refuse commands that wait too long.
+   * When the leader last answered the oldest command, or reported that it is still queued. Timeouts start no
+   * earlier than this: a leader that is working through its queue is slow, not dead, and will itself refuse
+   * commands that wait too long.
    */
   let progressMillis = Number.NEGATIVE_INFINITY
   let reportedMillis = Number.NEGATIVE_INFINITY
   let hasStopped = false
 
   /**
-   * Forwards a command to the leader of `term`, and waits for the outcome or the timeout. That node must already be the leader in `term`: a
-   * candidate would refuse the command, but could accept a duplicate of the message after winning.
+   * Forwards a command to the leader of `term`, and waits for the outcome or the timeout. That node must
+   * already be the leader in `term`: a candidate would refuse the command, but could accept a duplicate of
+   * the message after winning.
    */
   const forward: ForwardingNode["forward"] = Effect.fnUntraced(function* (
     leader,
@@ -119,7 +134,8 @@ export const make = (options: {
     { kind, machine, payload }
   ) {
     const outcome = yield* Deferred.make<Applied<Uint8Array>, Reason>()
-    // The node may have stopped since the caller last checked, and then nothing would ever complete this call.
+    // The node may have stopped since the caller last checked, and then nothing would ever complete this
+    // call.
     if (hasStopped) return yield* notAccepted
     // Registered first, because with an in-memory transport the reply may arrive before `send` returns.
     const requestId = waiting.add({ leader, sentMillis: options.nowMillis(), outcome })
@@ -173,7 +189,8 @@ export const make = (options: {
     const [currentTerm, isLeader] = [options.currentTerm(), options.isLeader()]
     const decision = options.dedup.check({ from, requestId, term, currentTerm, isLeader })
     if (decision === "Ignore") return
-    // A refused command must stay refused. The sender may have become a member by the time a duplicate arrives, so membership is checked after the command has been recorded.
+    // A refused command must stay refused. The sender may have become a member by the time a duplicate
+    // arrives, so membership is checked after the command has been recorded.
     if (decision === "Refuse" || !options.isMember(from)) return resolve(failed(notAccepted))
     return options.runFork(
       Effect.match(
@@ -219,11 +236,15 @@ export const make = (options: {
       if (message._tag === "ForwardProposal") onRequest(from, message, application)
       else if (message._tag === "ForwardAbandoned") onAbandoned(from, message.requestId)
       else if (message._tag === "ForwardReply") onReply(from, message, application)
-      // The reported command's caller may have left by now. If we are waiting for an older command, a message was lost.
+      // The reported command's caller may have left by now. If we are waiting for an older command, a message
+      // was lost.
       else if (waiting.oldest()?.leader === from && message.requestId <= waiting.oldestId)
         progressMillis = options.nowMillis()
     },
-    /** Runs on the leader after each turn. Periodically tells followers that their commands are still queued, so that they keep waiting. */
+    /**
+     * Runs on the leader after each turn. Periodically tells followers that their commands are still queued,
+     * so that they keep waiting.
+     */
     reportQueued: (nowMillis: number) => {
       if (nowMillis - reportedMillis < options.timeoutMillis / 3) return
       reportedMillis = nowMillis
@@ -239,7 +260,10 @@ export const make = (options: {
       // The peer does the same, so it is no longer waiting for any of its commands.
       for (const requestId of Array.from(queued.get(peer)?.keys() ?? [])) onAbandoned(peer, requestId)
     },
-    /** `next` has replaced a silent leader: the outcome of all commands that were forwarded to others is unknown. */
+    /**
+     * `next` has replaced a silent leader: the outcome of all commands that were forwarded to others is
+     * unknown.
+     */
     onFailover: (next: NodeId) => waiting.takeWhere(({ leader }) => leader !== next).forEach(failUnknown),
     /** Called when the node stops: fails all calls, and stops forwarding. */
     failAll: () => {

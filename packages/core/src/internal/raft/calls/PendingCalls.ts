@@ -1,11 +1,16 @@
 /**
  * A map from consecutive ids to pending calls, which are removed roughly in order.
  *
- * A long-lived `Map` whose keys keep changing regularly allocates a new table, and each old table references the next. Once one of them reaches V8's old generation, all later tables and their contents survive until the next major collection: we measured about 1 KB per operation. This class uses an array instead. A long-running call retains 8 bytes for each later call, but every call ends in bounded time.
+ * A long-lived `Map` whose keys keep changing regularly allocates a new table, and each old table references
+ * the next. Once one of them reaches V8's old generation, all later tables and their contents survive until
+ * the next major collection: we measured about 1 KB per operation. This class uses an array instead. A
+ * long-running call retains 8 bytes for each later call, but every call ends in bounded time.
  */
 import * as Effect from "effect/Effect"
 
-/** Free places at the front are removed when there are at least this many, and they make up half of the array. */
+/**
+ * Free places at the front are removed when there are at least this many, and they make up half of the array.
+ */
 const slackPlaces = 512
 
 export class PendingCalls<A> {
@@ -50,8 +55,8 @@ export class PendingCalls<A> {
   /** Removes and returns the item with this id. */
   take(id: number): A | undefined {
     const place = id - this.first
-    // A negative index would be a property lookup by name, which takes a microsecond. After a restart this happens for
-    // every entry that is applied before the first one that a caller is waiting for.
+    // A negative index would be a property lookup by name, which takes a microsecond. After a restart this
+    // happens for every entry that is applied before the first one that a caller is waiting for.
     if (place < this.head) return undefined
     const item = this.places[place]
     if (item === undefined) return undefined
@@ -109,22 +114,27 @@ export class PendingCalls<A> {
 
 /** A group of pending calls with the same timeout. */
 export interface TimedCalls {
-  /** When the oldest pending call began, on the monotonic clock in milliseconds; `undefined` if there is none. */
+  /**
+   * When the oldest pending call began, on the monotonic clock in milliseconds; `undefined` if there is none.
+   */
   readonly oldestMillis: () => number | undefined
   /** Times out all calls that began at `sinceMillis` or earlier. */
   readonly expire: (sinceMillis: number) => void
 }
 
-/** If a timer fires this late, the process was paused or busy, and unread answers may be waiting in its sockets. */
+/**
+ * If a timer fires this late, the process was paused or busy, and unread answers may be waiting in its
+ * sockets.
+ */
 const lateMillis = 20
 
 /** The time allowed for reading those answers, which takes several turns of the event loop. */
 const readingMillis = 50
 
 /**
- * Fails pending calls after the request timeout. One timer serves all calls, because a timer for each would cost more
- * than most calls: the fiber sleeps until the oldest call expires. If there is none, it sleeps for a whole timeout,
- * since a new call cannot expire earlier.
+ * Fails pending calls after the request timeout. One timer serves all calls, because a timer for each would
+ * cost more than most calls: the fiber sleeps until the oldest call expires. If there is none, it sleeps for
+ * a whole timeout, since a new call cannot expire earlier.
  *
  * After a process pause, no call times out until the answers that arrived during the pause have been read.
  */
@@ -132,8 +142,8 @@ export const runTimeouts = Effect.fnUntraced(function* (options: {
   readonly timeoutMillis: number
   readonly nowMillis: () => number
   /**
-   * How much longer a call that began at `beganMillis` may take, because the node itself is slow. It at most doubles the
-   * timeout, because the callers of a node that is always slow need an answer too.
+   * How much longer a call that began at `beganMillis` may take, because the node itself is slow. It at most
+   * doubles the timeout, because the callers of a node that is always slow need an answer too.
    */
   readonly extensionMillis?: (beganMillis: number, nowMillis: number) => number
   readonly calls: ReadonlyArray<TimedCalls>

@@ -1,7 +1,11 @@
 /**
- * The commands that are waiting on a leader, either for room in its log (see `node/LogAdmission`) or in one of the application's queues. They have had no effect yet, so a command is dropped if its caller leaves, and refused if it waits too long.
+ * The commands that are waiting on a leader, either for room in its log (see `node/LogAdmission`) or in one
+ * of the application's queues. They have had no effect yet, so a command is dropped if its caller leaves, and
+ * refused if it waits too long.
  *
- * Ordinary commands share one *lane*. Each kind of timer and renewal has its own, so that a load spike does not cost existing clients their leases. Non-empty lanes get equal shares of the leader's time (fair queuing), so a lane that needs less than its share never grows, and no lane can starve another.
+ * Ordinary commands share one _lane_. Each kind of timer and renewal has its own, so that a load spike does
+ * not cost existing clients their leases. Non-empty lanes get equal shares of the leader's time (fair
+ * queuing), so a lane that needs less than its share never grows, and no lane can starve another.
  */
 import type { Reason } from "../errors/Reason.ts"
 import { NotLeader, Overloaded } from "../errors/Unavailable.ts"
@@ -24,13 +28,22 @@ export interface QueueingNode {
   readonly describeBlockedLog: () => string | undefined
 }
 
-/** A call waits for up to one request timeout if its queue is stalled, and for up to this many if it is moving. */
+/**
+ * A call waits for up to one request timeout if its queue is stalled, and for up to this many if it is
+ * moving.
+ */
 export const maxWaitTimeouts = 4
 
-/** The answer for a remote caller that has given up. Nobody reads it, but the protocol requires an answer to every request. */
+/**
+ * The answer for a remote caller that has given up. Nobody reads it, but the protocol requires an answer to
+ * every request.
+ */
 export const callerGaveUp = new Overloaded({ bound: "callerTimeout", limit: 0 })
 
-/** Creating an error is the most expensive part of a refusal, so all queues share this one in a flood (see `AdmissionQueue`). */
+/**
+ * Creating an error is the most expensive part of a refusal, so all queues share this one in a flood (see
+ * `AdmissionQueue`).
+ */
 export const flooded = new Overloaded({ kind: "Flood", bound: "flood", limit: 0 })
 
 /** Why the rules refused proposals. */

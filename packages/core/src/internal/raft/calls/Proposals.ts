@@ -25,8 +25,9 @@ export interface CheckedEntry extends NewEntry {
   /** Shared by all commands of one kind. Entries that omit it share a default. */
   readonly cost?: CommandCost | undefined
   /**
-   * For a caller in another process, who cannot interrupt a fiber here. Called if the entry has to wait, with a function to
-   * call when that caller gives up. The proposal then fails, unless it has already been taken from the queue.
+   * For a caller in another process, who cannot interrupt a fiber here. Called if the entry has to wait, with
+   * a function to call when that caller gives up. The proposal then fails, unless it has already been taken
+   * from the queue.
    */
   readonly onWait?: ((abandon: () => void) => void) | undefined
 }
@@ -43,7 +44,10 @@ export interface Proposal extends CheckedEntry {
   readonly machine: MachineId
 }
 
-/** The result of a proposal. `reply` is what `Application.apply` returned. Raft itself does not need to know its type. */
+/**
+ * The result of a proposal. `reply` is what `Application.apply` returned. Raft itself does not need to know
+ * its type.
+ */
 export interface Applied<Reply = unknown> extends EntryId {
   readonly reply: Reply
 }
@@ -68,7 +72,8 @@ export interface PendingProposal extends CheckedEntry {
 /** A node that accepts proposals. */
 export interface ProposingNode<Reply = unknown, Failure = Reason> {
   /**
-   * Proposes an entry on this node and waits. Interruption drops an entry that is still waiting for admission; an admitted entry may still be applied. `caller` is the caller's span.
+   * Proposes an entry on this node and waits. Interruption drops an entry that is still waiting for
+   * admission; an admitted entry may still be applied. `caller` is the caller's span.
    */
   readonly propose: (entry: CheckedEntry, caller?: Tracer.AnySpan) => Effect.Effect<Applied<Reply>, Failure>
 }
@@ -85,8 +90,8 @@ export interface ForwardingNode<Reply = unknown, Failure = Reason>
 }
 
 /**
- * Proposes an entry to the current leader, and waits until it is applied. If another node leads, the entry is forwarded,
- * and the reply arrives as bytes.
+ * Proposes an entry to the current leader, and waits until it is applied. If another node leads, the entry is
+ * forwarded, and the reply arrives as bytes.
  */
 export const propose = <Reply, Failure>(
   node: ForwardingNode<Reply, Failure>,
@@ -145,7 +150,10 @@ export class AppendedProposals implements TimedCalls {
     })
   }
 
-  /** Answers the proposals whose callers only wait for the append. The proposals stay here, so that their outcomes are counted. */
+  /**
+   * Answers the proposals whose callers only wait for the append. The proposals stay here, so that their
+   * outcomes are counted.
+   */
   answerSubmitted(proposals: ReadonlyArray<PendingProposal>, term: Term): void {
     for (const { index, outcome, until } of proposals) {
       if (until === "Appended" && index !== undefined)
@@ -159,7 +167,9 @@ export class AppendedProposals implements TimedCalls {
   }
 
   /**
-   * Waits for the proposals of one turn, and reports each outcome with the proposal's position in the array. Outcomes are reported independently, because commands may overtake each other in the admission queue. Nothing else may await these proposals.
+   * Waits for the proposals of one turn, and reports each outcome with the proposal's position in the array.
+   * Outcomes are reported independently, because commands may overtake each other in the admission queue.
+   * Nothing else may await these proposals.
    */
   awaitEach(
     proposals: ReadonlyArray<PendingProposal>,
@@ -172,7 +182,8 @@ export class AppendedProposals implements TimedCalls {
         if (outcome.effect === undefined) return true
         // A proposal is always completed with an Exit.
         report(position, outcome.effect as Outcome)
-        // The proposal lives until all others from its turn have completed, and must not retain a large reply for that long.
+        // The proposal lives until all others from its turn have completed, and must not retain a large reply
+        // for that long.
         outcome.effect = Effect.interrupt
         return false
       })
@@ -189,7 +200,8 @@ export class AppendedProposals implements TimedCalls {
       reportDone()
       if (pending.length === 0) return Effect.void
       const next = Deferred.await(anyDone)
-      // The applier completes a batch in order. Yielding lets it finish, so that this fiber is not woken for each entry.
+      // The applier completes a batch in order. Yielding lets it finish, so that this fiber is not woken for
+      // each entry.
       return Effect.flatMap(pending.length > 1 ? Effect.andThen(next, Effect.yieldNow) : next, awaitNext)
     }
     return Effect.onInterrupt(awaitNext(), () => {
@@ -215,8 +227,8 @@ export class AppendedProposals implements TimedCalls {
   }
 
   /**
-   * Removes and returns the proposal of an entry that is being applied. If another leader's entry has replaced it, the
-   * proposal fails with `OutcomeUnknown`, and the result is `undefined`.
+   * Removes and returns the proposal of an entry that is being applied. If another leader's entry has
+   * replaced it, the proposal fails with `OutcomeUnknown`, and the result is `undefined`.
    */
   take(position: EntryId, nowMillis: number): PendingProposal | undefined {
     if (this.byIndex.size === 0) return undefined
@@ -263,8 +275,8 @@ export class AppendedProposals implements TimedCalls {
   }
 
   /**
-   * Fails proposals that were appended at `sinceMillis` or earlier. A leader does not step down while followers answer
-   * its heartbeats, even if their disks hang, so these may never be committed.
+   * Fails proposals that were appended at `sinceMillis` or earlier. A leader does not step down while
+   * followers answer its heartbeats, even if their disks hang, so these may never be committed.
    */
   expire(sinceMillis: number): void {
     this.byIndex
@@ -274,7 +286,10 @@ export class AppendedProposals implements TimedCalls {
       )
   }
 
-  /** Called when the node stops. A caller of `start` still gets its position, because an error would imply that its entry is not in the log. */
+  /**
+   * Called when the node stops. A caller of `start` still gets its position, because an error would imply
+   * that its entry is not in the log.
+   */
   failAll(): void {
     for (const appended of this.byIndex.takeWhile(() => true)) {
       this.answerSubmitted([appended.proposal], appended.turn.term)

@@ -1,5 +1,6 @@
 /**
- * Reads that are waiting for a time slice because other reads are keeping the node busy. They are queued in the same way as commands (see `AdmissionQueue`).
+ * Reads that are waiting for a time slice because other reads are keeping the node busy. They are queued in
+ * the same way as commands (see `AdmissionQueue`).
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -12,12 +12,17 @@ import { PendingCalls } from "./PendingCalls.ts"
 
 export interface Options {
   readonly mayUseLease: boolean
-  /** The read only queries this machine, so it need not wait for entries that leave it unchanged (see {@link ReadableIndex}). */
+  /**
+   * The read only queries this machine, so it need not wait for entries that leave it unchanged (see
+   * {@link ReadableIndex}).
+   */
   readonly machine?: MachineId | undefined
 }
 
 /**
- * While the application is postponing an entry, returns the highest read index for which the applied state can still answer a machine's queries. The default is the postponed entry's machine, which also determines whether the node counts as lagging.
+ * While the application is postponing an entry, returns the highest read index for which the applied state
+ * can still answer a machine's queries. The default is the postponed entry's machine, which also determines
+ * whether the node counts as lagging.
  */
 export type ReadableIndex = (machine?: MachineId) => number
 
@@ -31,7 +36,9 @@ export interface ReadingNode<Failure = Reason> extends ObservedNode<Failure> {
   /** Waits until the applied state is recent enough for a linearizable read, and returns the read index. */
   readonly confirmRead: (options: Options) => Effect.Effect<LogIndex, Failure | NotLeader>
   /**
-   * Calls `f`, which reads the applied state, either immediately or in a later time slice if other reads have used up this one. Fails if the node has stopped, or if `check`, which runs just before `f`, returns a failure.
+   * Calls `f`, which reads the applied state, either immediately or in a later time slice if other reads have
+   * used up this one. Fails if the node has stopped, or if `check`, which runs just before `f`, returns a
+   * failure.
    */
   readonly readApplied: <A>(f: () => A, check?: Check<Failure>) => Effect.Effect<A, Failure>
 }
@@ -90,7 +97,10 @@ const end = (
   if (read !== undefined) Deferred.doneUnsafe(read.confirmed, outcome)
 }
 
-/** With "Confirmed", a read does not wait for the applier, because the application waits for the read index itself. */
+/**
+ * With "Confirmed", a read does not wait for the applier, because the application waits for the read index
+ * itself.
+ */
 export type ReadsWait = "Confirmed" | "Applied"
 
 export class PendingReads {

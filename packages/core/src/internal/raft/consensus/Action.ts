@@ -1,7 +1,9 @@
 /**
- * What the rules produce besides the new state. The actor carries out every action after it has replaced the state.
+ * What the rules produce besides the new state. The actor carries out every action after it has replaced the
+ * state.
  *
- * There are two ways to send, because safety depends on the difference: `SendNow`, and `SendWhenDurable` for messages that depend on a write that is not durable yet, such as a granted vote or an acknowledged entry.
+ * There are two ways to send, because safety depends on the difference: `SendNow`, and `SendWhenDurable` for
+ * messages that depend on a write that is not durable yet, such as a granted vote or an acknowledged entry.
  */
 import type { WriteBatch } from "../ports/RaftStorage.ts"
 import type { LogIndex } from "../model/LogIndex.ts"
@@ -78,7 +80,10 @@ export interface TransferBegun {
   readonly to: NodeId
 }
 
-/** Why a leadership transfer did not begin. `NoSuccessor`: the leader is not in contact with any other voter that could win. */
+/**
+ * Why a leadership transfer did not begin. `NoSuccessor`: the leader is not in contact with any other voter
+ * that could win.
+ */
 export type TransferRefusal =
   | "NotLeader"
   | "InProgress"
@@ -139,7 +144,10 @@ export interface PeerLostEntries {
 }
 
 /**
- * Why a message was dropped. `NotAMember`: the sender is not a member of the cluster as far as this node knows. `ReplyFromNonMember`: the same for a reply, such as a late one from a removed node. `TermTooFarAhead`: the term is higher than any cluster can reach. `Impossible`: a correct node would never send this message. `Contradicted`: a leader lacks entries that are committed on this node.
+ * Why a message was dropped. `NotAMember`: the sender is not a member of the cluster as far as this node
+ * knows. `ReplyFromNonMember`: the same for a reply, such as a late one from a removed node.
+ * `TermTooFarAhead`: the term is higher than any cluster can reach. `Impossible`: a correct node would never
+ * send this message. `Contradicted`: a leader lacks entries that are committed on this node.
  */
 export type DropReason =
   | "NotAMember"
@@ -157,7 +165,9 @@ export interface MessageDropped {
 }
 
 /**
- * Why a leader stepped down. `HigherTerm`: a message from `from` had a higher term. `Transferred`: the same, after this leader had asked a peer to take over. `NotAVoter`: a configuration in which it has no vote is committed. `SnapshotConflict`: a snapshot that it had received as a follower contradicts its log.
+ * Why a leader stepped down. `HigherTerm`: a message from `from` had a higher term. `Transferred`: the same,
+ * after this leader had asked a peer to take over. `NotAVoter`: a configuration in which it has no vote is
+ * committed. `SnapshotConflict`: a snapshot that it had received as a follower contradicts its log.
  */
 export type StepDownReason =
   | { readonly _tag: "NoQuorum" | "DiskStalled"; readonly forMillis: number }
@@ -171,7 +181,10 @@ export interface SteppedDown {
   readonly reason: StepDownReason
 }
 
-/** A candidate's wall clock is far ahead. This node has either started refusing to vote for it, or finally given in. The actor logs a warning. */
+/**
+ * A candidate's wall clock is far ahead. This node has either started refusing to vote for it, or finally
+ * given in. The actor logs a warning.
+ */
 export interface CandidateClockAhead {
   readonly _tag: "CandidateClockAhead"
   readonly candidate: NodeId

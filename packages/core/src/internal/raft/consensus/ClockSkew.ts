@@ -1,11 +1,15 @@
 /**
  * Keeps a node whose wall clock is far ahead from leading, and measures how the members' clocks differ.
  *
- * A term's first timestamp comes from its leader's wall clock, and the log's time never goes back (see `Timestamps`). So a leader whose clock is a year ahead would fire a year's worth of timers, and leave the log's time in the future. A clock that is behind does no lasting harm.
+ * A term's first timestamp comes from its leader's wall clock, and the log's time never goes back (see
+ * `Timestamps`). So a leader whose clock is a year ahead would fire a year's worth of timers, and leave the
+ * log's time in the future. A clock that is behind does no lasting harm.
  *
- * - A voter refuses a candidate whose clock is far ahead of both its own clock and its log. Neither is enough alone: the cluster may have been shut down for a year, and the voter's own clock may be the wrong one.
+ * - A voter refuses a candidate whose clock is far ahead of both its own clock and its log. Neither is enough
+ *   alone: the cluster may have been shut down for a year, and the voter's own clock may be the wrong one.
  * - That candidate may be the only one that can win, so the voter gives in if no leader is elected for a while.
- * - A leader learns its peers' clocks from their acknowledgements. It does not transfer leadership to a node that the voters would refuse, and it tells each peer how far its clock is from the majority's.
+ * - A leader learns its peers' clocks from their acknowledgements. It does not transfer leadership to a node
+ *   that the voters would refuse, and it tells each peer how far its clock is from the majority's.
  *
  * The rules only withhold votes and transfers, so safety does not depend on them.
  */
@@ -15,7 +19,10 @@ import { isLeader, type LeaderState, type NodeState, type Readings, type StepCon
 import * as Quorum from "./Quorum.ts"
 import * as Timestamps from "./Timestamps.ts"
 
-/** How far a candidate's clock may be ahead. A clock that is merely unsynchronized takes months to drift this far. */
+/**
+ * How far a candidate's clock may be ahead. A clock that is merely unsynchronized takes months to drift this
+ * far.
+ */
 const maxAheadMillis = 5 * 60_000
 
 const giveInAfterElectionTimeouts = 10
@@ -29,7 +36,9 @@ export const reportedMillis = ({ wallMillis }: Readings): number => Math.max(0, 
 /**
  * Decides on a vote or pre-vote that this node would otherwise grant.
  *
- * The wait before the node gives in starts at its first refusal since it last had a leader. If the wait started when the leader was lost, a node that had been waiting alone would give in to the first peer to start, even though it could win the election itself.
+ * The wait before the node gives in starts at its first refusal since it last had a leader. If the wait
+ * started when the leader was lost, a node that had been waiting alone would give in to the first peer to
+ * start, even though it could win the election itself.
  */
 export const checkCandidate = (
   state: NodeState,
@@ -53,8 +62,8 @@ export const checkCandidate = (
 }
 
 /**
- * Whether this leader expects that `peer` would lose an election because of its clock. It compares with the majority's
- * clock, so that a leader whose own clock is behind can still hand over.
+ * Whether this leader expects that `peer` would lose an election because of its clock. It compares with the
+ * majority's clock, so that a leader whose own clock is behind can still hand over.
  */
 export const isFarAhead = (state: NodeState, peer: NodeId, context: Readings): boolean => {
   if (!isLeader(state)) return false
@@ -82,7 +91,10 @@ export const onHeartbeatDue = (state: NodeState, context: Readings): NodeState =
 const toSkewSeconds = (millis: number): number =>
   Math.max(-maxSkewSeconds, Math.min(millis / 1000, maxSkewSeconds)) | 0
 
-/** The median of the voters' clocks: the time that a majority has reached. If too few voters count to form a quorum, the leader uses its own clock. */
+/**
+ * The median of the voters' clocks: the time that a majority has reached. If too few voters count to form a
+ * quorum, the leader uses its own clock.
+ */
 const majorityClockMillis = (state: LeaderState, context: Readings): number =>
   Quorum.isQuorum(state, () => true)
     ? Quorum.reachedByMajority(state, (voter) => clockMillisOf(state, voter, context))

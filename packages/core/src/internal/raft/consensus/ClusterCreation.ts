@@ -1,9 +1,14 @@
 /**
  * How a new cluster gets its id, and which nodes may connect to each other.
  *
- * There is no coordinator. Each bootstrap member collects the store ids of all the others, computes the cluster's id from them, stores it and sends it to the others. When it has received the same id from all of them, the cluster is created and the node may vote and start elections. So no vote is granted while another bootstrap member could still compute a different id. Once a cluster is created, a node without an id is either new or has lost its data.
+ * There is no coordinator. Each bootstrap member collects the store ids of all the others, computes the
+ * cluster's id from them, stores it and sends it to the others. When it has received the same id from all of
+ * them, the cluster is created and the node may vote and start elections. So no vote is granted while another
+ * bootstrap member could still compute a different id. Once a cluster is created, a node without an id is
+ * either new or has lost its data.
  *
- * Such a node takes the id from a leader whose membership includes its node id. That is safe even if the node id belongs to a voter, because a voter counts only with the store that the membership names.
+ * Such a node takes the id from a leader whose membership includes its node id. That is safe even if the node
+ * id belongs to a voter, because a voter counts only with the store that the membership names.
  */
 import { clusterIdOf, hasJoined, short } from "../model/ClusterIdentity.ts"
 import type { Introduction, StoredCluster, StoredIdentity } from "../model/ClusterIdentity.ts"
@@ -31,7 +36,8 @@ export const checkPeer = (one: PeerIdentity, other: PeerIdentity): HandshakeRefu
   if (one.introduction.cluster === null) return toMember(one, other)
   if (other.introduction.cluster === null) return toMember(other, one)
   if (one.introduction.cluster.id === other.introduction.cluster.id) return undefined
-  // A node has neither voted nor stored entries before its cluster is created, so it can still join another one.
+  // A node has neither voted nor stored entries before its cluster is created, so it can still join another
+  // one.
   if (one.introduction.cluster.isCreated !== other.introduction.cluster.isCreated)
     return one.introduction.cluster.isCreated ? toMember(other, one) : toMember(one, other)
   const clusters = `node ${one.nodeId} belongs to cluster ${one.introduction.cluster.id}, node ${other.nodeId} to cluster ${other.introduction.cluster.id}`
@@ -42,7 +48,10 @@ export const checkPeer = (one: PeerIdentity, other: PeerIdentity): HandshakeRefu
   )
 }
 
-/** A node of the `Raft` service has no state machines. Its entries and snapshots mean nothing to a node that runs state machines. */
+/**
+ * A node of the `Raft` service has no state machines. Its entries and snapshots mean nothing to a node that
+ * runs state machines.
+ */
 const checkKinds = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
   const [bare, typed] = one.introduction.machines.length === 0 ? [one, other] : [other, one]
   const names = typed.introduction.machines.map(({ name }) => name)
@@ -81,7 +90,8 @@ const checkMachines = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal
 }
 
 /**
- * The refusal for a process that has the same node id as one that is already connected. The two would acknowledge entries and vote as one node, but with different logs and votes.
+ * The refusal for a process that has the same node id as one that is already connected. The two would
+ * acknowledge entries and vote as one node, but with different logs and votes.
  */
 export const secondProcess = (connected: PeerIdentity, second: PeerIdentity): HandshakeRefusal => {
   const isCopy = connected.introduction.storeId === second.introduction.storeId
@@ -124,7 +134,8 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusa
         `To continue with the backup, restore it on ${member.nodeId} too, in an empty directory. ` +
         `To continue with that cluster, add ${nodeId} to it: start it with join on an empty directory`
     )
-  // The same node id at a different address. Most likely the node belongs to a new cluster whose member list includes an address in this cluster.
+  // The same node id at a different address. Most likely the node belongs to a new cluster whose member list
+  // includes an address in this cluster.
   const isElsewhere =
     peerAddress !== undefined && introduction.address !== null && introduction.address !== peerAddress
   if (isPeerMember && isElsewhere && introduction.bootstrapMembers.length > 0)
@@ -183,10 +194,12 @@ export const next = (creation: Creation): StoredCluster | undefined => {
   const { introductions, identity, membership, self } = creation
   const { cluster, storeId } = identity
   if (cluster?.isCreated === true) return undefined
-  // `checkPeer` admits a member of a created cluster only if that is this node's own cluster, or if the member is a leader that this node may join.
+  // `checkPeer` admits a member of a created cluster only if that is this node's own cluster, or if the
+  // member is a leader that this node may join.
   const joined = Array.from(introductions.values()).find((peer) => peer.cluster?.isCreated === true)?.cluster
   if (joined) return joined
-  // Otherwise members that have lost their data could create a second cluster alongside the members that still have theirs.
+  // Otherwise members that have lost their data could create a second cluster alongside the members that
+  // still have theirs.
   if (creation.hasMetCluster) return undefined
   if (membership.voters.length === 0 || missingBootstrapMembers(creation).length > 0) return undefined
   if (cluster !== null) return { ...cluster, isCreated: true }

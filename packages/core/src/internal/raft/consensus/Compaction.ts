@@ -1,11 +1,19 @@
 /**
  * How much of the log is removed after a new snapshot (paper, section 7).
  *
- * A window of entries before the snapshot's end is kept for followers that are a little behind. Its size is proportional to what the snapshot covers: a small state has frequent snapshots that are quick to send. A leader keeps at least the entries that a responding follower still needs, up to the configured maximum window size. When there are no new writes, the log is emptied: all followers have caught up, and an empty log makes a restart fast.
+ * A window of entries before the snapshot's end is kept for followers that are a little behind. Its size is
+ * proportional to what the snapshot covers: a small state has frequent snapshots that are quick to send. A
+ * leader keeps at least the entries that a responding follower still needs, up to the configured maximum
+ * window size. When there are no new writes, the log is emptied: all followers have caught up, and an empty
+ * log makes a restart fast.
  *
- * A large state is expensive to send: an on-disk state may take minutes. So its window is as large as the state, within the configured bounds, and is never emptied.
+ * A large state is expensive to send: an on-disk state may take minutes. So its window is as large as the
+ * state, within the configured bounds, and is never emptied.
  *
- * While a leader is sending a snapshot, it also keeps the entries after it. Otherwise, under heavy write load, the follower would install one snapshot after another without ever catching up. These entries are kept back to the previous snapshot, or up to the maximum window size if snapshots are more frequent. So the log stays bounded, and a follower that does not respond holds nothing back.
+ * While a leader is sending a snapshot, it also keeps the entries after it. Otherwise, under heavy write
+ * load, the follower would install one snapshot after another without ever catching up. These entries are
+ * kept back to the previous snapshot, or up to the maximum window size if snapshots are more frequent. So the
+ * log stays bounded, and a follower that does not respond holds nothing back.
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
@@ -41,15 +49,24 @@ const lastToCover = (
     : lastBeforeWindow(state, lastIndex, sizeBytes + (onDiskBytes ?? 0))
 }
 
-/** While a copy of an on-disk state is being sent, the log may grow to this multiple of `snapshotTrailingBytes`. The limit exists because the log is held in memory. */
+/**
+ * While a copy of an on-disk state is being sent, the log may grow to this multiple of
+ * `snapshotTrailingBytes`. The limit exists because the log is held in memory.
+ */
 const heldLogFactor = 4
 
-/** Whether compaction may be postponed for a peer that is receiving a copy of an on-disk state, and would otherwise need another copy right afterwards. */
+/**
+ * Whether compaction may be postponed for a peer that is receiving a copy of an on-disk state, and would
+ * otherwise need another copy right afterwards.
+ */
 export const mayHoldLog = ({ config, log }: NodeState): boolean =>
   RaftLog.bytesBetween(log, LogIndex.plus(log.base.index, 1), log.lastIndex) <
   heldLogFactor * config.snapshotTrailingBytes
 
-/** Whether any peer is unresponsive. Such a peer may just be restarting, and missing only a few entries. Only a leader can tell. */
+/**
+ * Whether any peer is unresponsive. Such a peer may just be restarting, and missing only a few entries. Only
+ * a leader can tell.
+ */
 const hasUnresponsivePeer = ({ config, role }: NodeState, context: Readings): boolean =>
   role._tag === "Leader" &&
   role.progress.values().some((peer) => !isResponding(peer, config, context.nowMillis))
@@ -96,7 +113,10 @@ const lastBefore = (
   return low
 }
 
-/** How far back a leader keeps its log for responsive peers. It may always remove the entries up to these indexes. */
+/**
+ * How far back a leader keeps its log for responsive peers. It may always remove the entries up to these
+ * indexes.
+ */
 interface Reach {
   /** For a peer that is receiving entries. */
   readonly behind: LogIndex.LogIndex
@@ -104,7 +124,10 @@ interface Reach {
   readonly installing: LogIndex.LogIndex
 }
 
-/** The last index that no responsive peer needs, either now or after installing the snapshot that it is receiving. */
+/**
+ * The last index that no responsive peer needs, either now or after installing the snapshot that it is
+ * receiving.
+ */
 const lastHeldByPeers = (state: NodeState, snapshots: Snapshots, context: Readings): LogIndex.LogIndex => {
   const { config, log, role } = state
   if (role._tag !== "Leader") return log.lastIndex
@@ -126,7 +149,8 @@ const reachOf = ({ config, log }: NodeState, { previous, snapshot: { lastIndex }
 }
 
 /**
- * The last index that the peer has, or will have once it has installed the snapshot that it is receiving. `undefined` if the peer is so far behind that the log is not kept for it.
+ * The last index that the peer has, or will have once it has installed the snapshot that it is receiving.
+ * `undefined` if the peer is so far behind that the log is not kept for it.
  */
 const lastHeldBy = (
   { matchIndex, nextIndex, snapshotTransfer }: Progress,
@@ -134,7 +158,8 @@ const lastHeldBy = (
   { base }: RaftLog.RaftLog
 ): LogIndex.LogIndex | undefined => {
   if (matchIndex >= reach.behind) return matchIndex
-  // The peer has not reported any progress, but needs removed entries, so the leader is sending it a snapshot.
+  // The peer has not reported any progress, but needs removed entries, so the leader is sending it a
+  // snapshot.
   if (snapshotTransfer === undefined) return nextIndex <= base.index ? reach.installing : undefined
   return LogIndex.max(matchIndex, reach.installing)
 }

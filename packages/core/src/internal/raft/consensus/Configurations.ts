@@ -1,7 +1,10 @@
 /**
- * The configurations in the log (paper, section 6: "a server always uses the latest configuration in its log, regardless of whether the entry is committed").
+ * The configurations in the log (paper, section 6: "a server always uses the latest configuration in its log,
+ * regardless of whether the entry is committed").
  *
- * A configuration takes effect when its entry is appended. If the entry is truncated, the configuration before it takes effect again. So all configurations that can still be truncated are kept, along with any that a snapshot may need.
+ * A configuration takes effect when its entry is appended. If the entry is truncated, the configuration
+ * before it takes effect again. So all configurations that can still be truncated are kept, along with any
+ * that a snapshot may need.
  */
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -26,7 +29,9 @@ export const fromBlocks = (
 ): Configurations => append(beginning(first), blocks)
 
 /**
- * Substitutes the membership that the cluster was created with for a first configuration that has no store ids yet. Such a configuration comes from the options, or from the snapshot that the node was restored from.
+ * Substitutes the membership that the cluster was created with for a first configuration that has no store
+ * ids yet. Such a configuration comes from the options, or from the snapshot that the node was restored
+ * from.
  */
 export const beginWith = (known: Configurations, membership: Membership.Membership): Configurations =>
   known.first.membership.voters.some(({ storeId }) => storeId !== undefined)
@@ -37,8 +42,8 @@ export const beginWith = (known: Configurations, membership: Membership.Membersh
 export const latest = ({ first, later }: Configurations): Configuration => later.at(-1) ?? first
 
 /**
- * The configuration before the latest one. It is always committed, even if this node does not know that yet, because a
- * leader appends a configuration only after the previous one is committed.
+ * The configuration before the latest one. It is always committed, even if this node does not know that yet,
+ * because a leader appends a configuration only after the previous one is committed.
  */
 export const previous = ({ first, later }: Configurations): Configuration => later.at(-2) ?? first
 
@@ -47,8 +52,8 @@ export const at = ({ first, later }: Configurations, index: LogIndex.LogIndex): 
   (later.findLast((configuration) => configuration.index <= index) ?? first).membership
 
 /**
- * The last committed configuration and all later ones, which may still be committed or truncated. After a restart the
- * known commit index may be too low, but {@link previous} is always committed.
+ * The last committed configuration and all later ones, which may still be committed or truncated. After a
+ * restart the known commit index may be too low, but {@link previous} is always committed.
  */
 export const lastCommittedAndLater = (
   known: Configurations,
@@ -61,7 +66,9 @@ export const lastCommittedAndLater = (
 }
 
 /**
- * The newest configuration in the log that contains both nodes. `self` sends it to `other`, which may not have it yet. `undefined` if there is none, or if it is the initial membership, which all bootstrap members know.
+ * The newest configuration in the log that contains both nodes. `self` sends it to `other`, which may not
+ * have it yet. `undefined` if there is none, or if it is the initial membership, which all bootstrap members
+ * know.
  */
 export const attachedFor = (known: Configurations, self: NodeId, other: NodeId): Configuration | undefined =>
   [known.first, ...known.later].findLast(

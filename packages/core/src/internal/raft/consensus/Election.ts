@@ -1,6 +1,6 @@
 /**
- * Elections (paper, section 5.2; the restriction on which candidate can win, section 5.4.1; pre-vote, thesis 9.6;
- * ignoring vote requests while a leader is alive, thesis 4.2.3).
+ * Elections (paper, section 5.2; the restriction on which candidate can win, section 5.4.1; pre-vote, thesis
+ * 9.6; ignoring vote requests while a leader is alive, thesis 4.2.3).
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
@@ -35,7 +35,8 @@ import * as StableStorage from "./StableStorage.ts"
 import * as Succession from "./Succession.ts"
 
 /**
- * The election timer fired. If the deadline has moved in the meantime, nothing happens. A node that may not become a candidate, or that is still replaying its log, only forgets its leader.
+ * The election timer fired. If the deadline has moved in the meantime, nothing happens. A node that may not
+ * become a candidate, or that is still replaying its log, only forgets its leader.
  */
 export const onElectionDue = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
@@ -45,7 +46,10 @@ export const onElectionDue = (state: NodeState, context: StepContext): NodeState
   return later === undefined ? campaign(state, context) : waitWithoutLeader(state, later, context)
 }
 
-/** Forgets the leader. A node that does not start an election would otherwise keep following a leader that has gone silent. */
+/**
+ * Forgets the leader. A node that does not start an election would otherwise keep following a leader that has
+ * gone silent.
+ */
 const waitWithoutLeader = (
   state: NodeState,
   electionDeadlineMillis: number,
@@ -61,7 +65,11 @@ const campaign = (state: NodeState, context: StepContext): NodeState =>
     : becomeCandidate(state, { leadershipTransfer: false }, context)
 
 /**
- * This node has refused its vote. If it is a learner with a newer log than the candidate, it becomes a candidate itself. Candidates ask only voters, so this node is a voter in the candidate's configuration. For example, the candidate's log still has a promotion that was never committed. The candidate may need this vote, but will never get it, so without this rule the cluster could remain leaderless. After its first commit as the leader, this node transfers its leadership to a voter.
+ * This node has refused its vote. If it is a learner with a newer log than the candidate, it becomes a
+ * candidate itself. Candidates ask only voters, so this node is a voter in the candidate's configuration. For
+ * example, the candidate's log still has a promotion that was never committed. The candidate may need this
+ * vote, but will never get it, so without this rule the cluster could remain leaderless. After its first
+ * commit as the leader, this node transfers its leadership to a voter.
  */
 const campaignIfLearnerWithNewerLog = (
   state: NodeState,
@@ -76,7 +84,12 @@ const campaignIfLearnerWithNewerLog = (
     : state
 
 /**
- * Whether this node may become a candidate after its election timeout. Learners may not; the only exception is `campaignIfLearnerWithNewerLog`. Removed members may not either. A voter may still campaign while its removal is in its log but uncommitted, because the others may be unable to elect a leader without its entries (thesis, section 4.2.2 and figure 4.6); it does not count its own vote. A restarted node may not know the commit index, so the check uses the configuration before the latest one, not the one at the commit index.
+ * Whether this node may become a candidate after its election timeout. Learners may not; the only exception
+ * is `campaignIfLearnerWithNewerLog`. Removed members may not either. A voter may still campaign while its
+ * removal is in its log but uncommitted, because the others may be unable to elect a leader without its
+ * entries (thesis, section 4.2.2 and figure 4.6); it does not count its own vote. A restarted node may not
+ * know the commit index, so the check uses the configuration before the latest one, not the one at the commit
+ * index.
  */
 export const mayCampaign = (state: NodeState): boolean => {
   const { commitIndex, configurations, hasCluster, self } = state
@@ -89,9 +102,14 @@ export const mayCampaign = (state: NodeState): boolean => {
 }
 
 /**
- * The connection to a peer broke. If that peer was the leader, this node stops protecting it and starts an election soon. After a false alarm the other followers refuse the pre-vote, because they still receive heartbeats; without `preVote` or `checkQuorum` a false alarm causes an unnecessary election. A node that is bound by a lease waits for the normal timeout.
+ * The connection to a peer broke. If that peer was the leader, this node stops protecting it and starts an
+ * election soon. After a false alarm the other followers refuse the pre-vote, because they still receive
+ * heartbeats; without `preVote` or `checkQuorum` a false alarm causes an unnecessary election. A node that is
+ * bound by a lease waits for the normal timeout.
  *
- * All voters notice the broken connection at the same moment. They start elections one after the other, a fifth of a heartbeat interval apart, so that they do not split the vote and the first one does not wait. A voter that is down or behind delays the election only by its own slot.
+ * All voters notice the broken connection at the same moment. They start elections one after the other, a
+ * fifth of a heartbeat interval apart, so that they do not split the vote and the first one does not wait. A
+ * voter that is down or behind delays the election only by its own slot.
  */
 export const onPeerLost = (state: NodeState, peer: NodeId, context: StepContext): NodeState => {
   const { role } = state
@@ -127,7 +145,9 @@ const becomePreCandidate = (state: NodeState, context: StepContext): NodeState =
   return countPreVotes(asking, context)
 }
 
-/** Starts an election in the next term. With `leadershipTransfer`, voters do not protect the current leader. */
+/**
+ * Starts an election in the next term. With `leadershipTransfer`, voters do not protect the current leader.
+ */
 export const becomeCandidate = (
   state: NodeState,
   { leadershipTransfer }: { readonly leadershipTransfer: boolean },
@@ -157,7 +177,8 @@ export const onOwnVoteDurable = (state: NodeState, context: StepContext): NodeSt
 }
 
 /**
- * The request that a candidate has to send to `peer` now, or `undefined`. A pre-vote is requested again until it is granted: a refusal may only mean that the peer was still receiving heartbeats at that moment.
+ * The request that a candidate has to send to `peer` now, or `undefined`. A pre-vote is requested again until
+ * it is granted: a refusal may only mean that the peer was still receiving heartbeats at that moment.
  */
 export const voteRequestFor = (state: NodeState, peer: NodeId): RaftMessage | undefined => {
   const { role } = state
@@ -180,7 +201,10 @@ export const voteRequestFor = (state: NodeState, peer: NodeId): RaftMessage | un
 }
 
 /**
- * Whether this node protects a leader from elections. With `checkQuorum`, a follower does so if it has heard from its leader within the last election timeout and the connection has not broken since, and a leader does so if a quorum has answered within that time. With `leaseReads`, a node also does so while it has promised not to vote.
+ * Whether this node protects a leader from elections. With `checkQuorum`, a follower does so if it has heard
+ * from its leader within the last election timeout and the connection has not broken since, and a leader does
+ * so if a quorum has answered within that time. With `leaseReads`, a node also does so while it has promised
+ * not to vote.
  */
 export const protectsLeader = (state: NodeState, context: Readings): boolean => {
   if (Lease.hasPromisedNotToVote(state, context)) return true
@@ -232,7 +256,9 @@ export const onPreVote = (
 }
 
 /**
- * A pre-candidate that has granted a rival's pre-vote gives up its own attempt, and waits like a follower that has granted one. Otherwise the other voters, who may grant any number of pre-votes, could make both of them candidates in the same term.
+ * A pre-candidate that has granted a rival's pre-vote gives up its own attempt, and waits like a follower
+ * that has granted one. Otherwise the other voters, who may grant any number of pre-votes, could make both of
+ * them candidates in the same term.
  */
 const yieldToRival = (state: NodeState, context: StepContext): NodeState => {
   const deadlineMillis = ElectionTimeout.deadlineAfterPreVote(state, context.nowMillis, context)
@@ -240,7 +266,11 @@ const yieldToRival = (state: NodeState, context: StepContext): NodeState => {
 }
 
 /**
- * Whether this node is a pre-candidate itself and has priority over a rival with an equally up-to-date log. Without this rule, two nodes that lost their leader at the same moment would grant each other's pre-votes and then split the vote. The node that comes first in `Succession` has priority, but only in its first attempt. If that fails, its messages may not be reaching the others, and it must not block a rival whose messages do.
+ * Whether this node is a pre-candidate itself and has priority over a rival with an equally up-to-date log.
+ * Without this rule, two nodes that lost their leader at the same moment would grant each other's pre-votes
+ * and then split the vote. The node that comes first in `Succession` has priority, but only in its first
+ * attempt. If that fails, its messages may not be reaching the others, and it must not block a rival whose
+ * messages do.
  */
 const hasPriorityOver = (
   { log, role, self, succession }: NodeState,
@@ -254,8 +284,8 @@ const hasPriorityOver = (
   Succession.precedes(succession, self, rival)
 
 /**
- * A vote request. `Transition` has already advanced this node to the term of the request. Whether this node is a voter
- * in its own configuration does not matter: in the candidate's configuration it may be one.
+ * A vote request. `Transition` has already advanced this node to the term of the request. Whether this node
+ * is a voter in its own configuration does not matter: in the candidate's configuration it may be one.
  */
 export const onRequestVote = (
   state: NodeState,
@@ -263,8 +293,8 @@ export const onRequestVote = (
   message: RequestVote,
   context: StepContext
 ): NodeState => {
-  // `Transition` calls `protectsLeader`, which includes the lease, only for a request of a higher term. This node may already be in
-  // the term of the request.
+  // `Transition` calls `protectsLeader`, which includes the lease, only for a request of a higher term. This
+  // node may already be in the term of the request.
   const mustNotVote = !message.leadershipTransfer && Lease.hasPromisedNotToVote(state, context)
   const { candidateStoreId } = message
   const isRepeated = state.votedFor === from && state.votedForStoreId === candidateStoreId
@@ -282,7 +312,10 @@ export const onRequestVote = (
   return granted ? voted : campaignIfLearnerWithNewerLog(voted, message, context)
 }
 
-/** After granting a vote, the node waits a full election timeout before it starts its own election (section 5.2). */
+/**
+ * After granting a vote, the node waits a full election timeout before it starts its own election (section
+ * 5.2).
+ */
 const grantVote = (state: NodeState, candidate: NodeId, context: StepContext): NodeState => {
   const voted = StableStorage.setTermAndVote(state, state.currentTerm, candidate, context.emit)
   const waiting =
@@ -306,8 +339,8 @@ export const onPreVoteReply = (
 }
 
 /**
- * A grant stays counted, even if a later request is refused: a vote is final in its term, and a pre-vote only decides
- * whether to try an election.
+ * A grant stays counted, even if a later request is refused: a vote is final in its term, and a pre-vote only
+ * decides whether to try an election.
  */
 const withVote = (
   votes: ReadonlyMap<NodeId, boolean>,
@@ -345,7 +378,9 @@ const countVote = (
   return Quorum.isWon(state.membership, votes) ? Replication.becomeLeader(counted, context) : counted
 }
 
-/** Becomes a follower of `leader`, or of no leader yet, in `term` (section 5.1). Pending reads are refused. */
+/**
+ * Becomes a follower of `leader`, or of no leader yet, in `term` (section 5.1). Pending reads are refused.
+ */
 export const becomeFollower = (
   state: NodeState,
   options: { readonly term: Term.Term; readonly leader: NodeId | null },
@@ -361,7 +396,8 @@ export const becomeFollower = (
       _tag: "Follower",
       leader: options.leader,
       leaderContactMillis: options.leader === null ? Number.NEGATIVE_INFINITY : context.nowMillis,
-      // A higher term alone does not postpone the node's own election (section 5.2). A message from the leader, a granted vote and a granted pre-vote do.
+      // A higher term alone does not postpone the node's own election (section 5.2). A message from the
+      // leader, a granted vote and a granted pre-vote do.
       electionDeadlineMillis:
         options.leader !== null
           ? ElectionTimeout.deadlineAfter(state, options.leader, context)
@@ -386,7 +422,8 @@ const electionDeadline = (state: NodeState, context: Readings): number =>
   electionDelayMillis(SlowDisk.electionTimeoutMillis(state, context.nowMillis), context.jitter)
 
 /**
- * A message from the current term's leader arrived: candidates become followers, followers restart their election timer. Throws if this node is the leader of that term, because Election Safety rules that out.
+ * A message from the current term's leader arrived: candidates become followers, followers restart their
+ * election timer. Throws if this node is the leader of that term, because Election Safety rules that out.
  */
 export const onLeaderContact = (state: NodeState, leader: NodeId, context: StepContext): NodeState => {
   if (state.role._tag === "Leader") {

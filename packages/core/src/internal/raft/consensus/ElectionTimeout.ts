@@ -1,7 +1,11 @@
 /**
  * The election timeouts of followers, ordered so that they rarely split the vote.
  *
- * The paper draws every timeout from [t, 2t), where t is the election timeout (section 5.2, thesis 9.3). With random draws the first election starts t/3 late on average. Followers of the same leader know each other, so they start elections in the order of `Succession` instead, one heartbeat interval apart. No follower waits less than t or more than 2t. If nodes disagree about the order, or the first ones are down, the later ones still time out; a node's second attempt uses a random timeout.
+ * The paper draws every timeout from [t, 2t), where t is the election timeout (section 5.2, thesis 9.3). With
+ * random draws the first election starts t/3 late on average. Followers of the same leader know each other,
+ * so they start elections in the order of `Succession` instead, one heartbeat interval apart. No follower
+ * waits less than t or more than 2t. If nodes disagree about the order, or the first ones are down, the later
+ * ones still time out; a node's second attempt uses a random timeout.
  */
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as Membership from "../model/Membership.ts"
@@ -10,7 +14,10 @@ import { type NodeState, otherVoters, type Readings, type StepContext } from "./
 import * as SlowDisk from "./SlowDisk.ts"
 import * as Succession from "./Succession.ts"
 
-/** The number of voters ahead of this node in the order, not counting `leader`. A node that is not a voter comes after all voters. */
+/**
+ * The number of voters ahead of this node in the order, not counting `leader`. A node that is not a voter
+ * comes after all voters.
+ */
 const slotAmong = (
   voters: ReadonlyArray<NodeId>,
   { self, succession }: NodeState,
@@ -21,8 +28,8 @@ const slotAmong = (
     : voters.length
 
 /**
- * How long this node waits, in milliseconds, when all `candidates` may start an election at the same moment: a fifth of
- * a heartbeat interval for each candidate before it.
+ * How long this node waits, in milliseconds, when all `candidates` may start an election at the same moment:
+ * a fifth of a heartbeat interval for each candidate before it.
  */
 export const delayAmong = (state: NodeState, candidates: ReadonlySet<NodeId>): number => {
   const voters = Membership.sortedVoterIds(state.membership).filter((voter) => candidates.has(voter))
@@ -44,7 +51,8 @@ const slotMillis = (voters: number, config: ResolvedConfig): number =>
   Math.min(config.heartbeatIntervalMillis, config.electionTimeoutMillis / (voters || 1))
 
 /**
- * The election deadline of a follower that has just heard from `leader`. It is drawn from the first half of the follower's slot; the second half leaves time for its pre-votes before the next slot begins.
+ * The election deadline of a follower that has just heard from `leader`. It is drawn from the first half of
+ * the follower's slot; the second half leaves time for its pre-votes before the next slot begins.
  */
 export const deadlineAfter = (state: NodeState, leader: NodeId, { jitter, nowMillis }: Readings): number => {
   const { electionTimeoutMillis } = state.config
@@ -58,7 +66,11 @@ export const deadlineAfter = (state: NodeState, leader: NodeId, { jitter, nowMil
 }
 
 /**
- * The new deadline of a follower that has granted a pre-vote. Its slot is counted from now, because an election takes a few milliseconds and a second candidate would delay it. A node whose messages are being lost may ask for pre-votes repeatedly, so the deadline is never postponed beyond 2t after the last message from a leader. With slow disks the follower waits longer, because the candidate requests votes only once its own vote is durable.
+ * The new deadline of a follower that has granted a pre-vote. Its slot is counted from now, because an
+ * election takes a few milliseconds and a second candidate would delay it. A node whose messages are being
+ * lost may ask for pre-votes repeatedly, so the deadline is never postponed beyond 2t after the last message
+ * from a leader. With slow disks the follower waits longer, because the candidate requests votes only once
+ * its own vote is durable.
  */
 export const deadlineAfterPreVote = (
   state: NodeState,
@@ -73,7 +85,10 @@ export const deadlineAfterPreVote = (
 }
 
 /**
- * The new deadline of a follower that has timed out but has not applied all committed entries. It waits so that a node that can serve calls goes first (see `Replay`). The follower checks again after a tenth of a heartbeat interval. `undefined` if it must not wait any longer: the others have had their slots, and may need its log.
+ * The new deadline of a follower that has timed out but has not applied all committed entries. It waits so
+ * that a node that can serve calls goes first (see `Replay`). The follower checks again after a tenth of a
+ * heartbeat interval. `undefined` if it must not wait any longer: the others have had their slots, and may
+ * need its log.
  */
 export const deadlineWhileReplaying = (state: NodeState, context: StepContext): number | undefined => {
   if (context.appliedIndex >= state.commitIndex || otherVoters(state).length === 0) return undefined

@@ -1,5 +1,6 @@
 /**
- * The events that a node handles. They are the rules' only input apart from {@link Readings}, which are taken once per turn.
+ * The events that a node handles. They are the rules' only input apart from {@link Readings}, which are taken
+ * once per turn.
  */
 import type { StoredCluster } from "../model/ClusterIdentity.ts"
 import type { NewEntry } from "../model/LogEntry.ts"
@@ -32,7 +33,8 @@ export interface Paused {
 }
 
 /**
- * Entries proposed by callers. All proposals that one turn takes from the mailbox are batched into one event, up to a size limit.
+ * Entries proposed by callers. All proposals that one turn takes from the mailbox are batched into one event,
+ * up to a size limit.
  */
 export interface Proposed {
   readonly _tag: "Proposed"
@@ -54,7 +56,9 @@ export interface MembershipRequested {
   readonly change: MembershipChange
 }
 
-/** A call requests a leadership transfer to `to`, or to the best successor. `requestId` identifies the call. */
+/**
+ * A call requests a leadership transfer to `to`, or to the best successor. `requestId` identifies the call.
+ */
 export interface TransferRequested {
   readonly _tag: "TransferRequested"
   readonly requestId: number

@@ -1,11 +1,21 @@
 /**
  * The first election after a node starts.
  *
- * A node that receives no messages waits for an election timeout, because there may be a leader (paper, section 5.2). But a leader sends a heartbeat as soon as it is connected to a node. So a node that has just started and is connected to a majority waits only a fifth of a heartbeat interval, after it has read its snapshot. Then it asks for pre-votes, which do not disturb a leader: peers that receive heartbeats refuse them (thesis, sections 9.6 and 4.2.3). When all nodes start together, they elect a leader as soon as a majority is connected. A single-voter cluster elects itself immediately.
+ * A node that receives no messages waits for an election timeout, because there may be a leader (paper,
+ * section 5.2). But a leader sends a heartbeat as soon as it is connected to a node. So a node that has just
+ * started and is connected to a majority waits only a fifth of a heartbeat interval, after it has read its
+ * snapshot. Then it asks for pre-votes, which do not disturb a leader: peers that receive heartbeats refuse
+ * them (thesis, sections 9.6 and 4.2.3). When all nodes start together, they elect a leader as soon as a
+ * majority is connected. A single-voter cluster elects itself immediately.
  *
- * Members that have just created their cluster know more: all of them are running, and there has never been a leader. So the first of them in `Succession` does not wait at all, and the cluster works while a `TestClock` stands still. The others wait as they would after any start, in case the first one fails. The election itself is an ordinary one.
+ * Members that have just created their cluster know more: all of them are running, and there has never been a
+ * leader. So the first of them in `Succession` does not wait at all, and the cluster works while a
+ * `TestClock` stands still. The others wait as they would after any start, in case the first one fails. The
+ * election itself is an ordinary one.
  *
- * This applies only with `preVote` and `checkQuorum`. With leases, a node may have promised not to vote before it restarted, so it waits for the normal timeout. It also applies only once: a node that has heard from a leader, voted, or been a candidate since it started uses the normal timeouts.
+ * This applies only with `preVote` and `checkQuorum`. With leases, a node may have promised not to vote
+ * before it restarted, so it waits for the normal timeout. It also applies only once: a node that has heard
+ * from a leader, voted, or been a candidate since it started uses the normal timeouts.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as Configurations from "./Configurations.ts"
@@ -17,7 +27,10 @@ import * as Lease from "./Lease.ts"
 import * as Succession from "./Succession.ts"
 
 /**
- * A node that is the only voter of a committed configuration starts an election immediately. If the configuration is not committed, there may be a leader that is adding or replacing this node (thesis, section 4.2.2). If nothing is committed, the storage may have been lost, so members that were added later are given time to make contact, unless the cluster is known to be new.
+ * A node that is the only voter of a committed configuration starts an election immediately. If the
+ * configuration is not committed, there may be a leader that is adding or replacing this node (thesis,
+ * section 4.2.2). If nothing is committed, the storage may have been lost, so members that were added later
+ * are given time to make contact, unless the cluster is known to be new.
  */
 export const atStart = (state: NodeState, context: Readings): NodeState =>
   Quorum.isAlone(state) &&
@@ -28,7 +41,8 @@ export const atStart = (state: NodeState, context: Readings): NodeState =>
     : state
 
 /**
- * A connection was established; `peers` are all connected peers. Peers detect each other at the same moment, so they start elections one after the other, as they do after losing a leader.
+ * A connection was established; `peers` are all connected peers. Peers detect each other at the same moment,
+ * so they start elections one after the other, as they do after losing a leader.
  */
 export const onPeersFound = (
   state: NodeState,

@@ -1,7 +1,10 @@
 /**
- * The invariants that must hold after every event, or the node could lose committed entries. A failed check throws, which stops the node with `InvariantBroken` before any of the turn's messages or writes go out. A node that stops is better than one that forgets.
+ * The invariants that must hold after every event, or the node could lose committed entries. A failed check
+ * throws, which stops the node with `InvariantBroken` before any of the turn's messages or writes go out. A
+ * node that stops is better than one that forgets.
  *
- * Only a bug may fail a check, never a message: see docs/decisions/message-checks.md before you add one. For most events the checks only compare fields.
+ * Only a bug may fail a check, never a message: see docs/decisions/message-checks.md before you add one. For
+ * most events the checks only compare fields.
  */
 import type { LogIndex } from "../model/LogIndex.ts"
 import type { NodeState } from "./NodeState.ts"

@@ -1,7 +1,10 @@
 /**
  * Leadership transfer (thesis, section 3.10).
  *
- * The leader stops accepting commands and replicates its whole log to the target. When everything is committed, it sends `TimeoutNow`, and the target starts an election immediately. Voters do not protect the old leader in this election, because that leader requested it. If the transfer does not complete within an election timeout, or the connection to the target breaks, the leader aborts it and accepts commands again.
+ * The leader stops accepting commands and replicates its whole log to the target. When everything is
+ * committed, it sends `TimeoutNow`, and the target starts an election immediately. Voters do not protect the
+ * old leader in this election, because that leader requested it. If the transfer does not complete within an
+ * election timeout, or the connection to the target breaks, the leader aborts it and accepts commands again.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import type { Emit, TransferRefusal } from "./Action.ts"
@@ -42,14 +45,20 @@ export const onRequested = (
   return { ...state, role: { ...role, transfer } }
 }
 
-/** The request id of a transfer that the rules start on their own, with no call waiting for it. Call ids start at 0. */
+/**
+ * The request id of a transfer that the rules start on their own, with no call waiting for it. Call ids start
+ * at 0.
+ */
 const noRequest = -1
 
 /** Begins a transfer that no caller has requested. */
 export const begin = (state: LeaderState, to: NodeId, context: StepContext): NodeState =>
   onRequested(state, { requestId: noRequest, to }, context)
 
-/** Whether a transfer is in progress, or starting one would leave the caller of a membership change without a result. */
+/**
+ * Whether a transfer is in progress, or starting one would leave the caller of a membership change without a
+ * result.
+ */
 export const isBusy = ({ commitIndex, configurations, role }: LeaderState): boolean =>
   role.transfer !== undefined || Configurations.latest(configurations).index > commitIndex
 
@@ -68,7 +77,9 @@ const refusal = (
 }
 
 /**
- * The responsive voter that has applied the most, with ties going to the longest log; `undefined` if no voter is responding. A voter that has just restarted may have the whole log and still be replaying it (see `Replay`).
+ * The responsive voter that has applied the most, with ties going to the longest log; `undefined` if no voter
+ * is responding. A voter that has just restarted may have the whole log and still be replaying it (see
+ * `Replay`).
  */
 export const bestSuccessor = (state: NodeState, context: Readings): NodeId | undefined =>
   bestVoter(state, context, (one, other) => byApplied(one, other) || byMatch(one, other))
@@ -76,7 +87,10 @@ export const bestSuccessor = (state: NodeState, context: Readings): NodeId | und
 const byApplied = (one: Progress, other: Progress): number => one.appliedIndex - other.appliedIndex
 const byMatch = (one: Progress, other: Progress): number => one.matchIndex - other.matchIndex
 
-/** The responsive voter with the most progress, with ties broken by `Succession`. Skips voters whose clocks are far ahead. */
+/**
+ * The responsive voter with the most progress, with ties broken by `Succession`. Skips voters whose clocks
+ * are far ahead.
+ */
 const bestVoter = (
   state: NodeState,
   context: Readings,
@@ -97,7 +111,9 @@ const bestVoter = (
 }
 
 /**
- * Runs after every event: sends `TimeoutNow` as soon as the target has the whole log and all of it is committed. Then the target can win, and no command has an unknown outcome. The message is resent with each heartbeat, because it may be lost.
+ * Runs after every event: sends `TimeoutNow` as soon as the target has the whole log and all of it is
+ * committed. Then the target can win, and no command has an unknown outcome. The message is resent with each
+ * heartbeat, because it may be lost.
  */
 export const proceed = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
@@ -113,7 +129,10 @@ export const proceed = (state: NodeState, context: StepContext): NodeState => {
   return { ...state, role: { ...role, transfer, timeoutNowSent: true } }
 }
 
-/** Aborts the transfer at the last heartbeat before the deadline, so commands wait at most an election timeout. */
+/**
+ * Aborts the transfer at the last heartbeat before the deadline, so commands wait at most an election
+ * timeout.
+ */
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   const { role, config } = state
   if (role._tag !== "Leader" || role.transfer === undefined) return state
@@ -121,7 +140,10 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
   return isLast ? abort(state, role, role.transfer, context.emit) : state
 }
 
-/** Aborts the transfer when the connection to its target breaks, so that commands do not wait for a node that is gone. */
+/**
+ * Aborts the transfer when the connection to its target breaks, so that commands do not wait for a node that
+ * is gone.
+ */
 export const onPeerLost = (state: NodeState, peer: NodeId, emit: Emit): NodeState => {
   const { role } = state
   return role._tag === "Leader" && role.transfer?.to === peer
@@ -134,7 +156,10 @@ const abort = (state: NodeState, role: Leader, { requestId, to }: Transfer, emit
   return { ...state, role: { ...role, transfer: undefined } }
 }
 
-/** The leader asks this node to take over. The node starts an election immediately, without pre-votes, unless it is stopping. */
+/**
+ * The leader asks this node to take over. The node starts an election immediately, without pre-votes, unless
+ * it is stopping.
+ */
 export const onTimeoutNow = (state: NodeState, from: NodeId, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Follower" || role.leader !== from || !Election.mayCampaign(state)) return state
@@ -143,8 +168,8 @@ export const onTimeoutNow = (state: NodeState, from: NodeId, context: StepContex
 }
 
 /**
- * Before a leader steps down: sends `TimeoutNow` to a successor that has all committed entries. It does not wait for
- * the result.
+ * Before a leader steps down: sends `TimeoutNow` to a successor that has all committed entries. It does not
+ * wait for the result.
  */
 export const nominateSuccessor = (state: NodeState, context: StepContext): void => {
   // This leader has no chance to send more entries, so only the voter with the longest log is sure to win.

@@ -1,14 +1,21 @@
 /**
  * Leases let a leader confirm reads without a round of messages (thesis, section 6.4.1).
  *
- * With `leaseReads`, a node that hears from a leader promises not to vote for any other candidate for an election timeout. So no other leader can be elected for that long after the start of a confirmed round (see ReadIndex). The lease is shorter by `maxClockDriftPercent`, because clocks may run at different rates. A follower keeps its promise when its role changes, and for an election timeout after a restart, because it may have made a promise before it went down. A leader that has sent `TimeoutNow` has no lease for the rest of its term, because that message may arrive at any time.
+ * With `leaseReads`, a node that hears from a leader promises not to vote for any other candidate for an
+ * election timeout. So no other leader can be elected for that long after the start of a confirmed round (see
+ * ReadIndex). The lease is shorter by `maxClockDriftPercent`, because clocks may run at different rates. A
+ * follower keeps its promise when its role changes, and for an election timeout after a restart, because it
+ * may have made a promise before it went down. A leader that has sent `TimeoutNow` has no lease for the rest
+ * of its term, because that message may arrive at any time.
  */
 import type { Leader, NodeState, Readings } from "./NodeState.ts"
 import type { Progress } from "./Progress.ts"
 import * as Quorum from "./Quorum.ts"
 
 /**
- * Whether `leaseReads` is on and, within the last election timeout, this node either heard from a leader or started (in which case it may have heard from one just before). If so, it grants no votes, except in a leadership transfer.
+ * Whether `leaseReads` is on and, within the last election timeout, this node either heard from a leader or
+ * started (in which case it may have heard from one just before). If so, it grants no votes, except in a
+ * leadership transfer.
  */
 export const hasPromisedNotToVote = (state: NodeState, context: Readings): boolean =>
   state.config.leaseReads &&
@@ -25,7 +32,10 @@ export const isValid = (state: NodeState, role: Leader, context: Readings): bool
   return context.nowMillis - confirmedMillis(state, role) < leaseMillis
 }
 
-/** The start time of the newest round that a quorum has confirmed. The leader itself counts as always confirming. */
+/**
+ * The start time of the newest round that a quorum has confirmed. The leader itself counts as always
+ * confirming.
+ */
 const confirmedMillis = (state: NodeState, role: Leader): number =>
   Quorum.reachedByMajority(state, (voter) =>
     voter === state.self

@@ -1,7 +1,9 @@
 /**
  * The follower's side of replication: handling AppendEntries (paper, figure 2 and section 5.3).
  *
- * The Log Matching Property: if two logs contain an entry with the same index and term, they are identical up to that entry. To preserve it, a follower appends entries only after an entry that both logs have, and removes only conflicting entries and those after them.
+ * The Log Matching Property: if two logs contain an entry with the same index and term, they are identical up
+ * to that entry. To preserve it, a follower appends entries only after an entry that both logs have, and
+ * removes only conflicting entries and those after them.
  */
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -18,11 +20,16 @@ import * as StableStorage from "./StableStorage.ts"
 import * as Unapplied from "./Unapplied.ts"
 import * as Term from "../model/Term.ts"
 
-/** Whether a correct leader could have sent this message: its blocks are consecutive, and their configurations can be decoded. */
+/**
+ * Whether a correct leader could have sent this message: its blocks are consecutive, and their configurations
+ * can be decoded.
+ */
 export const isPossible = (message: AppendEntries): boolean =>
   isConsecutive(message) && Configurations.areReadable(message.blocks)
 
-/** Whether the leader's log lacks an entry that is committed on this node (Leader Completeness, section 5.4). */
+/**
+ * Whether the leader's log lacks an entry that is committed on this node (Leader Completeness, section 5.4).
+ */
 export const contradictsCommitted = (
   state: NodeState,
   { blocks, prevLogIndex, prevLogTerm }: AppendEntries
@@ -41,7 +48,10 @@ export const contradictsCommitted = (
   })
 }
 
-/** Whether this node has committed an entry of a different term at `index`. The term of a compacted entry is at most the term of the log's base. */
+/**
+ * Whether this node has committed an entry of a different term at `index`. The term of a compacted entry is
+ * at most the term of the log's base.
+ */
 export const differsFromCommitted = (
   { commitIndex, log }: NodeState,
   index: LogIndex.LogIndex,
@@ -68,7 +78,8 @@ export const onAppendEntries = (
   const appended = appendNewEntries(following, message.blocks, context.emit)
   // Entries that a snapshot covers were committed, so the leader's log contains them (Leader Completeness).
   const verifiedIndex = LogIndex.max(lastIndexOf(message), following.log.base.index)
-  // A repeated probe doubles as the leader's heartbeat, even if it now carries more entries, so the reply must not wait for the disk.
+  // A repeated probe doubles as the leader's heartbeat, even if it now carries more entries, so the reply
+  // must not wait for the disk.
   const isRepeated = following.role._tag === "Follower" && message.prevLogIndex < following.role.verifiedIndex
   const isNew = appended !== following && !isRepeated
   acknowledge(appended, from, { round: message.round, verifiedIndex, isNew }, context)
@@ -76,8 +87,8 @@ export const onAppendEntries = (
 }
 
 /**
- * A new commit index from the leader. The notice may arrive before the entries that it covers, or after a restart of
- * this node. So the commit index advances only up to what was verified in this term.
+ * A new commit index from the leader. The notice may arrive before the entries that it covers, or after a
+ * restart of this node. So the commit index advances only up to what was verified in this term.
  */
 export const onCommitNotice = (
   state: NodeState,
@@ -128,7 +139,8 @@ const toRejection = (state: NodeState, message: AppendEntries): AppendEntriesRej
 }
 
 /**
- * Appends the entries that are new. An existing entry with a different term is removed together with all entries after it. Entries that already match stay, so a delayed, shorter append does not truncate the log.
+ * Appends the entries that are new. An existing entry with a different term is removed together with all
+ * entries after it. Entries that already match stay, so a delayed, shorter append does not truncate the log.
  */
 const appendNewEntries = (
   state: NodeState,
@@ -168,9 +180,16 @@ const firstNewIndex = (
 }
 
 /**
- * Reports the last matching index that is durable. Newly appended entries are acknowledged when they are durable. A message without new entries, such as a heartbeat, is answered as soon as the term is durable, so that a follower with a slow disk still counts as alive. The answer reports what was durable when the message was handled. If more entries match than are durable, a second answer follows when the newest write is durable. Writes become durable in order, so these entries are durable then too, except those that a new leader has truncated in the meantime, which may never have been written.
+ * Reports the last matching index that is durable. Newly appended entries are acknowledged when they are
+ * durable. A message without new entries, such as a heartbeat, is answered as soon as the term is durable, so
+ * that a follower with a slow disk still counts as alive. The answer reports what was durable when the
+ * message was handled. If more entries match than are durable, a second answer follows when the newest write
+ * is durable. Writes become durable in order, so these entries are durable then too, except those that a new
+ * leader has truncated in the meantime, which may never have been written.
  *
- * Acknowledging a truncated entry to the old leader is harmless. The first subsequent leader without the entry was elected by a majority that did not have it either (section 5.4.1). That majority is now in a later term and rejects the old leader, so the old leader cannot commit the entry.
+ * Acknowledging a truncated entry to the old leader is harmless. The first subsequent leader without the
+ * entry was elected by a majority that did not have it either (section 5.4.1). That majority is now in a
+ * later term and rejects the old leader, so the old leader cannot commit the entry.
  */
 const acknowledge = (
   state: NodeState,

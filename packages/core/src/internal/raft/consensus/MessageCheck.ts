@@ -1,9 +1,12 @@
 /**
  * Which messages a node accepts. All others are dropped before they can change a term, a vote or the log.
  *
- * Raft assumes that messages come from correct servers of the same cluster. A process outside the cluster, or a faulty one, must not be able to stop the cluster. So a message is accepted if
+ * Raft assumes that messages come from correct servers of the same cluster. A process outside the cluster, or
+ * a faulty one, must not be able to stop the cluster. So a message is accepted if
  *
- * - the sender is a member in a configuration that is, or may again be, in effect on this node; or the message contains a newer configuration with both nodes, because the sender may have joined while this node was behind (thesis, section 4.1);
+ * - the sender is a member in a configuration that is, or may again be, in effect on this node; or the message
+ *   contains a newer configuration with both nodes, because the sender may have joined while this node was
+ *   behind (thesis, section 4.1);
  * - its term is not implausibly high, because a term is durable and never decreases;
  * - a correct node could have sent it, and it leaves this node's committed entries intact (see Contradiction).
  */
@@ -27,8 +30,8 @@ import * as RaftLog from "./RaftLog.ts"
 import * as Snapshotting from "./Snapshotting.ts"
 
 /**
- * How many terms ahead of this node a message may be. Each term begins with an election, which takes an election
- * timeout: at ten elections per second it takes three years to reach this limit.
+ * How many terms ahead of this node a message may be. Each term begins with an election, which takes an
+ * election timeout: at ten elections per second it takes three years to reach this limit.
  */
 const maxTermsAhead = 1_000_000_000
 
@@ -44,17 +47,21 @@ export const dropReasonOf = (
   if (!isMember(state, from) && !isMemberInNewerConfiguration(state, from, configurationIn(message)))
     return isReply(message._tag) ? "ReplyFromNonMember" : "NotAMember"
   if (isTooFarAhead(state.currentTerm, message.term)) return "TermTooFarAhead"
-  // A message from an old term is handled by the term check in Transition, and a pre-vote by `Election.onPreVote`.
+  // A message from an old term is handled by the term check in Transition, and a pre-vote by
+  // `Election.onPreVote`.
   if (message.term < state.currentTerm) return undefined
   if (!isPossible(state, from, message)) return "Impossible"
   if (!Contradiction.isShownBy(state, message))
     return Contradiction.forbids(state, message) ? "Contradicted" : undefined
-  // After a crash, a node may have stored a snapshot but not the term in which it arrived. A leader of an earlier term need not have the snapshot's entries.
+  // After a crash, a node may have stored a snapshot but not the term in which it arrived. A leader of an
+  // earlier term need not have the snapshot's entries.
   return message.term < RaftLog.termAt(state.log, state.commitIndex)! ? "Impossible" : "Contradicted"
 }
 
 /**
- * Whether `id` is another member as far as this node knows. A leader also accepts messages from a removed node while it is still replicating the removal to that node. A follower accepts messages from its leader even before it has a configuration that includes the leader.
+ * Whether `id` is another member as far as this node knows. A leader also accepts messages from a removed
+ * node while it is still replicating the removal to that node. A follower accepts messages from its leader
+ * even before it has a configuration that includes the leader.
  */
 export const isMember = (state: NodeState, id: NodeId): boolean => {
   if (id === state.self) return false
@@ -72,8 +79,8 @@ const configurationIn = (message: RaftMessage): Configuration | undefined =>
   "configuration" in message ? message.configuration : undefined
 
 /**
- * Whether `attached` contains both nodes and is newer than the last configuration that is certainly committed here. That is
- * the one before the latest, because the latest may still be truncated.
+ * Whether `attached` contains both nodes and is newer than the last configuration that is certainly committed
+ * here. That is the one before the latest, because the latest may still be truncated.
  */
 const isMemberInNewerConfiguration = (
   state: NodeState,
@@ -94,7 +101,8 @@ const isPossible = (state: NodeState, from: NodeId, message: RaftMessage): boole
   switch (message._tag) {
     case "PreVote":
     case "RequestVote":
-      // The candidate has just entered this term, or is about to, so its log cannot contain entries from the term (section 5.2).
+      // The candidate has just entered this term, or is about to, so its log cannot contain entries from the
+      // term (section 5.2).
       return message.lastLogTerm < message.term
     case "AppendEntries":
       return !isSecondLeader(state, message) && LogMatching.isPossible(message)
@@ -115,7 +123,10 @@ const isPossible = (state: NodeState, from: NodeId, message: RaftMessage): boole
   }
 }
 
-/** Whether the message claims that another node is the leader in this leader's term (Election Safety, section 5.2). */
+/**
+ * Whether the message claims that another node is the leader in this leader's term (Election Safety, section
+ * 5.2).
+ */
 const isSecondLeader = (state: NodeState, { term }: RaftMessage): boolean =>
   state.role._tag === "Leader" && term === state.currentTerm
 

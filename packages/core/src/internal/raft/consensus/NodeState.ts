@@ -1,9 +1,9 @@
 /**
- * The state of one node (paper, figure 2), without `lastApplied`, which is `appliedIndex` in node/Applier. Immutable;
- * only the actor replaces it.
+ * The state of one node (paper, figure 2), without `lastApplied`, which is `appliedIndex` in node/Applier.
+ * Immutable; only the actor replaces it.
  *
- * Fields that only one role needs are in that role: a follower has no `nextIndex`, and a leader has no election
- * deadline. Times are readings of a monotonic clock in milliseconds.
+ * Fields that only one role needs are in that role: a follower has no `nextIndex`, and a leader has no
+ * election deadline. Times are readings of a monotonic clock in milliseconds.
  */
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { HardState } from "../ports/RaftStorage.ts"
@@ -25,11 +25,16 @@ export interface Follower {
   readonly _tag: "Follower"
   readonly leader: NodeId | null
   /**
-   * When the last message from the leader arrived; `-Infinity` without a leader, or if its connection broke while no lease bound this node. It decides whether this node protects the leader. Leases use `lastLeaderContactMillis`, which survives a broken connection.
+   * When the last message from the leader arrived; `-Infinity` without a leader, or if its connection broke
+   * while no lease bound this node. It decides whether this node protects the leader. Leases use
+   * `lastLeaderContactMillis`, which survives a broken connection.
    */
   readonly leaderContactMillis: number
   readonly electionDeadlineMillis: number
-  /** The log matches the leader's up to this index, as verified by messages in this term. No message can commit a later entry. */
+  /**
+   * The log matches the leader's up to this index, as verified by messages in this term. No message can
+   * commit a later entry.
+   */
   readonly verifiedIndex: LogIndex.LogIndex
   /** Reads for which the leader has not returned a read index yet. */
   readonly reads: ReadonlyArray<ReadRequest>
@@ -67,7 +72,10 @@ export interface Candidate {
   readonly wallMillis: number
 }
 
-/** Replicates its log. There is at most one leader in a term, and it never removes an entry except by compaction. */
+/**
+ * Replicates its log. There is at most one leader in a term, and it never removes an entry except by
+ * compaction.
+ */
 export interface Leader {
   readonly _tag: "Leader"
   /** Index of the no-op that began the term. The leader commits earlier entries only together with it. */
@@ -75,8 +83,8 @@ export interface Leader {
   /** The progress of every other member, including members that are being removed. */
   readonly progress: ProgressMap
   /**
-   * Index of the latest configuration that was committed at the last heartbeat. That heartbeat told the removed members
-   * that it is committed, so the next one stops replicating to them.
+   * Index of the latest configuration that was committed at the last heartbeat. That heartbeat told the
+   * removed members that it is committed, so the next one stops replicating to them.
    */
   readonly committedConfigurationIndex: LogIndex.LogIndex
   /** The number of heartbeats in this term. */
@@ -96,8 +104,8 @@ export interface Leader {
   /** With leases: the start times of the heartbeat rounds within the last election timeout. */
   readonly roundStarts: ReadonlyArray<RoundStart>
   /**
-   * The newest round that peers are asked to confirm (see ReadIndex). After it increases, every peer gets an append at the
-   * end of the turn, which is a heartbeat if there are no entries to send.
+   * The newest round that peers are asked to confirm (see ReadIndex). After it increases, every peer gets an
+   * append at the end of the turn, which is a heartbeat if there are no entries to send.
    */
   readonly round: number
   readonly reads: ReadonlyArray<PendingRead>
@@ -105,7 +113,9 @@ export interface Leader {
 
 /** The log's time when a leader appended entries (see `Timestamps`). */
 export interface LogTime {
-  /** In milliseconds since the epoch. Not rounded, so that frequent entries do not slow the log's time down. */
+  /**
+   * In milliseconds since the epoch. Not rounded, so that frequent entries do not slow the log's time down.
+   */
   readonly logMillis: number
   /** The leader's monotonic clock. */
   readonly nowMillis: number
@@ -164,29 +174,45 @@ export interface Durability {
   readonly lastTicket: number
   /** All writes up to this ticket are durable. */
   readonly durableTicket: number
-  /** The ticket of the last write that truncated the log. Entries from older writes may no longer be in the log. */
+  /**
+   * The ticket of the last write that truncated the log. Entries from older writes may no longer be in the
+   * log.
+   */
   readonly truncationTicket: number
-  /** The ticket of the last write of the term or vote. Replies in this term are sent only once it is durable. */
+  /**
+   * The ticket of the last write of the term or vote. Replies in this term are sent only once it is durable.
+   */
   readonly hardStateTicket: number
-  /** The last entry of the current log that is durable on this node, in the log or in a snapshot; `durableIndex <= log.lastIndex`. */
+  /**
+   * The last entry of the current log that is durable on this node, in the log or in a snapshot;
+   * `durableIndex <= log.lastIndex`.
+   */
   readonly durableIndex: LogIndex.LogIndex
 }
 
 export interface NodeState {
   readonly self: NodeId
   readonly storeId: StoreId
-  /** The store that each peer named in its last introduction, plus this node's own. See {@link countsAsVoter}. */
+  /**
+   * The store that each peer named in its last introduction, plus this node's own. See {@link countsAsVoter}.
+   */
   readonly stores: ReadonlyMap<NodeId, StoreId>
   readonly config: ResolvedConfig
   readonly succession: Succession.Succession
-  /** This node's recent transfers to the preferred leader. Kept across terms, because a failed one may end the term. */
+  /**
+   * This node's recent transfers to the preferred leader. Kept across terms, because a failed one may end the
+   * term.
+   */
   readonly handBacks: { readonly attempts: number; readonly lastMillis: number }
   /**
-   * Whether the cluster has been created. Until then the node starts no elections, and `Handshakes` drops all messages from peers, so it does not vote either.
+   * Whether the cluster has been created. Until then the node starts no elections, and `Handshakes` drops all
+   * messages from peers, so it does not vote either.
    */
   readonly hasCluster: boolean
   /**
-   * Whether the cluster was created during this run of the node, in term 0. If so, no earlier run can have heard from a leader. A sole member can be sure of that only with in-memory storage, because an empty directory may mean that a disk was lost.
+   * Whether the cluster was created during this run of the node, in term 0. If so, no earlier run can have
+   * heard from a leader. A sole member can be sure of that only with in-memory storage, because an empty
+   * directory may mean that a disk was lost.
    */
   readonly isClusterNew: boolean
   /** The latest configuration in the log. */
@@ -197,14 +223,23 @@ export interface NodeState {
   readonly currentTerm: Term
   /** Once set, it does not change until the term does. */
   readonly votedFor: NodeId | null
-  /** The store of the last peer that this node voted for. It is not persisted, so the node does not grant the vote again after a restart. */
+  /**
+   * The store of the last peer that this node voted for. It is not persisted, so the node does not grant the
+   * vote again after a restart.
+   */
   readonly votedForStoreId: StoreId | undefined
   readonly log: RaftLog.RaftLog
   /** The newest snapshot on disk. It covers at least all entries before the first one in the log. */
   readonly snapshot: SnapshotMeta | undefined
-  /** Never decreases while the node runs; `commitIndex <= log.lastIndex`. The entries up to it leave the log only by compaction. */
+  /**
+   * Never decreases while the node runs; `commitIndex <= log.lastIndex`. The entries up to it leave the log
+   * only by compaction.
+   */
   readonly commitIndex: LogIndex.LogIndex
-  /** Set if a leader was missing entries that are committed here (see `Contradiction`). It is stored with the node's ids. */
+  /**
+   * Set if a leader was missing entries that are committed here (see `Contradiction`). It is stored with the
+   * node's ids.
+   */
   readonly contradiction: Contradiction | undefined
   readonly durability: Durability
   /** How long the last two writes took, and when the last one ended (see `SlowDisk`). */
@@ -213,13 +248,22 @@ export interface NodeState {
     readonly previousMillis: number
     readonly endedMillis: number
   }
-  /** The id of the next request to the leader. It starts at a random value, so that replies from before a restart match no request. */
+  /**
+   * The id of the next request to the leader. It starts at a random value, so that replies from before a
+   * restart match no request.
+   */
   readonly nextRequestId: number
   /** When this node last heard from any leader, or `-Infinity`. Kept when the role changes. */
   readonly lastLeaderContactMillis: number
-  /** When this node started refusing candidates because of their clocks. Ignored once the node has heard from a leader again. */
+  /**
+   * When this node started refusing candidates because of their clocks. Ignored once the node has heard from
+   * a leader again.
+   */
   readonly clockRefusalMillis: number | undefined
-  /** How far this node's wall clock is ahead of the majority's, as a leader last measured it; negative if it is behind. */
+  /**
+   * How far this node's wall clock is ahead of the majority's, as a leader last measured it; negative if it
+   * is behind.
+   */
   readonly clockSkewSeconds: number
   /** When the node started. */
   readonly startMillis: number
@@ -245,7 +289,8 @@ export interface StepContext extends Readings {
   /** The node is about to stop, and will no longer take over from a leader. */
   readonly isStopping?: boolean
   /**
-   * Adds an action. The actor carries out the actions of all events at the end of the turn, grouped by kind (see node/Actor).
+   * Adds an action. The actor carries out the actions of all events at the end of the turn, grouped by kind
+   * (see node/Actor).
    */
   readonly emit: Emit
 }
@@ -293,7 +338,8 @@ export const initial = (options: {
     votedForStoreId: undefined,
     log,
     snapshot: options.snapshot,
-    // A committed entry stays committed in all later terms (section 5.4), and a snapshot covers only committed entries.
+    // A committed entry stays committed in all later terms (section 5.4), and a snapshot covers only
+    // committed entries.
     commitIndex: LogIndex.max(options.snapshot?.lastIndex ?? LogIndex.zero, options.committed),
     contradiction: options.contradiction,
     durability: {
@@ -323,7 +369,8 @@ export const initial = (options: {
 }
 
 /**
- * A delay in whole milliseconds, drawn from [t, 2t) for an election timeout of t (section 5.2). Followers of a leader use `ElectionTimeout` instead.
+ * A delay in whole milliseconds, drawn from [t, 2t) for an election timeout of t (section 5.2). Followers of
+ * a leader use `ElectionTimeout` instead.
  */
 export const electionDelayMillis = (timeoutMillis: number, jitter: number): number =>
   timeoutMillis + Math.floor(timeoutMillis * jitter)
@@ -361,7 +408,9 @@ export const replicationTargets = ({ role }: NodeState): ReadonlyArray<NodeId> =
 export type Voters = Pick<NodeState, "membership" | "stores">
 
 /**
- * Whether the node with this id is a voter and is running with the store that the membership names. A different store is a different server, which lacks the voter's votes and entries (docs/decisions/cluster-identity.md). A peer that has not introduced itself has sent nothing to count.
+ * Whether the node with this id is a voter and is running with the store that the membership names. A
+ * different store is a different server, which lacks the voter's votes and entries
+ * (docs/decisions/cluster-identity.md). A peer that has not introduced itself has sent nothing to count.
  */
 export const countsAsVoter = (state: Voters, id: NodeId, membership = state.membership): boolean => {
   const voter = Membership.findVoter(membership, id)

@@ -1,7 +1,11 @@
 /**
- * A node excludes its own pauses from its timeouts. While its process was paused, it could not hear from its peers or its disk, so every timestamp from which it measures their silence moves forward by the length of the pause.
+ * A node excludes its own pauses from its timeouts. While its process was paused, it could not hear from its
+ * peers or its disk, so every timestamp from which it measures their silence moves forward by the length of
+ * the pause.
  *
- * Lease timestamps do not move, because the other nodes' clocks kept running: a leader's `confirmedMillis` and `roundStarts`, and a follower's `lastLeaderContactMillis`. So a pause never lengthens a lease, and never shortens a promise not to vote.
+ * Lease timestamps do not move, because the other nodes' clocks kept running: a leader's `confirmedMillis`
+ * and `roundStarts`, and a follower's `lastLeaderContactMillis`. So a pause never lengthens a lease, and
+ * never shortens a promise not to vote.
  */
 import type { NodeState, Readings, RoleState } from "./NodeState.ts"
 
@@ -12,7 +16,8 @@ export const onPaused = (state: NodeState, pausedMillis: number, { nowMillis }: 
 })
 
 const withoutPause = (role: RoleState, pausedMillis: number, nowMillis: number): RoleState => {
-  // The previous turn may have run when the timer was already a little late. That turn's timestamps must not move into the future.
+  // The previous turn may have run when the timer was already a little late. That turn's timestamps must not
+  // move into the future.
   const moved = (pastMillis: number) => Math.min(nowMillis, pastMillis + pausedMillis)
   const movedRead = <A extends { readonly askedMillis: number }>(read: A): A => ({
     ...read,

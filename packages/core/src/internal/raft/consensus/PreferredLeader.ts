@@ -1,9 +1,16 @@
 /**
- * A leader hands leadership back to the preferred leader (thesis, section 3.10: "one or more servers may be more suitable to lead the cluster than others").
+ * A leader hands leadership back to the preferred leader (thesis, section 3.10: "one or more servers may be
+ * more suitable to lead the cluster than others").
  *
- * A transfer makes commands wait, so the preferred leader must first have kept up for a while. That is measured in rounds, as for a new server (thesis, section 4.2.1): within an election timeout it must acknowledge all entries that the leader had when the round began. Its state machine must keep up too, because a leader that is still replaying its log or restoring a snapshot cannot answer calls. Each attempt doubles the wait for the next, whether the transfer failed or the preferred leader failed soon after it.
+ * A transfer makes commands wait, so the preferred leader must first have kept up for a while. That is
+ * measured in rounds, as for a new server (thesis, section 4.2.1): within an election timeout it must
+ * acknowledge all entries that the leader had when the round began. Its state machine must keep up too,
+ * because a leader that is still replaying its log or restoring a snapshot cannot answer calls. Each attempt
+ * doubles the wait for the next, whether the transfer failed or the preferred leader failed soon after it.
  *
- * A leader that was itself elected by a transfer keeps its leadership until the preferred leader has been disconnected or has fallen behind. So an operator's transfer stands, a node that is shutting down does not get its leadership back, and members that prefer different nodes do not pass it around.
+ * A leader that was itself elected by a transfer keeps its leadership until the preferred leader has been
+ * disconnected or has fallen behind. So an operator's transfer stands, a node that is shutting down does not
+ * get its leadership back, and members that prefer different nodes do not pass it around.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as ClockSkew from "./ClockSkew.ts"
@@ -54,7 +61,10 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
 export const onPeerLost = (state: NodeState, peer: NodeId, context: Readings): NodeState =>
   isLeader(state) && peer === state.succession.preferredLeader ? interrupted(state, context) : state
 
-/** The preferred leader, if it is currently keeping up with this leader. It is the default target of a transfer. */
+/**
+ * The preferred leader, if it is currently keeping up with this leader. It is the default target of a
+ * transfer.
+ */
 export const ifCaughtUp = (state: NodeState, context: Readings): NodeId | null => {
   const to = state.succession.preferredLeader
   if (!isLeader(state) || to === undefined || !isReplicatingVoter(state, to)) return null
@@ -65,7 +75,8 @@ const isReplicatingVoter = (state: LeaderState, peer: NodeId): boolean =>
   countsAsVoter(state, peer) && state.role.progress.get(peer)?.mode === "Replicate"
 
 /**
- * Without new entries, only a reply shows that the peer is still there. A follower replies to a commit index before it applies the entries, so its applied index is compared with the leader's from one round earlier.
+ * Without new entries, only a reply shows that the peer is still there. A follower replies to a commit index
+ * before it applies the entries, so its applied index is compared with the leader's from one round earlier.
  */
 const isRoundComplete = (state: LeaderState, peer: NodeId): boolean => {
   const { previousAppliedIndex, roundIndex, roundMillis } = state.role.catchUp

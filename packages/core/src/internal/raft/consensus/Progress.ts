@@ -1,9 +1,9 @@
 /**
  * What a leader knows about each peer's log (paper, figure 2: `nextIndex[]`, `matchIndex[]`).
  *
- * In `Probe` mode the leader searches for the index up to which the logs match, with one message in flight. In
- * `Replicate` mode it has found that index and pipelines entries: `nextIndex` advances when entries are sent, and
- * `matchIndex` when they are acknowledged.
+ * In `Probe` mode the leader searches for the index up to which the logs match, with one message in flight.
+ * In `Replicate` mode it has found that index and pipelines entries: `nextIndex` advances when entries are
+ * sent, and `matchIndex` when they are acknowledged.
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
@@ -11,29 +11,43 @@ import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 
 export interface Progress {
   readonly mode: "Probe" | "Replicate"
-  /** The peer's log matches the leader's durably up to here. Decreases only when the peer has an older copy of its store. */
+  /**
+   * The peer's log matches the leader's durably up to here. Decreases only when the peer has an older copy of
+   * its store.
+   */
   readonly matchIndex: LogIndex.LogIndex
   /** The applied index in the peer's last acknowledgement. Decreases when the peer restarts. */
   readonly appliedIndex: LogIndex.LogIndex
   /** The peer's last acknowledgement asked for no more entries (see Unapplied). */
   readonly isFull: boolean
-  /** The wall clock in the peer's last acknowledgement, minus the leader's monotonic clock when it arrived. */
+  /**
+   * The wall clock in the peer's last acknowledgement, minus the leader's monotonic clock when it arrived.
+   */
   readonly wallOffsetMillis: number | undefined
   /** How far the peer's wall clock was ahead of the majority's at the last heartbeat (see ClockSkew). */
   readonly clockSkewSeconds: number
-  /** The next entry to send; `matchIndex < nextIndex <= log.lastIndex + 1`. In Replicate mode, the entries between the two are in flight. */
+  /**
+   * The next entry to send; `matchIndex < nextIndex <= log.lastIndex + 1`. In Replicate mode, the entries
+   * between the two are in flight.
+   */
   readonly nextIndex: LogIndex.LogIndex
-  /** The leader's `heartbeatCount` when the last probe was sent; -1 if the next probe may be sent immediately. */
+  /**
+   * The leader's `heartbeatCount` when the last probe was sent; -1 if the next probe may be sent immediately.
+   */
   readonly probedHeartbeat: number
   /** The newest round that was sent to the peer; -1 if none was. */
   readonly sentRound: number
   /** The commit index that was last sent to the peer. */
   readonly sentCommitIndex: LogIndex.LogIndex
   /**
-   * The connection broke after the peer's last acknowledgement, so the peer may have restarted with an older copy of its store. If it now rejects an entry that it had acknowledged, the leader believes it.
+   * The connection broke after the peer's last acknowledgement, so the peer may have restarted with an older
+   * copy of its store. If it now rejects an entry that it had acknowledged, the leader believes it.
    */
   readonly mayHaveLostLog: boolean
-  /** The round in which the peer was added, or reconnected with a different store. Replies to earlier rounds may come from another store. */
+  /**
+   * The round in which the peer was added, or reconnected with a different store. Replies to earlier rounds
+   * may come from another store.
+   */
   readonly firstRound: number
   /** When the peer last replied in this term, on the monotonic clock in milliseconds. */
   readonly contactMillis: number
@@ -108,8 +122,9 @@ export const accepted = (progress: Progress, matchIndex: LogIndex.LogIndex): Pro
 }
 
 /**
- * The peer reports that it has installed a snapshot that ends at `matchIndex`. The leader probes at that index before
- * it relies on this: the reply may be from an earlier membership, and the peer may have lost its disk since.
+ * The peer reports that it has installed a snapshot that ends at `matchIndex`. The leader probes at that
+ * index before it relies on this: the reply may be from an earlier membership, and the peer may have lost its
+ * disk since.
  */
 export const installed = (progress: Progress, matchIndex: LogIndex.LogIndex): Progress => {
   const nextIndex = LogIndex.plus(matchIndex, 1)
@@ -125,7 +140,10 @@ export const lost = (progress: Progress): Progress => {
   return { ...probeFrom(progress, nextIndex), mayHaveLostLog: true, isLost: true }
 }
 
-/** Resends everything that was not acknowledged, beginning with a probe at `nextIndex`, but not below what already matches. */
+/**
+ * Resends everything that was not acknowledged, beginning with a probe at `nextIndex`, but not below what
+ * already matches.
+ */
 export const probeFrom = (progress: Progress, nextIndex: LogIndex.LogIndex): Progress => ({
   ...progress,
   mode: "Probe",
@@ -149,7 +167,8 @@ export const isCurrentRejection = (progress: Progress, prevLogIndex: LogIndex.Lo
 /**
  * The {@link Progress} of all peers.
  *
- * Immutable, and copied on every reply from a peer. Copying two short arrays takes a tenth as long as copying a `Map`, and they are just as fast to search for a handful of peers.
+ * Immutable, and copied on every reply from a peer. Copying two short arrays takes a tenth as long as copying
+ * a `Map`, and they are just as fast to search for a handful of peers.
  */
 export class ProgressMap {
   /** In the order in which they were added. Shared by all copies with the same peers. */

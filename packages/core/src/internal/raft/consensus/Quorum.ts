@@ -32,8 +32,9 @@ const votingSetsOf = (state: Voters): ReadonlyArray<VotingSet> => {
 export const majority = (size: number): number => (size === 0 ? 0 : Math.floor(size / 2) + 1)
 
 /**
- * The largest value that a majority of every set has reached. Applied to match indexes it is the last entry on a
- * quorum; to rounds, the last round that a quorum confirmed; to contact times, when a quorum was last in contact.
+ * The largest value that a majority of every set has reached. Applied to match indexes it is the last entry
+ * on a quorum; to rounds, the last round that a quorum confirmed; to contact times, when a quorum was last in
+ * contact.
  */
 export const reachedByMajority = (state: Voters, valueOf: (voter: NodeId) => number): number => {
   let reached = Number.POSITIVE_INFINITY
@@ -45,7 +46,9 @@ export const reachedByMajority = (state: Voters, valueOf: (voter: NodeId) => num
 }
 
 /**
- * Whether the voters for which `holds` is true are a majority of every set. A node with a voter's id and a different store is skipped. Any code that needs a majority, inside or outside Raft, must call this instead of counting ids.
+ * Whether the voters for which `holds` is true are a majority of every set. A node with a voter's id and a
+ * different store is skipped. Any code that needs a majority, inside or outside Raft, must call this instead
+ * of counting ids.
  */
 export const isQuorum = (state: Voters, holds: (voter: NodeId) => boolean): boolean =>
   reachedByMajority(state, (voter) => (holds(voter) ? 1 : 0)) === 1
@@ -58,7 +61,9 @@ const sortedDown = (set: ReadonlyArray<NodeId>, valueOf: (voter: NodeId) => numb
   set.map(valueOf).sort((a, b) => (a === b ? 0 : b - a))
 
 /**
- * Whether a majority of each set has granted its vote. There is no counterpart for a majority of refusals: a candidate then waits for its election timeout, as it does when nobody answers. Use this only for elections: a vote names its store, so `Election.countVote` has already checked the store.
+ * Whether a majority of each set has granted its vote. There is no counterpart for a majority of refusals: a
+ * candidate then waits for its election timeout, as it does when nobody answers. Use this only for elections:
+ * a vote names its store, so `Election.countVote` has already checked the store.
  */
 export const isWon = (membership: Membership.Membership, votes: ReadonlyMap<NodeId, boolean>): boolean =>
   Membership.votingSets(membership).every((set) => {
@@ -67,7 +72,9 @@ export const isWon = (membership: Membership.Membership, votes: ReadonlyMap<Node
   })
 
 /**
- * Commits the entries that are durable on a quorum, if the last of them is from the leader's own term. The leader counts like any other voter, once its own write is durable. Entries of earlier terms are committed only indirectly, by an entry after them (section 5.4.2, figure 8).
+ * Commits the entries that are durable on a quorum, if the last of them is from the leader's own term. The
+ * leader counts like any other voter, once its own write is durable. Entries of earlier terms are committed
+ * only indirectly, by an entry after them (section 5.4.2, figure 8).
  */
 export const advanceCommitIndex = (state: NodeState): NodeState => {
   const { role } = state
@@ -80,7 +87,8 @@ export const advanceCommitIndex = (state: NodeState): NodeState => {
 }
 
 /**
- * Advances a follower's commit index, but only up to `verifiedIndex`: entries after it may differ from the leader's.
+ * Advances a follower's commit index, but only up to `verifiedIndex`: entries after it may differ from the
+ * leader's.
  */
 export const followLeaderCommit = (
   state: NodeState,

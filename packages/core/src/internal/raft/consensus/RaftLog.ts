@@ -1,7 +1,9 @@
 /**
  * The log in memory: entries by index, with the term of each (paper, section 5.3).
  *
- * A `RaftLog` is an immutable view of append-only blocks. Appending to the newest view pushes onto the shared arrays without a copy; older views ignore anything past their own end. All other changes (an append to an older view, a truncation) copy the list of blocks, never the entries.
+ * A `RaftLog` is an immutable view of append-only blocks. Appending to the newest view pushes onto the shared
+ * arrays without a copy; older views ignore anything past their own end. All other changes (an append to an
+ * older view, a truncation) copy the list of blocks, never the entries.
  *
  * A log begins after its `base`. A snapshot covers the entries up to the base (section 7).
  */
@@ -73,8 +75,8 @@ export const truncateFrom = (log: RaftLog, index: LogIndex.LogIndex): RaftLog =>
 }
 
 /**
- * The log without the entries up to `index`, which must be in the log or its base. Only the first remaining block is
- * sliced: there can be a hundred thousand blocks, and this runs in a turn of the actor.
+ * The log without the entries up to `index`, which must be in the log or its base. Only the first remaining
+ * block is sliced: there can be a hundred thousand blocks, and this runs in a turn of the actor.
  */
 export const compactTo = (log: RaftLog, index: LogIndex.LogIndex): RaftLog => {
   if (index <= log.base.index) return log
@@ -90,8 +92,8 @@ export const compactTo = (log: RaftLog, index: LogIndex.LogIndex): RaftLog => {
 }
 
 /**
- * The position of the block that contains `index`, which must be in the log. Usually it is one of the last, so the
- * search starts at the end with doubling steps, followed by a binary search.
+ * The position of the block that contains `index`, which must be in the log. Usually it is one of the last,
+ * so the search starts at the end with doubling steps, followed by a binary search.
  */
 const positionOf = (log: RaftLog, index: LogIndex.LogIndex): number => {
   let high = log.blockCount - 1
@@ -133,7 +135,8 @@ const bytesUpTo = (log: RaftLog, index: LogIndex.LogIndex): number => {
 }
 
 /**
- * Blocks starting at `from`, with as many whole entries as fit into `maxBytes` and `maxEntries`, but at least one entry. Empty when `from` is past the end.
+ * Blocks starting at `from`, with as many whole entries as fit into `maxBytes` and `maxEntries`, but at least
+ * one entry. Empty when `from` is past the end.
  */
 export const blocksFrom = (
   log: RaftLog,
@@ -164,8 +167,8 @@ export const blocksFrom = (
 }
 
 /**
- * The last index up to `to` such that the entries of `block` from `from` on fit into `maxBytes`; `from - 1` if not even the
- * first one fits.
+ * The last index up to `to` such that the entries of `block` from `from` on fit into `maxBytes`; `from - 1`
+ * if not even the first one fits.
  */
 const fittingIndex = (
   block: EntryBlock,

@@ -1,7 +1,11 @@
 /**
  * Linearizable reads without a log entry (paper, section 8; thesis, section 6.4).
  *
- * The leader records its commit index as the read index, confirms that it is still the leader, and then the read can run on any node that has applied the log up to that index. To confirm its leadership it uses a round: every append carries the number of the newest round, every reply echoes it, and once a quorum has replied to a round, no other leader was elected before that round began. Reads that arrive together share a round. A follower requests a read index from the leader and reads its own state.
+ * The leader records its commit index as the read index, confirms that it is still the leader, and then the
+ * read can run on any node that has applied the log up to that index. To confirm its leadership it uses a
+ * round: every append carries the number of the newest round, every reply echoes it, and once a quorum has
+ * replied to a round, no other leader was elected before that round began. Reads that arrive together share a
+ * round. A follower requests a read index from the leader and reads its own state.
  *
  * With a valid lease (see Lease) the leader confirms reads without a round.
  */
@@ -65,7 +69,10 @@ export const onRetryDue = (state: NodeState, context: StepContext): NodeState =>
   return { ...state, role: { ...role, reads } }
 }
 
-/** A leader refuses reads that no quorum confirms in time. Without `checkQuorum` they would otherwise wait forever. */
+/**
+ * A leader refuses reads that no quorum confirms in time. Without `checkQuorum` they would otherwise wait
+ * forever.
+ */
 export const dropOverdue = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Leader") return state
@@ -108,7 +115,9 @@ const begin = (state: NodeState, role: Leader, reader: Reader, context: StepCont
   return confirmReads({ ...state, role: { ...role, reads: [...role.reads, read] } }, context.emit)
 }
 
-/** Answers all reads that can be confirmed. Call it when the commit index or a confirmed round has advanced. */
+/**
+ * Answers all reads that can be confirmed. Call it when the commit index or a confirmed round has advanced.
+ */
 export const confirmReads = (state: NodeState, emit: Emit): NodeState => {
   const { role } = state
   return role._tag !== "Leader" || role.reads.length === 0
@@ -117,8 +126,8 @@ export const confirmReads = (state: NodeState, emit: Emit): NodeState => {
 }
 
 /**
- * Gives new reads their read index and begins a round for them. A new leader does not know the commit index until an
- * entry of its own term is committed (section 8), so its first reads wait for that.
+ * Gives new reads their read index and begins a round for them. A new leader does not know the commit index
+ * until an entry of its own term is committed (section 8), so its first reads wait for that.
  */
 const startRound = (state: NodeState, role: Leader): NodeState => {
   const isNew = (read: PendingRead) => read.round === undefined
@@ -145,7 +154,10 @@ const answerConfirmed = (state: NodeState, emit: Emit): NodeState => {
   return { ...state, role: { ...role, reads } }
 }
 
-/** The newest round that a quorum has confirmed. The leader and the requesting follower always count as confirming. */
+/**
+ * The newest round that a quorum has confirmed. The leader and the requesting follower always count as
+ * confirming.
+ */
 const roundConfirmedByQuorum = (state: NodeState, role: Leader, asker?: NodeId): number =>
   Quorum.reachedByMajority(state, (voter) =>
     voter === state.self || voter === asker
@@ -154,8 +166,8 @@ const roundConfirmedByQuorum = (state: NodeState, role: Leader, asker?: NodeId):
   )
 
 /**
- * The follower that requested the read. The request proves that the follower still had this leader after the read
- * began. It proves nothing for other reads, because it may have been sent before they began.
+ * The follower that requested the read. The request proves that the follower still had this leader after the
+ * read began. It proves nothing for other reads, because it may have been sent before they began.
  */
 const askerOf = ({ reader }: PendingRead): NodeId | undefined =>
   reader._tag === "Remote" ? reader.from : undefined

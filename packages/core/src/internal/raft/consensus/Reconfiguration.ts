@@ -1,7 +1,12 @@
 /**
- * Membership changes (paper, section 6; thesis, chapter 4): when a leader may begin one, what it appends, and how a change ends.
+ * Membership changes (paper, section 6; thesis, chapter 4): when a leader may begin one, what it appends, and
+ * how a change ends.
  *
- * A change is a log entry that takes effect when it is appended. There is at most one uncommitted change, and a leader does not begin one until an entry of its own term is committed; otherwise two leaders could rely on majorities that do not overlap. When a joint membership is committed, the current leader appends the final one, even if an earlier leader began the change. A leader that is no longer a voter stays in office until its removal is committed, and then steps down.
+ * A change is a log entry that takes effect when it is appended. There is at most one uncommitted change, and
+ * a leader does not begin one until an entry of its own term is committed; otherwise two leaders could rely
+ * on majorities that do not overlap. When a joint membership is committed, the current leader appends the
+ * final one, even if an earlier leader began the change. A leader that is no longer a voter stays in office
+ * until its removal is committed, and then steps down.
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
@@ -53,7 +58,8 @@ const nextMembership = (
 ): Membership.Membership | MembershipRejection => {
   const { membership } = state
   if (state.role.transfer !== undefined) return { _tag: "TransferInProgress", to: state.role.transfer.to }
-  // A leader must first commit an entry of its own term. The single-server change algorithm was first published without this rule (thesis, section 4.1, and the 2015 fix).
+  // A leader must first commit an entry of its own term. The single-server change algorithm was first
+  // published without this rule (thesis, section 4.1, and the 2015 fix).
   if (state.commitIndex < state.role.termStartIndex)
     return { _tag: "NothingCommittedYet", term: state.currentTerm }
   const index = latestIndex(state)
@@ -77,7 +83,9 @@ const unsuitableVoters = (
 
 const isVoter = (state: NodeState, id: NodeId): boolean => Membership.isVoter(state.membership, id)
 
-/** A new voter that is behind could leave the cluster without a quorum until it has caught up (thesis, 4.2.1). */
+/**
+ * A new voter that is behind could leave the cluster without a quorum until it has caught up (thesis, 4.2.1).
+ */
 const laggingVoter = (
   state: LeaderState,
   voters: ReadonlyArray<NodeId>,
@@ -90,7 +98,10 @@ const laggingVoter = (
 }
 
 /**
- * Whether a learner is responding, has the leader's latest configuration, and is missing at most `maxPromotionLagBytes` of the committed entries. Its state must also have passed the startup check: a new voter that stops at that check may leave the cluster without a quorum. A full learner accepts no entries (see Unapplied), so it could not help to form a quorum.
+ * Whether a learner is responding, has the leader's latest configuration, and is missing at most
+ * `maxPromotionLagBytes` of the committed entries. Its state must also have passed the startup check: a new
+ * voter that stops at that check may leave the cluster without a quorum. A full learner accepts no entries
+ * (see Unapplied), so it could not help to form a quorum.
  */
 const hasCaughtUp = (state: NodeState, learner: NodeId, context: Readings): boolean => {
   const progress = isLeader(state) ? state.role.progress.get(learner) : undefined
@@ -102,7 +113,10 @@ const hasCaughtUp = (state: NodeState, learner: NodeId, context: Readings): bool
   return RaftLog.bytesBetween(state.log, missing, state.commitIndex) <= state.config.maxPromotionLagBytes
 }
 
-/** If a majority of the new voters cannot be reached, nothing can be committed, not even a change that reverts this one. */
+/**
+ * If a majority of the new voters cannot be reached, nothing can be committed, not even a change that reverts
+ * this one.
+ */
 const unreachable = (
   state: LeaderState,
   next: Membership.Membership,
@@ -119,7 +133,10 @@ const unreachable = (
     : undefined
 }
 
-/** Whether a peer has acknowledged entries in this term, has replied within the last election timeout, and has not disconnected since. */
+/**
+ * Whether a peer has acknowledged entries in this term, has replied within the last election timeout, and has
+ * not disconnected since.
+ */
 const isResponding = ({ config }: NodeState, progress: Progress.Progress, context: Readings): boolean =>
   progress.matchIndex > LogIndex.zero && Progress.isResponding(progress, config, context.nowMillis)
 
@@ -131,7 +148,10 @@ const append = (state: LeaderState, membership: Membership.Membership, context: 
   return isLeader(appended) && added.length > 0 ? withProgress(appended, added, context) : appended
 }
 
-/** Progress belongs to a store, so a leader forgets what a peer has acknowledged when the peer reconnects with a different one. */
+/**
+ * Progress belongs to a store, so a leader forgets what a peer has acknowledged when the peer reconnects with
+ * a different one.
+ */
 export const onPeerIntroduced = (
   state: NodeState,
   { peer, storeId }: PeerIntroduced,
@@ -146,7 +166,8 @@ export const onPeerIntroduced = (
 }
 
 /**
- * Tracks the progress of these peers from scratch. A new round distinguishes their replies from earlier ones, which may still be in flight. Removed members keep their progress until {@link onHeartbeatDue}.
+ * Tracks the progress of these peers from scratch. A new round distinguishes their replies from earlier ones,
+ * which may still be in flight. Removed members keep their progress until {@link onHeartbeatDue}.
  */
 const withProgress = (state: LeaderState, peers: ReadonlyArray<NodeId>, context: Readings): NodeState => {
   const round = state.role.round + 1
@@ -160,7 +181,9 @@ const withProgress = (state: LeaderState, peers: ReadonlyArray<NodeId>, context:
 }
 
 /**
- * The commit index has advanced from `before`. If that commits a configuration, its change continues or completes. A new leader does the same for a configuration that was already committed, on the first commit of its own term.
+ * The commit index has advanced from `before`. If that commits a configuration, its change continues or
+ * completes. A new leader does the same for a configuration that was already committed, on the first commit
+ * of its own term.
  */
 export const onCommitted = (before: LogIndex.LogIndex, state: NodeState, context: StepContext): NodeState => {
   const { index, membership } = Configurations.latest(state.configurations)
@@ -187,7 +210,8 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
 }
 
 /**
- * A removed node receives the log up to its removal and the commit index, so that it starts no elections. Replication to it stops one heartbeat later, or when it has not responded for an election timeout.
+ * A removed node receives the log up to its removal and the commit index, so that it starts no elections.
+ * Replication to it stops one heartbeat later, or when it has not responded for an election timeout.
  */
 const withoutRemovedPeers = (state: LeaderState, context: Readings): LeaderState => {
   const { progress, committedConfigurationIndex } = state.role
@@ -202,9 +226,10 @@ const withoutRemovedPeers = (state: LeaderState, context: Readings): LeaderState
   return { ...state, role: { ...state.role, progress: staying, committedConfigurationIndex: committedIndex } }
 }
 
-// The membership that results from a change, or why the change is invalid. If at most one voter is added or removed,
-// every majority of the old voters overlaps with every majority of the new ones, and one step is enough (thesis,
-// section 4.1). Any other change of voters uses a joint membership, in which both sets must agree (paper, section 6).
+// The membership that results from a change, or why the change is invalid. If at most one voter is added or
+// removed, every majority of the old voters overlaps with every majority of the new ones, and one step is
+// enough (thesis, section 4.1). Any other change of voters uses a joint membership, in which both sets must
+// agree (paper, section 6).
 
 /** A membership that is not joint. */
 export type Simple = Extract<Membership.Membership, { readonly _tag: "Simple" }>
@@ -327,7 +352,10 @@ const addressTaken = (now: Simple, { id, address }: Member): MembershipRejection
 const without = <A extends Member>(members: ReadonlyArray<A>, id: NodeId): ReadonlyArray<A> =>
   members.filter((member) => member.id !== id)
 
-/** The voter is bound to the store whose progress the leader has been tracking. A learner with no known store is rejected as lagging. */
+/**
+ * The voter is bound to the store whose progress the leader has been tracking. A learner with no known store
+ * is rejected as lagging.
+ */
 const toVoter = ({ id, address }: Learner, stores: Stores): Voter => {
   const storeId = stores.get(id)
   return { id, address, ...(storeId !== undefined && { storeId }) }

@@ -1,11 +1,16 @@
 /**
- * A node whose state machine is still replaying the log or restoring a snapshot should not lead: a leader cannot answer calls until it has applied the first entry of its term (paper, section 8).
+ * A node whose state machine is still replaying the log or restoring a snapshot should not lead: a leader
+ * cannot answer calls until it has applied the first entry of its term (paper, section 8).
  *
- * Three rules prefer a node that can serve. None affects safety, and none leaves the cluster without a leader:
+ * Three rules prefer a node that can serve. None affects safety, and none leaves the cluster without a
+ * leader:
  *
- * - A follower with unapplied entries lets the others start an election first (`ElectionTimeout.deadlineWhileReplaying`).
- * - A transfer without a target goes to the voter that has applied the most (`LeadershipTransfer.bestSuccessor`).
- * - A node that becomes the leader anyway, because it alone had the newest entries, hands over as soon as a voter can serve.
+ * - A follower with unapplied entries lets the others start an election first
+ *   (`ElectionTimeout.deadlineWhileReplaying`).
+ * - A transfer without a target goes to the voter that has applied the most
+ *   (`LeadershipTransfer.bestSuccessor`).
+ * - A node that becomes the leader anyway, because it alone had the newest entries, hands over as soon as a
+ *   voter can serve.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
@@ -13,8 +18,8 @@ import { isLeader, type NodeState, type StepContext } from "./NodeState.ts"
 import * as SlowDisk from "./SlowDisk.ts"
 
 /**
- * Transfers leadership if this leader has not applied the first entry of its term, and another voter has. That voter
- * reported it in a reply to a heartbeat, so this node is at least a round trip behind it.
+ * Transfers leadership if this leader has not applied the first entry of its term, and another voter has.
+ * That voter reported it in a reply to a heartbeat, so this node is at least a round trip behind it.
  */
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   if (!isLeader(state) || context.appliedIndex >= state.role.termStartIndex) return state
@@ -23,11 +28,16 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
   return LeadershipTransfer.isBusy(state) ? state : LeadershipTransfer.begin(state, to, context)
 }
 
-/** A state machine counts as stalled after this many election timeouts. Storage engines occasionally delay a write while they compact. */
+/**
+ * A state machine counts as stalled after this many election timeouts. Storage engines occasionally delay a
+ * write while they compact.
+ */
 const stallInElectionTimeouts = 4
 
 /**
- * The successor for a leader whose state machine has been busy with one call for `stalledMillis`: a voter that has applied more (thesis, section 3.10). A command that is slow on every node must not make leadership bounce between nodes, so each of this node's recent `handovers` doubles the wait.
+ * The successor for a leader whose state machine has been busy with one call for `stalledMillis`: a voter
+ * that has applied more (thesis, section 3.10). A command that is slow on every node must not make leadership
+ * bounce between nodes, so each of this node's recent `handovers` doubles the wait.
  */
 export const successorOfStalled = (
   state: NodeState,

@@ -1,8 +1,9 @@
 /**
- * The leader's side of replication (paper, section 5.3): which entries to send to each peer, and how to handle the
- * replies.
+ * The leader's side of replication (paper, section 5.3): which entries to send to each peer, and how to
+ * handle the replies.
  *
- * The leader's state contains a `Progress` for each peer, with the next entry to send and the last entry that matches.
+ * The leader's state contains a `Progress` for each peer, with the next entry to send and the last entry that
+ * matches.
  */
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -28,7 +29,8 @@ import * as StableStorage from "./StableStorage.ts"
 import * as Timestamps from "./Timestamps.ts"
 
 /**
- * A candidate has won and becomes the leader. It cannot commit entries of earlier terms until an entry of its own term is committed (section 5.4.2), so it appends a no-op first (section 8).
+ * A candidate has won and becomes the leader. It cannot commit entries of earlier terms until an entry of its
+ * own term is committed (section 5.4.2), so it appends a no-op first (section 8).
  */
 export const becomeLeader = (state: NodeState, context: StepContext): NodeState => {
   const noOpIndex = LogIndex.plus(state.log.lastIndex, 1)
@@ -80,7 +82,8 @@ export const appendToLog = (
 }
 
 /**
- * Appends the proposed entries: all of them or none. Refuses them if the uncommitted entries already take up `maxUncommittedBytes`, so the last accepted batch may exceed that limit.
+ * Appends the proposed entries: all of them or none. Refuses them if the uncommitted entries already take up
+ * `maxUncommittedBytes`, so the last accepted batch may exceed that limit.
  */
 export const onProposed = (
   state: NodeState,
@@ -145,14 +148,16 @@ export const onPeerLost = (state: NodeState, peer: NodeId): NodeState => {
 }
 
 /**
- * A connection was established. The leader begins a round, so every peer gets an append at the end of the turn. A peer that has just started then learns of this leader before it would start an election (see FirstElection).
+ * A connection was established. The leader begins a round, so every peer gets an append at the end of the
+ * turn. A peer that has just started then learns of this leader before it would start an election (see
+ * FirstElection).
  */
 export const onPeersFound = (state: NodeState): NodeState =>
   state.role._tag === "Leader" ? { ...state, role: { ...state.role, round: state.role.round + 1 } } : state
 
 /**
- * The next index to try. The peer's entries of `conflictTerm` begin at `conflictIndex`. If the leader has entries of
- * that term, the logs may match up to the last of them; otherwise at most up to `conflictIndex`.
+ * The next index to try. The peer's entries of `conflictTerm` begin at `conflictIndex`. If the leader has
+ * entries of that term, the logs may match up to the last of them; otherwise at most up to `conflictIndex`.
  */
 const nextIndexAfter = (state: NodeState, message: AppendEntriesRejected): LogIndex.LogIndex => {
   if (message.conflictTerm === 0) return LogIndex.min(message.conflictIndex, message.prevLogIndex)
@@ -182,7 +187,8 @@ const onReply = (
 }
 
 /**
- * Sends every peer whatever is due: missing entries, a heartbeat, or the commit index. The actor calls it once at the end of a turn, so that everything that arrived together is sent together.
+ * Sends every peer whatever is due: missing entries, a heartbeat, or the commit index. The actor calls it
+ * once at the end of a turn, so that everything that arrived together is sent together.
  */
 export const sendAppends = (state: NodeState, emit: Emit): NodeState => {
   if (!isLeader(state)) return state
@@ -205,8 +211,8 @@ export const sendAppends = (state: NodeState, emit: Emit): NodeState => {
 }
 
 /**
- * The next message for `peer` and its progress after the message is sent, or `undefined` when nothing is due. Call it
- * repeatedly until it returns `undefined`.
+ * The next message for `peer` and its progress after the message is sent, or `undefined` when nothing is due.
+ * Call it repeatedly until it returns `undefined`.
  */
 export const nextAppend = (
   state: LeaderState,
@@ -250,7 +256,10 @@ const afterAppend = (
   return last === undefined ? sent : { ...sent, nextIndex: LogIndex.plus(LogEntry.lastIndex(last), 1) }
 }
 
-/** The configuration to attach for a peer that may lack the entry that made this node a member (see MessageCheck). */
+/**
+ * The configuration to attach for a peer that may lack the entry that made this node a member (see
+ * MessageCheck).
+ */
 const configurationFor = (
   { configurations, self }: NodeState,
   peer: NodeId,
@@ -293,7 +302,8 @@ const entriesToSend = (
 }
 
 /**
- * The commit index is part of every append. It gets its own message only when no append is in flight, and the peer has entries beyond the last commit index sent to it.
+ * The commit index is part of every append. It gets its own message only when no append is in flight, and the
+ * peer has entries beyond the last commit index sent to it.
  */
 const needsCommitNotice = (
   { commitIndex }: NodeState,

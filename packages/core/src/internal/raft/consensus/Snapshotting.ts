@@ -1,9 +1,12 @@
 /**
  * Snapshots and log compaction (paper, section 7).
  *
- * After a node has made a snapshot durable, it removes most of the log that the snapshot covers. A leader that no longer has the entries that a peer needs sends its snapshot instead. A follower replaces its log with the snapshot, but never replaces committed entries.
+ * After a node has made a snapshot durable, it removes most of the log that the snapshot covers. A leader
+ * that no longer has the entries that a peer needs sends its snapshot instead. A follower replaces its log
+ * with the snapshot, but never replaces committed entries.
  *
- * The rules do not send the chunks of a snapshot. One fiber per peer reads and sends them (see `SnapshotSender`), and uses {@link transferProgressOf} to follow the peer's progress.
+ * The rules do not send the chunks of a snapshot. One fiber per peer reads and sends them (see
+ * `SnapshotSender`), and uses {@link transferProgressOf} to follow the peer's progress.
  */
 import type { EntryId } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -21,7 +24,9 @@ import * as RaftLog from "./RaftLog.ts"
 import * as StableStorage from "./StableStorage.ts"
 
 /**
- * Makes the log consistent with the snapshot when a node starts. After a crash between writing a snapshot and compacting the log, the log may end before the snapshot, may contain an entry that conflicts with it, or may still have entries that the snapshot marks as obsolete.
+ * Makes the log consistent with the snapshot when a node starts. After a crash between writing a snapshot and
+ * compacting the log, the log may end before the snapshot, may contain an entry that conflicts with it, or
+ * may still have entries that the snapshot marks as obsolete.
  */
 export const reconcile = (recovered: NodeState, emit: Emit): NodeState => {
   const state = emptyIfReplaced(recovered, emit)
@@ -94,7 +99,8 @@ export const onInstallSnapshot = (
 }
 
 /**
- * The reply to a leader that is sending a snapshot: the next byte that this follower needs. `undefined` if the term is not durable or the leader has changed, in which case the leader resends the chunk.
+ * The reply to a leader that is sending a snapshot: the next byte that this follower needs. `undefined` if
+ * the term is not durable or the leader has changed, in which case the leader resends the chunk.
  */
 export const progressReply = (
   state: NodeState,
@@ -115,8 +121,8 @@ const toReply = (
 ): InstallSnapshotReply => ({ _tag: "InstallSnapshotReply", term, snapshotId, offset, matchIndex })
 
 /**
- * A received snapshot is complete and durable. It replaces the log, except for the entries after an entry with the same
- * index and term (figure 13, step 6). It never replaces committed entries.
+ * A received snapshot is complete and durable. It replaces the log, except for the entries after an entry
+ * with the same index and term (figure 13, step 6). It never replaces committed entries.
  */
 export const onSnapshotReceived = (
   state: NodeState,
@@ -129,7 +135,8 @@ export const onSnapshotReceived = (
   if (lastIndex <= (state.snapshot?.lastIndex ?? LogIndex.zero)) return state
   if (lastIndex <= state.commitIndex) return { ...state, snapshot }
   const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm
-  // A leader has all committed entries (Leader Completeness), so only a faulty peer could have sent it such a snapshot.
+  // A leader has all committed entries (Leader Completeness), so only a faulty peer could have sent it such a
+  // snapshot.
   const mustStepDown = !isInLog && state.role._tag === "Leader"
   const current = mustStepDown ? Election.stepDown(state, { _tag: "SnapshotConflict" }, context) : state
   const log = isInLog
@@ -137,7 +144,8 @@ export const onSnapshotReceived = (
     : RaftLog.empty({ index: lastIndex, term: lastTerm })
   const cutFrom = isInLog ? undefined : LogIndex.plus(state.log.base.index, 1)
   const based = StableStorage.setLogBase(current, log, cutFrom, emit)
-  // The snapshot that a cluster was restored from predates the cluster's stores, so the store ids come from the membership it was created with.
+  // The snapshot that a cluster was restored from predates the cluster's stores, so the store ids come from
+  // the membership it was created with.
   const first = Configurations.beginWith(
     Configurations.beginning({ index: lastIndex, membership }),
     state.configurations.first.membership
@@ -177,7 +185,8 @@ export const onInstallReply = (
 }
 
 /**
- * The peer's progress with `snapshot`, or `undefined` when it needs no more of it or this node is not the leader.
+ * The peer's progress with `snapshot`, or `undefined` when it needs no more of it or this node is not the
+ * leader.
  */
 export const transferProgressOf = (
   state: NodeState,
@@ -191,7 +200,10 @@ export const transferProgressOf = (
   return { offset, contactMillis, isLost }
 }
 
-/** The log no longer contains the entries after `snapshot`, so a follower that installs it would need a newer one. */
+/**
+ * The log no longer contains the entries after `snapshot`, so a follower that installs it would need a newer
+ * one.
+ */
 export const isOutdated = ({ log }: NodeState, snapshot: SnapshotMeta): boolean =>
   snapshot.lastIndex < log.base.index
 

@@ -1,7 +1,9 @@
 /**
- * Changes to the persistent state, and the messages that wait until those changes are durable (paper, figure 2: "updated on stable storage before responding to RPCs").
+ * Changes to the persistent state, and the messages that wait until those changes are durable (paper, figure
+ * 2: "updated on stable storage before responding to RPCs").
  *
- * The rules never wait for the disk. Every write gets a number, its ticket, and a message that depends on a write is sent when that ticket is durable.
+ * The rules never wait for the disk. Every write gets a number, its ticket, and a message that depends on a
+ * write is sent when that ticket is durable.
  */
 import type { EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -40,9 +42,9 @@ export const setTermAndVote = (
 }
 
 /**
- * Appends blocks to the log, after truncating it at `truncateFrom` if given, and persists the change. The write also
- * contains the commit index: committed entries are already in the log and are never truncated (Leader Completeness,
- * section 5.4). The membership follows the configurations in the log.
+ * Appends blocks to the log, after truncating it at `truncateFrom` if given, and persists the change. The
+ * write also contains the commit index: committed entries are already in the log and are never truncated
+ * (Leader Completeness, section 5.4). The membership follows the configurations in the log.
  */
 export const appendBlocks = (
   state: NodeState,
@@ -84,7 +86,8 @@ export const withConfigurations = (
 ): NodeState => {
   if (configurations === state.configurations) return state
   const { membership } = Configurations.latest(configurations)
-  // Keeps the object if the membership is the same, so that others can detect a change by comparing references.
+  // Keeps the object if the membership is the same, so that others can detect a change by comparing
+  // references.
   return {
     ...state,
     configurations,
@@ -93,9 +96,9 @@ export const withConfigurations = (
 }
 
 /**
- * Replaces the log with `log`, which begins later and has no new entries, and persists that. `cutFrom` is given if the
- * old log ends before the snapshot or conflicts with it. Then no entry is kept, and `cutFrom` is the index of the old
- * log's first entry. The snapshot that covers the removed entries is already durable.
+ * Replaces the log with `log`, which begins later and has no new entries, and persists that. `cutFrom` is
+ * given if the old log ends before the snapshot or conflicts with it. Then no entry is kept, and `cutFrom` is
+ * the index of the old log's first entry. The snapshot that covers the removed entries is already durable.
  */
 export const setLogBase = (
   state: NodeState,

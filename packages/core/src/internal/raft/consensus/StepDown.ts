@@ -1,7 +1,9 @@
 /**
  * Heartbeats, and when a leader steps down voluntarily (thesis, section 6.2).
  *
- * A leader that has lost contact with a quorum cannot commit anything, and may have been replaced. It steps down after an election timeout, so that its clients look for the new leader. A leader whose disk has stalled also steps down.
+ * A leader that has lost contact with a quorum cannot commit anything, and may have been replaced. It steps
+ * down after an election timeout, so that its clients look for the new leader. A leader whose disk has
+ * stalled also steps down.
  */
 import * as Election from "./Election.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
@@ -38,13 +40,17 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
 }
 
 /**
- * When this node last heard from a leader, or, as the leader, had contact with a quorum; `-Infinity` if it never has.
+ * When this node last heard from a leader, or, as the leader, had contact with a quorum; `-Infinity` if it
+ * never has.
  */
 export const lastContactMillis = (state: NodeState, nowMillis: number): number =>
   state.role._tag === "Leader" ? quorumContactMillis(state, { nowMillis }) : state.lastLeaderContactMillis
 
 /**
- * Makes a leader step down when its disk has stalled and another voter's has not. If the majority needs this disk, nothing is committed, and the leader's heartbeats prevent an election; otherwise its write queue grows. The leader nominates a successor first (thesis, section 3.10), so that clients wait only for an election and not for another timeout.
+ * Makes a leader step down when its disk has stalled and another voter's has not. If the majority needs this
+ * disk, nothing is committed, and the leader's heartbeats prevent an election; otherwise its write queue
+ * grows. The leader nominates a successor first (thesis, section 3.10), so that clients wait only for an
+ * election and not for another timeout.
  */
 export const checkDisk = (state: NodeState, context: StepContext): NodeState => {
   if (!isLeader(state)) return state
@@ -56,13 +62,17 @@ export const checkDisk = (state: NodeState, context: StepContext): NodeState => 
   return Election.stepDown(state, { _tag: "DiskStalled", forMillis: stalledMillis }, context)
 }
 
-/** Whether another voter has stored entries that this leader has not. Otherwise no successor would do better. */
+/**
+ * Whether another voter has stored entries that this leader has not. Otherwise no successor would do better.
+ */
 const isOvertaken = (state: LeaderState): boolean =>
   otherVoters(state).some(
     (voter) => (state.role.progress.get(voter)?.matchIndex ?? 0) > state.durability.durableIndex
   )
 
-/** The disk's progress. The stall timer restarts whenever a write has become durable or none is outstanding. */
+/**
+ * The disk's progress. The stall timer restarts whenever a write has become durable or none is outstanding.
+ */
 const diskProgress = ({ durability, role }: LeaderState, context: Readings): Leader["disk"] => {
   const { durableTicket, lastTicket } = durability
   const isMoving = durableTicket === lastTicket || durableTicket > role.disk.durableTicket

@@ -1,7 +1,10 @@
 /**
- * The order in which voters succeed a leader: the preferred leader first, then the others in an order that differs from group to group, so that the groups of a failed node spread over the remaining nodes.
+ * The order in which voters succeed a leader: the preferred leader first, then the others in an order that
+ * differs from group to group, so that the groups of a failed node spread over the remaining nodes.
  *
- * The order comes from a hash of the group and node ids (rendezvous hashing, Thaler and Ravishankar 1998), which every member computes for itself. The group "default" is ordered by node id. Safety does not depend on the order.
+ * The order comes from a hash of the group and node ids (rendezvous hashing, Thaler and Ravishankar 1998),
+ * which every member computes for itself. The group "default" is ordered by node id. Safety does not depend
+ * on the order.
  */
 import { defaultGroup, type GroupId, type NodeId } from "../model/NodeId.ts"
 

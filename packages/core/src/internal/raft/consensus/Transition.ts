@@ -1,8 +1,8 @@
 /**
  * The entry point of the rules: `apply(state, event, context)` returns the next state and emits actions.
  *
- * Every message passes MessageCheck and the term check first (paper, section 5.1); then each event goes to the module
- * for its topic. At the end of a turn the actor also calls `Replication.sendAppends`.
+ * Every message passes MessageCheck and the term check first (paper, section 5.1); then each event goes to
+ * the module for its topic. At the end of a turn the actor also calls `Replication.sendAppends`.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
@@ -122,7 +122,8 @@ const onReceived = (
  * "If one server's current term is smaller than the other's, it updates its current term. If a server
  * receives a request with a stale term number, it rejects the request." (section 5.1)
  *
- * Returns the state in which to process the message, or `undefined` if the message has been rejected or is ignored.
+ * Returns the state in which to process the message, or `undefined` if the message has been rejected or is
+ * ignored.
  */
 const checkTerm = (
   state: NodeState,
@@ -130,7 +131,8 @@ const checkTerm = (
   message: RaftMessage,
   context: StepContext
 ): NodeState | undefined => {
-  // A pre-vote names a term that its sender has not entered yet, so it does not change this node's term (thesis, section 9.6).
+  // A pre-vote names a term that its sender has not entered yet, so it does not change this node's term
+  // (thesis, section 9.6).
   if (message._tag === "PreVote") return state
   // A granted pre-vote may come from a node in an earlier term; what counts is the requested term.
   if (message._tag === "PreVoteReply" && message.granted) return state
@@ -158,7 +160,10 @@ const checkTerm = (
 }
 
 /**
- * Vote requests, appends and snapshots from an old term are rejected with `StaleTerm`, so that the sender learns the new term. Other old messages are ignored. `StaleTerm` is a separate message because the sender may lead the new term by now: if the answer echoed the round number of the old request, the leader could mistake it for a confirmation of its pending reads (section 8).
+ * Vote requests, appends and snapshots from an old term are rejected with `StaleTerm`, so that the sender
+ * learns the new term. Other old messages are ignored. `StaleTerm` is a separate message because the sender
+ * may lead the new term by now: if the answer echoed the round number of the old request, the leader could
+ * mistake it for a confirmation of its pending reads (section 8).
  */
 const rejectStale = (state: NodeState, from: NodeId, message: RaftMessage, emit: Emit): void => {
   const { _tag } = message

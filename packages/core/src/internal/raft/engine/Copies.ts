@@ -1,7 +1,10 @@
 /**
- * Snapshots for a node with an `OnDiskStateMachine`. The node's own snapshots are *marks*: they hold no data, and only record how far the engine has flushed. So compaction copies nothing.
+ * Snapshots for a node with an `OnDiskStateMachine`. The node's own snapshots are _marks_: they hold no data,
+ * and only record how far the engine has flushed. So compaction copies nothing.
  *
- * A follower that needs compacted entries gets an export. A transfer must know the size in advance and be able to rewind to any offset, and a stream allows neither. So both ends keep the export in their snapshot store as an ordinary snapshot, until a mark replaces it.
+ * A follower that needs compacted entries gets an export. A transfer must know the size in advance and be
+ * able to rewind to any offset, and a stream allows neither. So both ends keep the export in their snapshot
+ * store as an ordinary snapshot, until a mark replaces it.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -46,7 +49,10 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   /** The store has only one writer for a node's own snapshots. */
   const writing = Semaphore.makeUnsafe(1)
 
-  /** The state's real size is unknown, so a mark claims the size that retains the most log for lagging followers. */
+  /**
+   * The state's real size is unknown, so a mark claims the size that retains the most log for lagging
+   * followers.
+   */
   const toMark = ({ isExport: _, ...meta }: SnapshotMeta): SnapshotMeta => ({
     ...meta,
     id: `${node.owner.nodeId}-${meta.lastIndex}-mark`,
@@ -76,7 +82,10 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
     return { ...meta, isExport: true }
   }
 
-  /** No mark is written during an export, so the log grows. Once it exceeds its limit, the peer would need another copy anyway. */
+  /**
+   * No mark is written during an export, so the log grows. Once it exceeds its limit, the peer would need
+   * another copy anyway.
+   */
   const overtaken = Effect.sleep(config.electionTimeoutMillis).pipe(
     Effect.repeat({ while: () => Compaction.mayHoldLog(node.state()) }),
     Effect.andThen(
@@ -88,7 +97,8 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   const spool = Effect.gen(function* () {
     const exporting = yield* Scope.fork(yield* Effect.scope)
     const { bytes, description: meta } = yield* Scope.provide(engine.export(describeState), exporting)
-    // Without this flush, a power failure could leave the engine behind the stored copy, and the node would install its own export.
+    // Without this flush, a power failure could leave the engine behind the stored copy, and the node would
+    // install its own export.
     yield* engine.flush
     return yield* Effect.flatMap(snapshots.writer({ meta, purpose: "Take" }), (writer) =>
       Effect.raceFirst(writeAll(writer, bytes), overtaken)
@@ -121,7 +131,10 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
       yield* writing.withPermit(removeCopy(meta))
     }),
 
-    /** For `Application.copyForPeer`. Cleanup runs in the background, because the actor must not wait for a hung engine. */
+    /**
+     * For `Application.copyForPeer`. Cleanup runs in the background, because the actor must not wait for a
+     * hung engine.
+     */
     copyForPeer: Effect.gen(function* () {
       yield* applier.appliedBeyond(node.state().snapshot!.lastIndex - 1)
       const scope = yield* Effect.acquireRelease(Scope.fork(supervisor.scope), (own) =>

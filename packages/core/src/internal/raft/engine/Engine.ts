@@ -1,5 +1,7 @@
 /**
- * Enforces the guarantees that the `OnDiskStateMachine` port gives its implementer: one call at a time, and no reads or exports while an install is replacing the data. Any failed call other than an export stops the node.
+ * Enforces the guarantees that the `OnDiskStateMachine` port gives its implementer: one call at a time, and
+ * no reads or exports while an install is replacing the data. Any failed call other than an export stops the
+ * node.
  */
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
@@ -63,7 +65,10 @@ export const make = Effect.fnUntraced(function* (
       return Effect.andThen(Deferred.fail(failed, reason), Effect.never)
     })
 
-  /** An interrupted call may leave a promise running, which the next call would overlap. So calls are interrupted only when the node stops. */
+  /**
+   * An interrupted call may leave a promise running, which the next call would overlap. So calls are
+   * interrupted only when the node stops.
+   */
   const detached = <A, E>(call: Effect.Effect<A, E>) =>
     Effect.flatMap(Effect.forkIn(call, supervisor.scope), Fiber.join)
 
@@ -105,7 +110,10 @@ export const make = Effect.fnUntraced(function* (
 
     flush: detached(oneAtATime(() => flushNow)),
 
-    /** Called only by the applier. The position is stored after a flush, so that it cannot reach the disk before the data. */
+    /**
+     * Called only by the applier. The position is stored after a flush, so that it cannot reach the disk
+     * before the data.
+     */
     install: Effect.fnUntraced(function* (
       lastIndex: LogIndex.LogIndex,
       bytes: Stream.Stream<Uint8Array, StorageError>
@@ -124,7 +132,10 @@ export const make = Effect.fnUntraced(function* (
       isReplacing = false
     }),
 
-    /** Pins the state until the Scope closes. `describe` runs while no command is being applied, so it sees the index of that state. */
+    /**
+     * Pins the state until the Scope closes. `describe` runs while no command is being applied, so it sees
+     * the index of that state.
+     */
     export: Effect.fnUntraced(function* <A>(describe: () => A) {
       const scope = yield* Scope.fork(exports)
       const ofEngine = yield* forkGuarded(scope)
@@ -159,7 +170,10 @@ export const make = Effect.fnUntraced(function* (
 
 const isNoBytes = (value: unknown): boolean => !(value instanceof Uint8Array)
 
-/** A Scope for the engine's export, which closes with `parent`. A failing finalizer is only logged, or it would take down one leader after another. */
+/**
+ * A Scope for the engine's export, which closes with `parent`. A failing finalizer is only logged, or it
+ * would take down one leader after another.
+ */
 const forkGuarded = (parent: Scope.Scope) => {
   const scope = Scope.makeUnsafe()
   const close = (exit: Exit.Exit<unknown, unknown>) =>

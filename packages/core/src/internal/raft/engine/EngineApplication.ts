@@ -1,7 +1,10 @@
 /**
  * The `Application` for an `OnDiskStateMachine`.
  *
- * Raft's applier is synchronous and the engine is not, so the engine runs one batch ahead: it applies the next entries first, and the applier then only hands out the results. No command or read is answered before the engine's write. The engine never gets ahead of this node's durable log, so an engine that is ahead at startup has been paired with the wrong log.
+ * Raft's applier is synchronous and the engine is not, so the engine runs one batch ahead: it applies the
+ * next entries first, and the applier then only hands out the results. No command or read is answered before
+ * the engine's write. The engine never gets ahead of this node's durable log, so an engine that is ahead at
+ * startup has been paired with the wrong log.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -19,11 +22,16 @@ import type { Turn } from "../trace/RaftTrace.ts"
 import * as Copies from "./Copies.ts"
 import type { Engine } from "./Engine.ts"
 
-/** Caps the cost recorded for a single-command batch, so that the log's window stays wide enough for larger batches to form. */
+/**
+ * Caps the cost recorded for a single-command batch, so that the log's window stays wide enough for larger
+ * batches to form.
+ */
 const loneCommandMillis = 20
 
 /**
- * The engine's marginal cost per command. The applier's own measurement would only time a lookup. A call's fixed overhead, such as an fsync, is excluded: it would close the log's window, when the remedy is larger batches.
+ * The engine's marginal cost per command. The applier's own measurement would only time a lookup. A call's
+ * fixed overhead, such as an fsync, is excluded: it would close the log's window, when the remedy is larger
+ * batches.
  */
 export class EngineCost extends CommandCost {
   private fixedMillis = 0
@@ -63,7 +71,9 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
       results = replies.toReversed()
     })
   }
-  /** Ends the applier's batch where the engine's batch ends. The applier then continues with the same message. */
+  /**
+   * Ends the applier's batch where the engine's batch ends. The applier then continues with the same message.
+   */
   let notYet: NotYet | undefined
 
   return {
@@ -99,7 +109,10 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
   }
 }
 
-/** The commands among the entries after `index`. They are copied into one buffer, which is much cheaper than a buffer per command. */
+/**
+ * The commands among the entries after `index`. They are copied into one buffer, which is much cheaper than a
+ * buffer per command.
+ */
 const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: number) => {
   const end = LogIndex.LogIndex.make(Math.min(maxIndex, index + maxBatchEntries))
   const payloads: Array<Uint8Array> = []
@@ -124,7 +137,10 @@ const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: num
 /** The handover backoff is reset after this long without a handover. */
 const forgetMillis = 600_000
 
-/** Transfers the leadership when the engine hangs (see `Replay.successorOfStalled`). Call it after each turn of a leader. */
+/**
+ * Transfers the leadership when the engine hangs (see `Replay.successorOfStalled`). Call it after each turn
+ * of a leader.
+ */
 const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
   let [handovers, lastMillis] = [0, Number.NEGATIVE_INFINITY]
   return ({ after, nowMillis }: Turn): void => {

@@ -1,7 +1,9 @@
 /**
- * The position that an `OnDiskStateMachine` stores with each write, and the check that a state and a log belong together.
+ * The position that an `OnDiskStateMachine` stores with each write, and the check that a state and a log
+ * belong together.
  *
- * A position identifies the store as well as the index; otherwise another node's database with a plausible index would be accepted. It does not identify the cluster, because a recovery changes the cluster's id.
+ * A position identifies the store as well as the index; otherwise another node's database with a plausible
+ * index would be accepted. It does not identify the cluster, because a recovery changes the cluster's id.
  */
 import * as Effect from "effect/Effect"
 import { InvalidOptions } from "../../../RaftConfig.ts"
@@ -35,8 +37,8 @@ const refuse = (cause: string, cure: string) =>
   new InvalidOptions({ option: "directory", detail: `${cause}; nothing was changed. ${cure}. ${rebuild}` })
 
 /**
- * Returns the index up to which the state reflects this store's log, or `undefined` if the stored snapshot must be installed first. Fails if
- * the state and the log do not belong together.
+ * Returns the index up to which the state reflects this store's log, or `undefined` if the stored snapshot
+ * must be installed first. Fails if the state and the log do not belong together.
  */
 export const find = Effect.fnUntraced(function* (
   machine: OnDiskStateMachine["Service"],

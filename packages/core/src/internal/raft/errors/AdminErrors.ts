@@ -14,8 +14,8 @@ export const temporaryRejections: ReadonlySet<string> = new Set<MembershipReject
 /**
  * The leader rejected the membership change. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class MembershipRejected extends Temporary<MembershipRejected>()("MembershipRejected", {
   rejection: MembershipRejection
@@ -32,15 +32,20 @@ export class MembershipRejected extends Temporary<MembershipRejected>()("Members
 /**
  * Leadership was not transferred to `to`. No command is affected.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class TransferFailed extends Temporary<TransferFailed>()("TransferFailed", {
   to: Schema.NullOr(NodeId),
   detail: Schema.String,
-  /** The transfer was not refused, so the leader may have changed or may still change: `outcome` is "unknown". */
+  /**
+   * The transfer was not refused, so the leader may have changed or may still change: `outcome` is "unknown".
+   */
   hasBegun: Schema.optionalKey(Schema.Boolean),
-  /** The transfer was refused because another one is in progress, or because no successor is currently reachable. */
+  /**
+   * The transfer was refused because another one is in progress, or because no successor is currently
+   * reachable.
+   */
   isTemporary: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {

@@ -6,8 +6,8 @@ import { Invalid, type Outcome, Permanent } from "./Reason.ts"
 /**
  * A method argument has the wrong type or an invalid value, such as a name that is not a node id.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidArgument extends Invalid<InvalidArgument>()("InvalidArgument", {
   method: Schema.String,
@@ -21,8 +21,8 @@ export class InvalidArgument extends Invalid<InvalidArgument>()("InvalidArgument
 /**
  * The encoded command is larger than `maxCommandBytes`. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class CommandTooLarge extends Invalid<CommandTooLarge>()("CommandTooLarge", {
   bytes: Schema.Natural,
@@ -34,10 +34,12 @@ export class CommandTooLarge extends Invalid<CommandTooLarge>()("CommandTooLarge
 }
 
 /**
- * The command was committed, but its handler threw, exceeded a limit or returned an invalid result, and the state is unchanged. If `isApplied` is true, the command took effect, but its reply is missing, does not match the schema, or was too large to be kept.
+ * The command was committed, but its handler threw, exceeded a limit or returned an invalid result, and the
+ * state is unchanged. If `isApplied` is true, the command took effect, but its reply is missing, does not
+ * match the schema, or was too large to be kept.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class CommandFailed extends Permanent<CommandFailed>()("CommandFailed", {
   index: LogIndex,

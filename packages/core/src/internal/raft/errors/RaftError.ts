@@ -4,10 +4,11 @@ import * as Effect from "effect/Effect"
 import { isStop, type Outcome, type Reason, type Stop } from "./Reason.ts"
 
 /**
- * A group of reasons that callers handle in the same way. `cause` is the specific reason, and supplies `message`, `outcome` and `isRetryable`.
+ * A group of reasons that callers handle in the same way. `cause` is the specific reason, and supplies
+ * `message`, `outcome` and `isRetryable`.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ReasonGroup<Cause extends Reason<string>> extends Data.Error<{
   readonly _tag: Cause["group"]
@@ -36,8 +37,8 @@ export class ReasonGroup<Cause extends Reason<string>> extends Data.Error<{
 /**
  * The error of a call that can fail with the reasons `R`.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class RaftError<R extends Reason> extends Data.TaggedError("RaftError")<{ readonly reason: R }> {
   /** What went wrong. Tell the reasons apart by `_tag`. */
@@ -47,7 +48,10 @@ export class RaftError<R extends Reason> extends Data.TaggedError("RaftError")<{
     return this.reason.message
   }
 
-  /** The value that a handler threw, with its stack trace. Available only in the process that ran the handler; it is never sent to another. */
+  /**
+   * The value that a handler threw, with its stack trace. Available only in the process that ran the handler;
+   * it is never sent to another.
+   */
   override get cause(): unknown {
     return specificOf<Reason>(this.reason).cause
   }
@@ -58,8 +62,9 @@ export class RaftError<R extends Reason> extends Data.TaggedError("RaftError")<{
   }
 
   /**
-   * Whether the same call may succeed later or on another node. That does not make a retry safe: if `outcome` is "unknown",
-   * retry a command only with the `idempotencyKey` of its first attempt, or it may be applied twice.
+   * Whether the same call may succeed later or on another node. That does not make a retry safe: if `outcome`
+   * is "unknown", retry a command only with the `idempotencyKey` of its first attempt, or it may be applied
+   * twice.
    */
   get isRetryable(): boolean {
     return this.reason.isRetryable
@@ -67,8 +72,8 @@ export class RaftError<R extends Reason> extends Data.TaggedError("RaftError")<{
 }
 
 /**
- * Puts a specific reason into its group, if it has one. It must be one of `R`, or the cause of one. Every `R` includes
- * `NodeStopped`, whose causes depend on the node's application, so any `Stop` is accepted.
+ * Puts a specific reason into its group, if it has one. It must be one of `R`, or the cause of one. Every `R`
+ * includes `NodeStopped`, whose causes depend on the node's application, so any `Stop` is accepted.
  */
 export const toGroup = <R extends Reason>(cause: CauseOf<R>): R =>
   (cause.group === undefined
@@ -84,7 +89,9 @@ export const toRaftError = <A, R extends Reason>(
 ): Effect.Effect<A, RaftError<R>> => Effect.mapErrorEager(call, fromReason<R>)
 
 /**
- * `toRaftError` for a proposal. The compiler cannot check its reasons, because proposals also carry the application's reasons. An unlisted reason becomes a defect, which fails the fuzzer and any test that hits it.
+ * `toRaftError` for a proposal. The compiler cannot check its reasons, because proposals also carry the
+ * application's reasons. An unlisted reason becomes a defect, which fails the fuzzer and any test that hits
+ * it.
  */
 export const assertReasons = <R extends Reason>(
   classes: ReadonlyArray<new (...args: never) => CauseOf<R>>
@@ -101,10 +108,11 @@ type CauseOf<R extends Reason> = NoInfer<Specific<R>> | Stop
 type Specific<R> = R extends ReasonGroup<infer Cause> ? Cause : R
 
 /**
- * Returns the `cause` if the reason is a group, and otherwise the reason itself. Use it to distinguish all cases in one `switch`, or to label a metric.
+ * Returns the `cause` if the reason is a group, and otherwise the reason itself. Use it to distinguish all
+ * cases in one `switch`, or to label a metric.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const specificOf = <R extends Reason>(reason: R): Specific<R> =>
   (reason instanceof ReasonGroup ? reason.cause : reason) as Specific<R>

@@ -1,17 +1,20 @@
 /**
  * What all reasons of a `RaftError` have in common, and their base classes.
  *
- * Inside a node and on the wire, a failure is one specific reason, such as `StorageFailure`. Raft defines only the reasons that it creates itself, and passes the application's through without inspecting them. `RaftError.ts` sorts them into groups for a caller.
+ * Inside a node and on the wire, a failure is one specific reason, such as `StorageFailure`. Raft defines
+ * only the reasons that it creates itself, and passes the application's through without inspecting them.
+ * `RaftError.ts` sorts them into groups for a caller.
  */
 import type { YieldableError } from "effect/Cause"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 
 /**
- * Whether a command may have taken effect. `none`: it has not and will not. `unknown`: it may have, or may still.
+ * Whether a command may have taken effect. `none`: it has not and will not. `unknown`: it may have, or may
+ * still.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Outcome = "none" | "unknown"
 
@@ -38,7 +41,8 @@ type Class<Self, Tag extends string, Fields extends Schema.Struct.Fields, Group>
 >
 
 /**
- * Creates a base class that is used like `Schema.TaggedError`. By default a reason claims that the call had no effect, so a subclass that cannot guarantee this must override `outcome`.
+ * Creates a base class that is used like `Schema.TaggedError`. By default a reason claims that the call had
+ * no effect, so a subclass that cannot guarantee this must override `outcome`.
  */
 export const makeBase =
   <const Group extends string | undefined>(

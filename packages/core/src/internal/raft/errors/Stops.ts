@@ -8,8 +8,8 @@ import { type Outcome, Stop } from "./Reason.ts"
 /**
  * The node is shutting down or has stopped. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ShuttingDown extends Stop<ShuttingDown>()("ShuttingDown", {}) {
   override get message() {
@@ -20,8 +20,8 @@ export class ShuttingDown extends Stop<ShuttingDown>()("ShuttingDown", {}) {
 /**
  * The node stopped because its log could not be written or read. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class StorageFailure extends Stop<StorageFailure>()("StorageFailure", {
   detail: Schema.String
@@ -37,8 +37,8 @@ export class StorageFailure extends Stop<StorageFailure>()("StorageFailure", {
 /**
  * The node stopped because the state machine threw on a committed entry, as it would on every node.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class MachineFailure extends Stop<MachineFailure>()("MachineFailure", {
   index: LogIndex,
@@ -63,8 +63,8 @@ export class MachineFailure extends Stop<MachineFailure>()("MachineFailure", {
 /**
  * The node stopped because another process is running with its id, for example on a copy of its directory.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class DuplicateNode extends Stop<DuplicateNode>()("DuplicateNode", {
   detail: Schema.String
@@ -82,8 +82,8 @@ export class DuplicateNode extends Stop<DuplicateNode>()("DuplicateNode", {
 /**
  * The node stopped because an invariant of Raft does not hold: a bug, or forged messages. Please report it.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvariantBroken extends Stop<InvariantBroken>()("InvariantBroken", {
   detail: Schema.String
@@ -114,7 +114,7 @@ export const raftStops = [
 /**
  * The node is shutting down, or has stopped because of a failure. Another node may serve the call.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type NodeStopped = ReasonGroup<InstanceType<(typeof raftStops)[number]>>

@@ -10,8 +10,8 @@ import { type Outcome, Temporary } from "./Reason.ts"
 /**
  * This node is not the leader, or is transferring its leadership. The call had no effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class NotLeader extends Temporary<NotLeader>()("NotLeader", {
   /** The leader, or the target of the transfer; `null` if this node does not know it. */
@@ -27,10 +27,11 @@ export class NotLeader extends Temporary<NotLeader>()("NotLeader", {
 }
 
 /**
- * No leader accepted the call within `waitedMillis`. The call had no effect. A stream fails with this reason when its node has had no contact with a leader for that long.
+ * No leader accepted the call within `waitedMillis`. The call had no effect. A stream fails with this reason
+ * when its node has had no contact with a leader for that long.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class NoLeader extends Temporary<NoLeader>()("NoLeader", {
   waitedMillis: Schema.Finite
@@ -43,10 +44,12 @@ export class NoLeader extends Temporary<NoLeader>()("NoLeader", {
 }
 
 /**
- * A stream ended because its node, although in contact with a leader, has not applied entries that were committed four election timeouts ago. Resume on another node, or later. `ready` also fails with this reason while the node is being rebuilt.
+ * A stream ended because its node, although in contact with a leader, has not applied entries that were
+ * committed four election timeouts ago. Resume on another node, or later. `ready` also fails with this reason
+ * while the node is being rebuilt.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class Lagging extends Temporary<Lagging>()("Lagging", {
   appliedIndex: Schema.Natural,
@@ -62,11 +65,11 @@ export class Lagging extends Temporary<Lagging>()("Lagging", {
 }
 
 /**
- * The command was sent to a leader, but it is not known whether it is or will be committed: the leader stepped down, or
- * its reply was lost. The command may take effect at any time, or never.
+ * The command was sent to a leader, but it is not known whether it is or will be committed: the leader
+ * stepped down, or its reply was lost. The command may take effect at any time, or never.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class OutcomeUnknown extends Temporary<OutcomeUnknown>()("OutcomeUnknown", {
   /** Index and term of the command in that leader's log, if known. */
@@ -90,8 +93,8 @@ export class OutcomeUnknown extends Temporary<OutcomeUnknown>()("OutcomeUnknown"
 /**
  * The call was queued for too long, or a limit was reached. The call had no effect. Try again later.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class Overloaded extends Temporary<Overloaded>()("Overloaded", {
   /**

@@ -1,4 +1,7 @@
-/** The part of a node's public interface that does not depend on what it replicates: its status, its members and its leader. */
+/**
+ * The part of a node's public interface that does not depend on what it replicates: its status, its members
+ * and its leader.
+ */
 import * as Console from "effect/Console"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
@@ -26,10 +29,11 @@ import { validate } from "./Arguments.ts"
 type Refusal = ReasonGroup<InvalidArgument> | NotLeader | Overloaded
 
 /**
- * A node's status and administrative operations. For code that takes either kind of node, use `RaftNode.Administration`.
+ * A node's status and administrative operations. For code that takes either kind of node, use
+ * `RaftNode.Administration`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Administration<Status = NodeStatus, Stopped extends Reason = NodeStopped> {
   readonly nodeId: string
@@ -51,7 +55,10 @@ export interface Administration<Status = NodeStatus, Stopped extends Reason = No
   readonly status: Effect.Effect<Status>
 
   /**
-   * Emits the current status, and then a new one whenever the role, term, leader or membership changes, or a leadership transfer begins or ends. A leader also emits one when any of its `peers` becomes reachable or unreachable, or reports a different store. A slow reader may miss changes, but never the latest. The last status has the role `Shutdown`; then the stream ends, or fails like `failure`.
+   * Emits the current status, and then a new one whenever the role, term, leader or membership changes, or a
+   * leadership transfer begins or ends. A leader also emits one when any of its `peers` becomes reachable or
+   * unreachable, or reports a different store. A slow reader may miss changes, but never the latest. The last
+   * status has the role `Shutdown`; then the stream ends, or fails like `failure`.
    */
   readonly statusChanges: Stream.Stream<Status, RaftError<Stopped>>
 
@@ -59,8 +66,10 @@ export interface Administration<Status = NodeStatus, Stopped extends Reason = No
   readonly log: Effect.Effect<LogSummary.LogSummary>
 
   /**
-   * Changes the membership, through a joint configuration if one is needed (paper, section 6), and returns the new membership once it is committed. Fails with `NotLeader` if this node is not the leader, with `MembershipRejected` if nothing was changed, and with
-   * `OutcomeUnknown` if the leader steps down or the request times out first; in that case, check the membership in `status`.
+   * Changes the membership, through a joint configuration if one is needed (paper, section 6), and returns
+   * the new membership once it is committed. Fails with `NotLeader` if this node is not the leader, with
+   * `MembershipRejected` if nothing was changed, and with `OutcomeUnknown` if the leader steps down or the
+   * request times out first; in that case, check the membership in `status`.
    *
    * Interrupting the call only stops the wait: the change may still complete.
    */
@@ -69,8 +78,10 @@ export interface Administration<Status = NodeStatus, Stopped extends Reason = No
   ) => Effect.Effect<Membership, RaftError<MembershipRejected | OutcomeUnknown | Refusal | Stopped>>
 
   /**
-   * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader (thesis, section
-   * 3.10). During the transfer, state machine calls wait, and `start` fails with `NotLeader`. Succeeds immediately if `to` is this leader. Fails with `TransferFailed` after an election timeout, and with `NotLeader` if this node is not the leader.
+   * Transfers leadership to `to`, or to the voter that has applied the most, and returns the new leader
+   * (thesis, section 3.10). During the transfer, state machine calls wait, and `start` fails with
+   * `NotLeader`. Succeeds immediately if `to` is this leader. Fails with `TransferFailed` after an election
+   * timeout, and with `NotLeader` if this node is not the leader.
    */
   readonly transferLeadership: (options?: {
     readonly to?: string
@@ -79,7 +90,9 @@ export interface Administration<Status = NodeStatus, Stopped extends Reason = No
   /** Never succeeds. Fails when the node has stopped because of a failure, such as a disk error. */
   readonly failure: Effect.Effect<never, RaftError<Stopped>>
 
-  /** @internal For `NodeRaft.launch`: the loggers and log settings that the node's layer was provided with. */
+  /**
+   * @internal For `NodeRaft.launch`: the loggers and log settings that the node's layer was provided with.
+   */
   readonly "~logging": Context.Context<never>
 
   /** @internal For `Autopilot`. */

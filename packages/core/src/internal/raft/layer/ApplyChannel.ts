@@ -1,9 +1,10 @@
 /**
- * The `applyCh` of the `Raft` service: an `Application` that applies nothing itself, and hands each committed entry and each
- * restored snapshot to the user's service.
+ * The `applyCh` of the `Raft` service: an `Application` that applies nothing itself, and hands each committed
+ * entry and each restored snapshot to the user's service.
  *
- * The queue has no buffer, and the applier waits until each message is taken. So for the rest of the node, an entry is applied when
- * the service has read it, and a service that stops reading hits the same limits as a slow state machine.
+ * The queue has no buffer, and the applier waits until each message is taken. So for the rest of the node, an
+ * entry is applied when the service has read it, and a service that stops reading hits the same limits as a
+ * slow state machine.
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -20,12 +21,15 @@ import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
  * What `applyCh` delivers. The bytes are your own copy.
  *
  * - `Command`: the bytes that some node passed to `start`.
- * - `Internal`: one of Raft's own entries, either a new leader's first entry or a membership change. It changes no state,
- *   but it counts as applied: `readIndex` may return its index, and it may have replaced your command.
- * - `Snapshot`: the bytes that some node passed to `snapshot`. Replace your whole state with them. The snapshot covers all entries up to `index`, so those are not delivered. `term` is the term of the entry at `index`.
+ * - `Internal`: one of Raft's own entries, either a new leader's first entry or a membership change. It changes
+ *   no state, but it counts as applied: `readIndex` may return its index, and it may have replaced your
+ *   command.
+ * - `Snapshot`: the bytes that some node passed to `snapshot`. Replace your whole state with them. The snapshot
+ *   covers all entries up to `index`, so those are not delivered. `term` is the term of the entry at
+ *   `index`.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type ApplyMsg =
   | (EntryId & { readonly _tag: "Command"; readonly command: Uint8Array })
@@ -67,14 +71,17 @@ export const make = Effect.gen(function* () {
     queue,
     application,
     /**
-     * The highest index that the service may have applied. It is computed from the messages that are still waiting, because a reader can continue before the applier learns that its message was taken.
+     * The highest index that the service may have applied. It is computed from the messages that are still
+     * waiting, because a reader can continue before the applier learns that its message was taken.
      */
     deliveredIndex: (): number =>
       offeredIndex - Queue.sizeUnsafe(queue) - (queue.state._tag === "Done" ? 0 : queue.state.offers.size)
   }
 })
 
-/** Copies the payload, because it is a view into the log, which the service must neither modify nor retain. */
+/**
+ * Copies the payload, because it is a view into the log, which the service must neither modify nor retain.
+ */
 const toMessage = ({ index, kind, payload, term }: LogEntry): ApplyMsg =>
   kind === "Command"
     ? { _tag: "Command", index, term, command: new Uint8Array(payload) }

@@ -1,5 +1,7 @@
 /**
- * Validates the arguments of public methods. Types do not protect a node from plain JavaScript, a cast, or a gateway that passes on whatever it receives, and the actor trusts the values in its mailbox. So each method has a Schema that lists its parameters in order. The fuzzer derives its calls from these Schemas.
+ * Validates the arguments of public methods. Types do not protect a node from plain JavaScript, a cast, or a
+ * gateway that passes on whatever it receives, and the actor trusts the values in its mailbox. So each method
+ * has a Schema that lists its parameters in order. The fuzzer derives its calls from these Schemas.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -17,7 +19,10 @@ export const administration = {
   })
 }
 
-/** The validator returns a copy of the arguments, so that the caller cannot change them after the check. `method` appears in the error message. */
+/**
+ * The validator returns a copy of the arguments, so that the caller cannot change them after the check.
+ * `method` appears in the error message.
+ */
 export const makeValidate =
   <Methods extends Record<string, Schema.ConstraintDecoder<object>>, E>(
     methods: Methods,

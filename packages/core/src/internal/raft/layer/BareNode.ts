@@ -1,4 +1,7 @@
-/** What `Raft` and `OnDiskRaft` share: a bare Raft node, without state machines. They differ in their `Application`. */
+/**
+ * What `Raft` and `OnDiskRaft` share: a bare Raft node, without state machines. They differ in their
+ * `Application`.
+ */
 import * as Effect from "effect/Effect"
 import * as Scope from "effect/Scope"
 import * as SubscriptionRef from "effect/SubscriptionRef"
@@ -18,7 +21,10 @@ import * as TransferOnShutdown from "./TransferOnShutdown.ts"
 
 export interface Kind<Found extends number | undefined, Reply, Methods> {
   readonly readsWaitUntil: Reads.ReadsWait
-  /** Refuses a store that does not match the application. Returns an index that the application has applied, if it knows one. */
+  /**
+   * Refuses a store that does not match the application. Returns an index that the application has applied,
+   * if it knows one.
+   */
   readonly checkStore: (recovered: RecoveredState) => Effect.Effect<Found, InvalidOptions | StorageError>
   readonly make: (
     raft: Raft.Raft,

@@ -18,7 +18,8 @@ import type { Durations } from "../trace/Durations.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 
 /**
- * Adds a node's attributes to all metrics that `start` and its fibers record. The metrics are removed when the node closes, because a process may keep opening and closing groups for as long as it runs.
+ * Adds a node's attributes to all metrics that `start` and its fibers record. The metrics are removed when
+ * the node closes, because a process may keep opening and closing groups for as long as it runs.
  */
 export const withAttributes = Effect.fnUntraced(function* <A, E, R>(
   { groupId: group, nodeId: node }: { readonly groupId: GroupId; readonly nodeId: NodeId },
@@ -103,7 +104,10 @@ export interface Sources {
   readonly isServing?: () => boolean
 }
 
-/** Registers Raft's metrics. Run it in a Scope that outlives the node, so that they also show a node that has failed. */
+/**
+ * Registers Raft's metrics. Run it in a Scope that outlives the node, so that they also show a node that has
+ * failed.
+ */
 export const register = Effect.fnUntraced(function* (raft: Raft, sources: Sources) {
   const { node, peers } = raft
   const { health, nowMillis, proposals, state, supervisor } = node

@@ -1,5 +1,6 @@
 /**
- * The options of a node and their validation. Everything is validated before the node opens its storage or transport.
+ * The options of a node and their validation. Everything is validated before the node opens its storage or
+ * transport.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -14,31 +15,43 @@ import { raftSettings, type ResolvedConfig } from "../model/ResolvedConfig.ts"
 /**
  * A node's identity and place in its cluster.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options {
-  /** 1 to 64 letters, digits, dots, dashes or underscores. Must be one of `members`, unless the node is joining a cluster. */
+  /**
+   * 1 to 64 letters, digits, dots, dashes or underscores. Must be one of `members`, unless the node is
+   * joining a cluster.
+   */
   readonly nodeId: string
   /**
-   * The initial voters of a new cluster, with the addresses at which their peers reach them. Must be the same on every
-   * node. Once the cluster exists, its log determines the members, and this option only supplies their current addresses.
+   * The initial voters of a new cluster, with the addresses at which their peers reach them. Must be the same
+   * on every node. Once the cluster exists, its log determines the members, and this option only supplies
+   * their current addresses.
    */
   readonly members?: Readonly<Record<string, string>> | undefined
-  /** The address at which peers can currently reach this node. Default: from `members`, or else from the log. */
+  /**
+   * The address at which peers can currently reach this node. Default: from `members`, or else from the log.
+   */
   readonly address?: string | undefined
   /**
-   * Set this instead of `members` to join an existing cluster. The node waits until it has been added and the leader sends it the log. Until
-   * then it serves no requests and starts no elections.
+   * Set this instead of `members` to join an existing cluster. The node waits until it has been added and the
+   * leader sends it the log. Until then it serves no requests and starts no elections.
    */
   readonly join?: boolean | undefined
   /** Nodes with different cluster names refuse each other. Default: "effect-raft". */
   readonly clusterName?: string | undefined
-  /** The name of the Raft group, if a process runs several. Must be the same on every node. Default: "default". */
+  /**
+   * The name of the Raft group, if a process runs several. Must be the same on every node. Default:
+   * "default".
+   */
   readonly groupId?: string | undefined
   /**
-   * The id of the voter that should lead this group. Give every member the same value. Once that voter has kept up with the log for five election timeouts, any other leader transfers leadership to it (thesis, section 3.10); repeated attempts back off. After an explicit transfer, the new leader stays until the preferred one has been disconnected
-   * or has fallen behind. Default: none, and a leader stays until it fails.
+   * The id of the voter that should lead this group. Give every member the same value. Once that voter has
+   * kept up with the log for five election timeouts, any other leader transfers leadership to it (thesis,
+   * section 3.10); repeated attempts back off. After an explicit transfer, the new leader stays until the
+   * preferred one has been disconnected or has fallen behind. Default: none, and a leader stays until it
+   * fails.
    */
   readonly preferredLeader?: string | undefined
   /** Information for this node's peers, such as the URL of its HTTP API. They read it with `attributesOf`. */
@@ -50,8 +63,8 @@ export interface Options {
 /**
  * The timeouts and limits of a node without state machines.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export type Config = Pick<
   RaftConfig,

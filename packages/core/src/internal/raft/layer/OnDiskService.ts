@@ -1,4 +1,7 @@
-/** The public `OnDiskRaft` service: a bare Raft node whose application is the user's storage engine (see `engine`). */
+/**
+ * The public `OnDiskRaft` service: a bare Raft node whose application is the user's storage engine (see
+ * `engine`).
+ */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Random from "effect/Random"
@@ -40,8 +43,8 @@ import * as NodeOptions from "./NodeOptions.ts"
 /**
  * Why `propose` failed. `error.outcome` says whether the command may have been applied.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type ProposeReason =
   | NoLeader
@@ -53,19 +56,22 @@ export type ProposeReason =
 /**
  * Why `read` did not run its effect.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type ReadReason = NoLeader | Lagging | Overloaded | ReasonGroup<InvalidArgument> | NodeStopped
 
 /**
  * A node's identity and place in its cluster, as for `Raft.layer`.
  *
- * @category options
  * @since 0.1.0
+ * @category options
  */
 export interface Options extends Omit<NodeOptions.Options, "config"> {
-  /** Timeouts and limits. On this kind of node, a snapshot is just a `flush`, after which the log is compacted. */
+  /**
+   * Timeouts and limits. On this kind of node, a snapshot is just a `flush`, after which the log is
+   * compacted.
+   */
   readonly config?:
     | (NodeOptions.Config & Pick<RaftConfig, "snapshotEveryBytes" | "snapshotEveryEntries">)
     | undefined
@@ -120,7 +126,10 @@ const makePropose = (raft: Raft, cost: EngineApplication.EngineCost) => {
   const proposeHere = calls.propose as Proposals.ProposingNode<Uint8Array>["propose"]
   const node = { ...BareNode.observe(raft), propose: proposeHere, forward: calls.forwarder.forward }
 
-  /** The command is not copied here. The log makes the authoritative copy, so a caller who modifies the buffer too early corrupts only that command. */
+  /**
+   * The command is not copied here. The log makes the authoritative copy, so a caller who modifies the buffer
+   * too early corrupts only that command.
+   */
   const submit = (payload: Uint8Array): Effect.Effect<Uint8Array, Reason> => {
     const tooLarge = BareNode.checkSize(raft, payload)
     return tooLarge === undefined
@@ -193,8 +202,8 @@ const makeRead = (raft: Raft, engine: Engine.Engine) => {
 }
 
 /**
- * Stores a copy as the first snapshot of a cluster whose only voter is this node. The node installs it at startup. The other members
- * are learners, so they join with empty directories.
+ * Stores a copy as the first snapshot of a cluster whose only voter is this node. The node installs it at
+ * startup. The other members are learners, so they join with empty directories.
  */
 export const seed = Effect.fnUntraced(function* <E, R>(
   given: NodeOptions.NumericOptions,
@@ -214,7 +223,8 @@ export const seed = Effect.fnUntraced(function* <E, R>(
       "it already contains a node's data; nothing was changed. Seed an empty or new directory"
     )
 
-  // Without this flag, a node would mistake a partly seeded directory for an empty one, and start an empty cluster.
+  // Without this flag, a node would mistake a partly seeded directory for an empty one, and start an empty
+  // cluster.
   const identity = { ...(yield* newStore), machines: [] }
   yield* store.saveIdentity({ ...identity, isSeeding: true })
   const base = { index: LogIndex.LogIndex.make(1), term: Term.next(Term.zero) }

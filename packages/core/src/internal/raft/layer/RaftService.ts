@@ -1,5 +1,6 @@
 /**
- * The public `Raft` service: a bare Raft node whose application is a queue that the user reads (see ApplyChannel).
+ * The public `Raft` service: a bare Raft node whose application is a queue that the user reads (see
+ * ApplyChannel).
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -21,8 +22,8 @@ import type * as NodeOptions from "./NodeOptions.ts"
 /**
  * Why `start` did not append a command.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type StartReason =
   | NotLeader
@@ -33,16 +34,16 @@ export type StartReason =
 /**
  * Why `snapshot` did not take a snapshot.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type SnapshotReason = ReasonGroup<InvalidArgument> | NodeStopped
 
 /**
  * Why `readIndex` failed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export type ReadIndexReason = NoLeader | Overloaded | NodeStopped
 

@@ -1,9 +1,11 @@
 /**
- * A leader that is being stopped transfers its leadership first, so that the other nodes do not wait for an election timeout (thesis,
- * section 3.10).
+ * A leader that is being stopped transfers its leadership first, so that the other nodes do not wait for an
+ * election timeout (thesis, section 3.10).
  *
- * The successor may be stopping too, as when a whole cluster is closed. If it has not begun its election, it declines, and the leader
- * tries the next one. If it has, it finishes that election and then hands over in turn. So the remaining nodes have a leader for as long as they form a quorum, and no step waits for a timer.
+ * The successor may be stopping too, as when a whole cluster is closed. If it has not begun its election, it
+ * declines, and the leader tries the next one. If it has, it finishes that election and then hands over in
+ * turn. So the remaining nodes have a leader for as long as they form a quorum, and no step waits for a
+ * timer.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -13,8 +15,8 @@ import * as NodeState from "../consensus/NodeState.ts"
 import type { Raft } from "../Raft.ts"
 
 /**
- * A node's finalizer. Takes at most one election timeout, and gives up as soon as the node is no longer connected to a quorum. A Scope that closes
- * with a defect stops the node like a crash.
+ * A node's finalizer. Takes at most one election timeout, and gives up as soon as the node is no longer
+ * connected to a quorum. A Scope that closes with a defect stops the node like a crash.
  */
 export const run = (raft: Raft, exit: Exit.Exit<unknown, unknown>): Effect.Effect<void> =>
   Exit.hasDies(exit)
@@ -29,7 +31,8 @@ const handOver = Effect.fnUntraced(function* (raft: Raft) {
   const { isStopping, state, supervisor } = raft.node
   // From now on, this node ignores a leader that asks it to take over.
   MutableRef.set(isStopping, true)
-  // One step each for an election, a first commit and a transfer already under way, plus one attempt per successor.
+  // One step each for an election, a first commit and a transfer already under way, plus one attempt per
+  // successor.
   const maxSteps = 3 + NodeState.otherVoters(state()).length
   for (let steps = 0; steps < maxSteps; steps++) {
     const step = supervisor.stopped() === undefined ? nextStep(raft) : undefined

@@ -1,8 +1,8 @@
 /**
  * An in-memory `RaftStorage`, for applications that can afford to lose their data: demos, caches, tests.
  *
- * The data exists as long as the layer, so a node that is closed and opened again finds its log. It is lost when the
- * process exits. Operations never fail. `testing/disk/MemoryDisk` simulates crashes and failures.
+ * The data exists as long as the layer, so a node that is closed and opened again finds its log. It is lost
+ * when the process exits. Operations never fail. `testing/disk/MemoryDisk` simulates crashes and failures.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -103,8 +103,8 @@ const locationOf = ({ clusterName, groupId, nodeId }: StoreOwner): string =>
 /**
  * Creates new, empty storage each time the layer is built.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer: Layer.Layer<RaftStorage.RaftStorage> = Layer.sync(RaftStorage.RaftStorage, make)
 
@@ -120,7 +120,10 @@ interface WholeSnapshot {
   readonly bytes: Uint8Array
 }
 
-/** The snapshots of a store: the newest complete one, and unfinished ones. They remain when the store is closed. */
+/**
+ * The snapshots of a store: the newest complete one, and unfinished ones. They remain when the store is
+ * closed.
+ */
 export interface StoredBytes {
   newest: WholeSnapshot | undefined
   readonly parts: Map<SnapshotPurpose, Part>
@@ -129,7 +132,8 @@ export interface StoredBytes {
 export const emptyStore = (): StoredBytes => ({ newest: undefined, parts: new Map() })
 
 /**
- * Decides when changes become durable: immediately for `MemoryStorage`, later or never for the simulated disk in tests.
+ * Decides when changes become durable: immediately for `MemoryStorage`, later or never for the simulated disk
+ * in tests.
  */
 export interface Disk {
   /** Fails if the store must not be used any more. */

@@ -1,12 +1,12 @@
 /**
  * An in-process transport.
  *
- * Nodes of the same cluster and group that use the same transport can reach each other. A {@link Delivery} determines
- * what happens to a message: the default one delivers it immediately; the one for tests
+ * Nodes of the same cluster and group that use the same transport can reach each other. A {@link Delivery}
+ * determines what happens to a message: the default one delivers it immediately; the one for tests
  * (`testing/network/MemoryNetwork`) delays, loses, duplicates and reorders messages.
  *
- * With immediate delivery, the receiver's handler runs within `send`, and a reply that it sends synchronously arrives before
- * `send` returns.
+ * With immediate delivery, the receiver's handler runs within `send`, and a reply that it sends synchronously
+ * arrives before `send` returns.
  */
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -59,8 +59,8 @@ export interface Delivery {
 }
 
 /**
- * Whether either of two nodes has the other as a peer. As with sockets, one side connects and both can send, so a node can
- * answer a leader that it does not know yet.
+ * Whether either of two nodes has the other as a peer. As with sockets, one side connects and both can send,
+ * so a node can answer a leader that it does not know yet.
  */
 export const linked = (from: MemoryPeer, to: MemoryPeer): boolean =>
   from !== to && (from.peers.has(to.nodeId) || to.peers.has(from.nodeId))
@@ -203,7 +203,7 @@ export const make: Effect.Effect<RaftTransport["Service"]> = Effect.sync(() => m
 /**
  * A perfect network for all nodes that share this layer.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer: Layer.Layer<RaftTransport> = Layer.effect(RaftTransport, make)

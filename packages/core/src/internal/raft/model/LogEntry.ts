@@ -1,18 +1,21 @@
 /**
  * Log entries, and the blocks that contain them.
  *
- * The leader encodes an entry once. The same bytes are used in every log, in messages and in memory. An entry is decoded when it is applied; a configuration entry is decoded as soon as it is appended. So the system passes around {@link EntryBlock}s instead of single entries: consecutive encoded entries with their offsets. A block can be split between any two entries without copying.
+ * The leader encodes an entry once. The same bytes are used in every log, in messages and in memory. An entry
+ * is decoded when it is applied; a configuration entry is decoded as soon as it is appended. So the system
+ * passes around {@link EntryBlock}s instead of single entries: consecutive encoded entries with their
+ * offsets. A block can be split between any two entries without copying.
  *
  * The encoding of an entry, little-endian:
  *
- * | offset | bytes | what |
- * | --- | --- | --- |
- * | 0 | 4 | length of the payload in bytes |
- * | 4 | 1 | kind: 0 no-op, 1 command, 2 configuration, 3 to 8 the application's |
- * | 5 | 3 | the id of its state machine; 0 for none |
- * | 8 | 8 | term (float64) |
- * | 16 | 8 | the leader's timestamp, in milliseconds since the epoch (float64) |
- * | 24 | … | payload |
+ * | offset | bytes | what                                                                |
+ * | ------ | ----- | ------------------------------------------------------------------- |
+ * | 0      | 4     | length of the payload in bytes                                      |
+ * | 4      | 1     | kind: 0 no-op, 1 command, 2 configuration, 3 to 8 the application's |
+ * | 5      | 3     | the id of its state machine; 0 for none                             |
+ * | 8      | 8     | term (float64)                                                      |
+ * | 16     | 8     | the leader's timestamp, in milliseconds since the epoch (float64)   |
+ * | 24     | …     | payload                                                             |
  */
 import * as Schema from "effect/Schema"
 import { ByteSlab } from "../../util/ByteSlab.ts"
@@ -23,7 +26,10 @@ import type { Term } from "./Term.ts"
 /** The codes that an application may use for its own entry kinds. Raft treats those entries like commands. */
 const applicationKinds = [3, 4, 5, 6, 7, 8] as const
 
-/** The purpose of an entry. A no-op is the first entry of a term. The position of a kind in this list is its code. */
+/**
+ * The purpose of an entry. A no-op is the first entry of a term. The position of a kind in this list is its
+ * code.
+ */
 export const EntryKind = Schema.Literals(["NoOp", "Command", "Configuration", ...applicationKinds])
 export type EntryKind = typeof EntryKind.Type
 
@@ -34,8 +40,8 @@ export type ProposalKind = typeof ProposalKind.Type
 /**
  * Index and term of an entry. Logs that contain the same id are identical up to that entry (Log Matching).
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface EntryId {
   readonly index: LogIndex.LogIndex
@@ -51,10 +57,11 @@ export interface NewEntry {
 }
 
 /**
- * A decoded entry. `payload` is a view of the block. Copy it if you need to hold on to any part of it; otherwise the whole block stays in memory.
+ * A decoded entry. `payload` is a view of the block. Copy it if you need to hold on to any part of it;
+ * otherwise the whole block stays in memory.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface LogEntry extends EntryId, NewEntry {
   readonly machine: MachineId
@@ -65,8 +72,8 @@ export interface LogEntry extends EntryId, NewEntry {
 /**
  * Consecutive encoded entries. `bytes` must never be modified.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface EntryBlock {
   /** Index of the first entry. */
@@ -93,8 +100,8 @@ export const encodedBytes = (payloadBytes: number): number => entryHeaderBytes +
 /**
  * Encodes `entries` as consecutive entries of one term. `entries` must not be empty.
  *
- * @category encoding
  * @since 0.1.0
+ * @category encoding
  */
 export const encodeBlock = (
   entries: ReadonlyArray<NewEntry>,
@@ -131,7 +138,9 @@ const slab = new ByteSlab()
 let viewed: ArrayBufferLike = new ArrayBuffer(0)
 let view: DataView = new DataView(viewed)
 
-/** A view of the whole buffer that contains `bytes`. Creating a view takes longer than decoding a short entry. */
+/**
+ * A view of the whole buffer that contains `bytes`. Creating a view takes longer than decoding a short entry.
+ */
 const viewOf = ({ buffer }: Uint8Array): DataView => {
   if (buffer === viewed) return view
   viewed = buffer
@@ -141,8 +150,8 @@ const viewOf = ({ buffer }: Uint8Array): DataView => {
 /**
  * The bytes are not a valid block.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class MalformedBlock extends Schema.TaggedError<MalformedBlock>()("MalformedBlock", {
   /** The offset of the first invalid entry. */
@@ -155,10 +164,11 @@ export class MalformedBlock extends Schema.TaggedError<MalformedBlock>()("Malfor
 }
 
 /**
- * Finds the entry boundaries in bytes read from disk or received from a peer. Payloads are not decoded, and nothing is copied: the block is a view of `bytes`.
+ * Finds the entry boundaries in bytes read from disk or received from a peer. Payloads are not decoded, and
+ * nothing is copied: the block is a view of `bytes`.
  *
- * @category encoding
  * @since 0.1.0
+ * @category encoding
  */
 export const decodeBlock = (
   bytes: Uint8Array,
@@ -207,8 +217,8 @@ export const count = (block: EntryBlock): number => block.offsets.length
 /**
  * Index of the last entry of a block.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const lastIndex = (block: EntryBlock): LogIndex.LogIndex =>
   LogIndex.plus(block.firstIndex, block.offsets.length - 1)
@@ -219,8 +229,8 @@ const startOf = (block: EntryBlock, position: number): number =>
 /**
  * Term of the entry at `index`, which must be in the block.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const termAt = (block: EntryBlock, index: LogIndex.LogIndex): Term => {
   if (block.firstTerm === block.lastTerm) return block.firstTerm
@@ -235,8 +245,8 @@ export const bytesBetween = (block: EntryBlock, from: LogIndex.LogIndex, to: Log
 /**
  * Decodes the entry at `index`, which must be in the block.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const entryAt = (block: EntryBlock, index: LogIndex.LogIndex): LogEntry =>
   readEntry(block, index - block.firstIndex)
@@ -278,7 +288,8 @@ export const dropBefore = (blocks: ReadonlyArray<EntryBlock>, first: LogIndex.Lo
     .map((block) => slice(block, LogIndex.max(block.firstIndex, first), lastIndex(block)))
 
 /**
- * Whether a block contains configuration entries. This runs over the whole log at startup, so it avoids the cost of an iterator.
+ * Whether a block contains configuration entries. This runs over the whole log at startup, so it avoids the
+ * cost of an iterator.
  */
 export const hasConfigurations = ({ bytes, offsets }: EntryBlock): boolean => {
   for (let position = 0; position < offsets.length; position++)
@@ -289,8 +300,8 @@ export const hasConfigurations = ({ bytes, offsets }: EntryBlock): boolean => {
 /**
  * The configuration entries of a block.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const configurationsIn = (block: EntryBlock): ReadonlyArray<LogEntry> => {
   const found: Array<LogEntry> = []

@@ -4,12 +4,15 @@ import * as Schema from "effect/Schema"
 /**
  * A long-running task of the application. All writes wait while the leader is running it.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Maintenance = Schema.Struct({
   machine: Schema.String,
-  /** The task's position in the machine's list, starting at 1. If several run together, the position of the first. */
+  /**
+   * The task's position in the machine's list, starting at 1. If several run together, the position of the
+   * first.
+   */
   position: Schema.Natural,
   /** The application's name for the task, for use in messages. */
   name: Schema.String,
@@ -24,6 +27,9 @@ export const formatRunningTime = (millis: number): string =>
     ? `${(millis / 1000).toFixed(1)} s`
     : Duration.format(Duration.seconds(Math.round(millis / 1000)))
 
-/** Describes the wait in a sentence with no final period. It does not say whether a write took effect; only the error's `outcome` does. */
+/**
+ * Describes the wait in a sentence with no final period. It does not say whether a write took effect; only
+ * the error's `outcome` does.
+ */
 export const describeWait = ({ machine, name, runningMillis }: Maintenance): string =>
   `Writes wait for ${name} of ${machine}, which has been running for ${formatRunningTime(runningMillis)}`

@@ -1,8 +1,8 @@
 /**
  * The members of a cluster (paper, section 6; thesis, chapter 4).
  *
- * A membership is a log entry that takes effect on a node as soon as it is in the node's log, committed or not.
- * `Joint` is the transitional form C-old,new, in which both sets of voters must agree.
+ * A membership is a log entry that takes effect on a node as soon as it is in the node's log, committed or
+ * not. `Joint` is the transitional form C-old,new, in which both sets of voters must agree.
  */
 import * as Schema from "effect/Schema"
 import { LogIndex } from "./LogIndex.ts"
@@ -12,8 +12,8 @@ import { Term } from "./Term.ts"
 /**
  * The address at which a member listens for its peers, in the transport's format ("127.0.0.1:7001").
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const PeerAddress = Schema.String
 export type PeerAddress = typeof PeerAddress.Type
@@ -21,17 +21,19 @@ export type PeerAddress = typeof PeerAddress.Type
 /**
  * A member and its address.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Member = Schema.Struct({ id: NodeId.NodeId, address: PeerAddress })
 export type Member = typeof Member.Type
 
 /**
- * A member whose vote counts. To Raft, a server is a node id together with a store: a node that comes back with a different store, empty or old, lacks this voter's votes and entries, and does not count toward a quorum until it is promoted with that store.
+ * A member whose vote counts. To Raft, a server is a node id together with a store: a node that comes back
+ * with a different store, empty or old, lacks this voter's votes and entries, and does not count toward a
+ * quorum until it is promoted with that store.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Voter = Schema.Struct({
   ...Member.fields,
@@ -41,14 +43,17 @@ export const Voter = Schema.Struct({
 export type Voter = typeof Voter.Type
 
 /**
- * A member that receives the log but whose vote does not count. It still answers vote requests, because the candidate may consider it a voter.
+ * A member that receives the log but whose vote does not count. It still answers vote requests, because the
+ * candidate may consider it a voter.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Learner = Schema.Struct({
   ...Member.fields,
-  /** Whether the leader makes it a voter as soon as it has caught up. Otherwise an operator must promote it. */
+  /**
+   * Whether the leader makes it a voter as soon as it has caught up. Otherwise an operator must promote it.
+   */
   autoPromote: Schema.optionalKey(Schema.Boolean)
 })
 export type Learner = typeof Learner.Type
@@ -59,10 +64,11 @@ const shared = {
 }
 
 /**
- * The members of the cluster. `Simple` is the normal form. `Joint` is used during the transition between two sets of voters: `outgoing` is the old set, and `voters` is the new one.
+ * The members of the cluster. `Simple` is the normal form. `Joint` is used during the transition between two
+ * sets of voters: `outgoing` is the old set, and `voters` is the new one.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Membership = Schema.TaggedUnion({
   Simple: shared,
@@ -77,8 +83,8 @@ export type Configuration = typeof Configuration.Type
 /**
  * The initial membership of a new cluster.
  *
- * @category constructors
  * @since 0.1.0
+ * @category constructors
  */
 export const ofVoters = (voters: Readonly<Record<string, PeerAddress>>): Membership => ({
   _tag: "Simple",
@@ -92,8 +98,8 @@ export const none: Membership = { _tag: "Simple", voters: [], learners: [] }
 /**
  * All members, without duplicates: the voters of both sets, and the learners.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const allMembers = (membership: Membership): ReadonlyArray<Member> => {
   const byId = new Map<NodeId.NodeId, Member>()
@@ -109,8 +115,8 @@ const outgoingOf = (membership: Membership): ReadonlyArray<Voter> =>
 /**
  * The sets of voters, each of which needs its own majority: one, or two in a joint membership.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const votingSets = (membership: Membership): ReadonlyArray<ReadonlyArray<Voter>> =>
   membership._tag === "Joint" ? [membership.voters, membership.outgoing] : [membership.voters]
@@ -131,8 +137,8 @@ const knownVotersByName = new WeakMap<Membership, ReadonlyArray<NodeId.NodeId>>(
 /**
  * The voter with this id, in either set. An id has the same store in both.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const findVoter = (membership: Membership, id: NodeId.NodeId): Voter | undefined =>
   membership.voters.find((voter) => voter.id === id) ??
@@ -141,8 +147,8 @@ export const findVoter = (membership: Membership, id: NodeId.NodeId): Voter | un
 /**
  * Whether a voter has this id, regardless of which store the node is running with.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const isVoter = (membership: Membership, id: NodeId.NodeId): boolean =>
   sortedVoterIds(membership).includes(id)
@@ -150,8 +156,8 @@ export const isVoter = (membership: Membership, id: NodeId.NodeId): boolean =>
 /**
  * Whether `id` is a voter or a learner.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const isMember = (membership: Membership, id: NodeId.NodeId): boolean =>
   isVoter(membership, id) || membership.learners.some((learner) => learner.id === id)
@@ -159,8 +165,8 @@ export const isMember = (membership: Membership, id: NodeId.NodeId): boolean =>
 /**
  * Whether two memberships are equal.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const isSame: (one: Membership, other: Membership) => boolean = Schema.toEquivalence(Membership)
 
@@ -191,22 +197,23 @@ export const isReadable = (payload: Uint8Array): boolean => {
 /**
  * Decodes a configuration entry; throws a `SchemaError` if it is invalid.
  *
- * @category encoding
  * @since 0.1.0
+ * @category encoding
  */
 export const fromPayload = (payload: Uint8Array): Membership => decodeJson(new TextDecoder().decode(payload))
 
 /**
- * A membership change. It contains only what should change, not the resulting membership, so that concurrent changes by
- * two operators do not undo each other. The leader decides whether it needs one step or a joint membership (paper,
- * section 6; thesis, chapter 4).
+ * A membership change. It contains only what should change, not the resulting membership, so that concurrent
+ * changes by two operators do not undo each other. The leader decides whether it needs one step or a joint
+ * membership (paper, section 6; thesis, chapter 4).
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const MembershipChange = Schema.TaggedUnion({
   /**
-   * Adds a node that receives the log but does not vote. With `autoPromote` it becomes a voter when it has caught up.
+   * Adds a node that receives the log but does not vote. With `autoPromote` it becomes a voter when it has
+   * caught up.
    */
   AddLearner: {
     nodeId: NodeId.NodeId,
@@ -216,7 +223,9 @@ export const MembershipChange = Schema.TaggedUnion({
   /** Makes a learner a voter. It must have caught up. */
   Promote: { nodeId: NodeId.NodeId },
   /**
-   * Makes a voter a learner. With `autoPromote` it becomes a voter again once it has caught up, with whichever store it has by then. With `storeId`, the change is rejected unless the voter still has that store.
+   * Makes a voter a learner. With `autoPromote` it becomes a voter again once it has caught up, with
+   * whichever store it has by then. With `storeId`, the change is rejected unless the voter still has that
+   * store.
    */
   Demote: {
     nodeId: NodeId.NodeId,
@@ -226,7 +235,9 @@ export const MembershipChange = Schema.TaggedUnion({
   /** Removes a voter or a learner. */
   Remove: { nodeId: NodeId.NodeId },
   /**
-   * Makes exactly these members the voters, and removes all other voters. The change is rejected unless `mayRemove` names every voter to be removed, so that it never removes a voter that the caller has forgotten, or that was added in the meantime.
+   * Makes exactly these members the voters, and removes all other voters. The change is rejected unless
+   * `mayRemove` names every voter to be removed, so that it never removes a voter that the caller has
+   * forgotten, or that was added in the meantime.
    */
   ReplaceVoters: {
     voters: Schema.Array(NodeId.NodeId),
@@ -240,8 +251,8 @@ export type MembershipChange = typeof MembershipChange.Type
 /**
  * Why a change was rejected. The membership is unchanged.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const MembershipRejection = Schema.TaggedUnion({
   /** Another change is still in progress. Its entry is at `index`. */
@@ -265,7 +276,10 @@ export const MembershipRejection = Schema.TaggedUnion({
   NothingToChange: {},
   /** The new voter's log matches only up to `matchIndex`, as far as the leader knows, or it is not ready. */
   LearnerLags: { nodeId: NodeId.NodeId, matchIndex: LogIndex, commitIndex: LogIndex },
-  /** The new voter gets no entries, because it and the leader reject each other's connections. Waiting does not help. */
+  /**
+   * The new voter gets no entries, because it and the leader reject each other's connections. Waiting does
+   * not help.
+   */
   LearnerRejected: { nodeId: NodeId.NodeId, detail: Schema.String },
   /** The leader can reach only the new voters in `reachable`, and they do not form a majority. */
   QuorumUnreachable: { voters: Schema.Array(NodeId.NodeId), reachable: Schema.Array(NodeId.NodeId) },
@@ -313,7 +327,9 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
 })
 
 /**
- * The record of a membership that an operator has forced. When a majority of the voters is permanently lost, no membership change can be committed. An operator can then write one into the log of a stopped survivor. It is a normal configuration entry with this record in its payload.
+ * The record of a membership that an operator has forced. When a majority of the voters is permanently lost,
+ * no membership change can be committed. An operator can then write one into the log of a stopped survivor.
+ * It is a normal configuration entry with this record in its payload.
  */
 export const MembershipRecovery = Schema.Struct({
   /** The operator's clock, in milliseconds since the epoch. */
@@ -322,7 +338,10 @@ export const MembershipRecovery = Schema.Struct({
   previous: Schema.NullOr(Membership),
   /** The node on which the log was changed. */
   by: NodeId.NodeId,
-  /** The index after which the log continues, above every index that the lost cluster issued (`machines/recovery/ForcedRecovery`). */
+  /**
+   * The index after which the log continues, above every index that the lost cluster issued
+   * (`machines/recovery/ForcedRecovery`).
+   */
   continuesAfter: LogIndex
 })
 export type MembershipRecovery = typeof MembershipRecovery.Type
@@ -336,8 +355,8 @@ const decodeCarrier = Schema.decodeSync(Schema.fromJsonString(Schema.toCodecJson
 /**
  * Encodes a forced configuration entry. `fromPayload` decodes its members.
  *
- * @category encoding
  * @since 0.1.0
+ * @category encoding
  */
 export const toRecoveryPayload = (membership: Membership, recovery: MembershipRecovery): Uint8Array => {
   const fields = [encodeMembership(membership), encodeCarrier({ [recordKey]: recovery })]

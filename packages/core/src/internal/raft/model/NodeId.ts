@@ -1,7 +1,8 @@
 /**
  * The names of nodes, clusters and groups.
  *
- * All three are part of every handshake and every file header, so that a node detects peers and files from another cluster.
+ * All three are part of every handshake and every file header, so that a node detects peers and files from
+ * another cluster.
  */
 import * as Schema from "effect/Schema"
 
@@ -11,8 +12,8 @@ const isName = Schema.isPattern(/^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/, { descripti
 /**
  * The id of a node (1 to 64 characters). It must never be reused for another node in the same cluster.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const NodeId = Schema.String.check(isName)
 export type NodeId = typeof NodeId.Type
@@ -20,17 +21,18 @@ export type NodeId = typeof NodeId.Type
 /**
  * The name of a cluster. Nodes with different cluster names refuse each other.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const ClusterName = Schema.String.check(isName)
 export type ClusterName = typeof ClusterName.Type
 
 /**
- * The name of a Raft group. Several groups may share a process, a transport and a storage layer. With file storage, each group needs its own directory.
+ * The name of a Raft group. Several groups may share a process, a transport and a storage layer. With file
+ * storage, each group needs its own directory.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const GroupId = Schema.String.check(isName)
 export type GroupId = typeof GroupId.Type
@@ -38,16 +40,16 @@ export type GroupId = typeof GroupId.Type
 /**
  * The group id for an application that has only one group.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const defaultGroup: GroupId = GroupId.make("default")
 
 /**
  * The number of groups in an id made by `Groups.idOf`: 8 for "0-of-8". `undefined` for other ids.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const groupCountOf = (groupId: string): number | undefined => {
   const count = /^\d+-of-(\d+)$/.exec(groupId)?.[1]
@@ -59,8 +61,8 @@ export const isId = Schema.isPattern(/^[0-9a-f]{32}$/, { description: "32 hexade
 /**
  * Identifies one store: the data directory of one node, from its creation to its removal.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const StoreId = Schema.String.check(isId).pipe(Schema.brand("effect-raft/StoreId"))
 export type StoreId = typeof StoreId.Type

@@ -8,14 +8,15 @@ import { ClusterName, GroupId, NodeId, StoreId } from "./NodeId.ts"
 import { Term } from "./Term.ts"
 
 /**
- * The role of a node (paper, figure 4; thesis, section 9.6 for `PreCandidate`). `Shutdown`: the node is stopping or has
- * stopped.
+ * The role of a node (paper, figure 4; thesis, section 9.6 for `PreCandidate`). `Shutdown`: the node is
+ * stopping or has stopped.
  */
 export const Role = Schema.Literals(["Follower", "PreCandidate", "Candidate", "Leader", "Shutdown"])
 export type Role = typeof Role.Type
 
 /**
- * Whether a node can be relied on. The limit for `lagMillis` and `unflushedMillis` is four election timeouts. Once a node has exceeded the limit, its lag must drop to half the limit before it is healthy again.
+ * Whether a node can be relied on. The limit for `lagMillis` and `unflushedMillis` is four election timeouts.
+ * Once a node has exceeded the limit, its lag must drop to half the limit before it is healthy again.
  */
 export const Health = Schema.Struct({
   /**
@@ -24,7 +25,8 @@ export const Health = Schema.Struct({
    * - `DiskStalled`: a write has been waiting for fsync for longer than the limit.
    * - `Checking`: the node has started, but has not yet compared its state with its peers.
    * - `Diverged`: its state differs from a voter's, and no majority has confirmed it.
-   * - `WrongStore`: it is up to date, but the membership names a different store for its id, so it does not count toward a majority.
+   * - `WrongStore`: it is up to date, but the membership names a different store for its id, so it does not
+   *   count toward a majority.
    * - `Joining`: it is up to date, but is still a learner awaiting promotion.
    * - `Contradicted`: it holds committed entries that a leader lacks, and is preserving them.
    */
@@ -40,7 +42,8 @@ export const Health = Schema.Struct({
     "Contradicted"
   ]),
   /**
-   * The age of the applied state: this node has applied everything that a leader had reported as committed this long ago. `null` if it has not been up to date since it started.
+   * The age of the applied state: this node has applied everything that a leader had reported as committed
+   * this long ago. `null` if it has not been up to date since it started.
    */
   lagMillis: Schema.NullOr(Schema.Natural),
   /** The age of the oldest write to the log that is not yet durable; 0 if there is none. */
@@ -48,11 +51,13 @@ export const Health = Schema.Struct({
   /** The duration of the last completed write to the log, including its fsync. */
   fsyncMillis: Schema.Finite,
   /**
-   * How far this node's wall clock is ahead of the median of the voters' clocks, as a leader last measured it; negative if it
-   * is behind. It does not affect `state`.
+   * How far this node's wall clock is ahead of the median of the voters' clocks, as a leader last measured
+   * it; negative if it is behind. It does not affect `state`.
    */
   clockSkewSeconds: Schema.Int,
-  /** How far the log's time is ahead of that median, because a node with a wrong clock was once the leader. */
+  /**
+   * How far the log's time is ahead of that median, because a node with a wrong clock was once the leader.
+   */
   logAheadSeconds: Schema.Natural
 })
 export type Health = typeof Health.Type
@@ -101,7 +106,10 @@ const toleratedSkewSeconds = 10
 export const formatSkew = (seconds: number): string =>
   Duration.format(Duration.seconds(Math.round(Math.abs(seconds))))
 
-/** What is wrong with a node's clock or, failing that, with the log's time, as a phrase for operators; `undefined` if nothing is. */
+/**
+ * What is wrong with a node's clock or, failing that, with the log's time, as a phrase for operators;
+ * `undefined` if nothing is.
+ */
 export const describeClock = (health: Omit<Health, "state">): string | undefined => {
   const { clockSkewSeconds, logAheadSeconds } = health
   if (Math.abs(clockSkewSeconds) > toleratedSkewSeconds)
@@ -122,11 +130,20 @@ export type Refusals = typeof Refusals.Type
 const PeerStatuses = Schema.Array(
   Schema.Struct({
     nodeId: NodeId,
-    /** Whether the peer is connected to the leader, and has answered within the last election timeout. It may still lag behind. */
+    /**
+     * Whether the peer is connected to the leader, and has answered within the last election timeout. It may
+     * still lag behind.
+     */
     isReachable: Schema.Boolean,
-    /** The store with which it last connected to the leader; `null` if it has never connected. A voter counts only with the store in the membership. */
+    /**
+     * The store with which it last connected to the leader; `null` if it has never connected. A voter counts
+     * only with the store in the membership.
+     */
     storeId: Schema.NullOr(StoreId),
-    /** How far the peer's log is known to match the leader's, and how far the peer has applied it; 0 until it has answered. */
+    /**
+     * How far the peer's log is known to match the leader's, and how far the peer has applied it; 0 until it
+     * has answered.
+     */
     matchIndex: LogIndex,
     appliedIndex: LogIndex
   })
@@ -136,8 +153,8 @@ export type PeerStatuses = typeof PeerStatuses.Type
 /**
  * The status of a node and its group, as the node knows it.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const NodeStatus = Schema.Struct({
   clusterName: ClusterName,
@@ -145,7 +162,10 @@ export const NodeStatus = Schema.Struct({
   clusterId: Schema.NullOr(ClusterId),
   /** The bootstrap members that have not answered yet, while the cluster is being created. */
   missingBootstrapMembers: Schema.Array(NodeId),
-  /** Why this node, which has no cluster, is not creating one: its archive already has a history, or it is waiting to join a cluster that it has met. */
+  /**
+   * Why this node, which has no cluster, is not creating one: its archive already has a history, or it is
+   * waiting to join a cluster that it has met.
+   */
   creationObstacle: Schema.NullOr(Schema.String),
   /** Peers that are not connected because one of the two nodes refuses the other. */
   refusals: Refusals,
@@ -161,7 +181,10 @@ export const NodeStatus = Schema.Struct({
   health: Health,
   /** The latest membership in the log, which is in effect whether it is committed or not. */
   membership: Membership,
-  /** On the leader: whether each other member is reachable, and its replication progress. Empty on all other nodes, which send no heartbeats. */
+  /**
+   * On the leader: whether each other member is reachable, and its replication progress. Empty on all other
+   * nodes, which send no heartbeats.
+   */
   peers: PeerStatuses,
   /** The target of this leader's leadership transfer, while one is in progress. */
   transferTo: Schema.NullOr(NodeId)

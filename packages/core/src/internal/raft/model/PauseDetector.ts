@@ -1,9 +1,15 @@
 /**
- * Measures how long this process was paused: its event loop was blocked, it got no CPU time, or it was stopped.
+ * Measures how long this process was paused: its event loop was blocked, it got no CPU time, or it was
+ * stopped.
  *
- * After a pause, timers fire before the messages that arrived in the meantime are read. Without this measurement a node would mistake its own pause for silence from its leader, its followers or its disk (Lifeguard calls the remedy local health awareness). A pause is detected when a continuously ticking timer fires late. The first caller after a pause finds that timer overdue, so the result does not depend on the order in which fibers resume.
+ * After a pause, timers fire before the messages that arrived in the meantime are read. Without this
+ * measurement a node would mistake its own pause for silence from its leader, its followers or its disk
+ * (Lifeguard calls the remedy local health awareness). A pause is detected when a continuously ticking timer
+ * fires late. The first caller after a pause finds that timer overdue, so the result does not depend on the
+ * order in which fibers resume.
  *
- * The time until a tick is due always counts as running. So up to one tick of each pause goes unnoticed, and the timeouts of a node that is always late still expire, after a bounded number of event loop iterations.
+ * The time until a tick is due always counts as running. So up to one tick of each pause goes unnoticed, and
+ * the timeouts of a node that is always late still expire, after a bounded number of event loop iterations.
  */
 import * as Effect from "effect/Effect"
 import type { ResolvedConfig } from "./ResolvedConfig.ts"
@@ -69,7 +75,9 @@ export class PauseDetector {
     return millis
   }
 
-  /** An fsync has just blocked the event loop for `millis`. The process was paused, but the disk is to blame. */
+  /**
+   * An fsync has just blocked the event loop for `millis`. The process was paused, but the disk is to blame.
+   */
   readonly onBlockingFsync = (millis: number): void => {
     const before = this.ownMillis
     this.ownMillis = Math.max(before, this.ownTotalAt(this.nowMillis()) - millis)

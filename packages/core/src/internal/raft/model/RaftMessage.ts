@@ -1,9 +1,19 @@
 /**
- * The messages between peers: the RPCs from the paper (figures 2 and 13), those from the thesis for pre-votes, leadership transfers and reads, and some specific to this library, for example to forward a command to the leader. Requests and replies are separate messages, because an actor does not wait for replies.
+ * The messages between peers: the RPCs from the paper (figures 2 and 13), those from the thesis for
+ * pre-votes, leadership transfers and reads, and some specific to this library, for example to forward a
+ * command to the leader. Requests and replies are separate messages, because an actor does not wait for
+ * replies.
  *
- * Every message contains its sender's term, except `PreVote`, which contains the next one. A higher term makes the receiver a follower in that term, except in a `PreVote`, in a `RequestVote` to a node that protects a leader (unless it belongs to a leadership transfer), and in the messages that do not concern the rules (see {@link concernsRules}). A reply only counts if the receiver is still in the same term (rule 5 of the Raft Locking Advice, see docs/tutorials/from-go-to-effect.md). Here the exceptions are `ForwardReply`, and a granted `PreVoteReply`, for which `requestedTerm` is compared. Pre-votes have their own messages, so that a pre-vote cannot be counted as a vote. The transport adds the sender and the receiver.
+ * Every message contains its sender's term, except `PreVote`, which contains the next one. A higher term
+ * makes the receiver a follower in that term, except in a `PreVote`, in a `RequestVote` to a node that
+ * protects a leader (unless it belongs to a leadership transfer), and in the messages that do not concern the
+ * rules (see {@link concernsRules}). A reply only counts if the receiver is still in the same term (rule 5 of
+ * the Raft Locking Advice, see docs/tutorials/from-go-to-effect.md). Here the exceptions are `ForwardReply`,
+ * and a granted `PreVoteReply`, for which `requestedTerm` is compared. Pre-votes have their own messages, so
+ * that a pre-vote cannot be counted as a vote. The transport adds the sender and the receiver.
  *
- * `wire/MessageCodec` encodes the frequent messages by hand, and the others from these Schemas. The Schemas are also used by the trace, the tests, and transports that send JSON.
+ * `wire/MessageCodec` encodes the frequent messages by hand, and the others from these Schemas. The Schemas
+ * are also used by the trace, the tests, and transports that send JSON.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -45,7 +55,9 @@ const Block = Schema.declare(
 )
 
 /**
- * The newest configuration in the sender's log that contains both the sender and the receiver. It is included if the receiver may not have it yet, and so may not know that the sender is a member (see `consensus/MessageCheck`).
+ * The newest configuration in the sender's log that contains both the sender and the receiver. It is included
+ * if the receiver may not have it yet, and so may not know that the sender is a member (see
+ * `consensus/MessageCheck`).
  */
 const configuration = Schema.optionalKey(Configuration)
 
@@ -53,8 +65,8 @@ const configuration = Schema.optionalKey(Configuration)
 const wallMillis = Schema.Natural
 
 /**
- * Asks whether the receiver would vote for the sender in `term`. The receiver neither enters `term` nor stores a vote for
- * the sender (thesis, section 9.6).
+ * Asks whether the receiver would vote for the sender in `term`. The receiver neither enters `term` nor
+ * stores a vote for the sender (thesis, section 9.6).
  */
 export const PreVote = Schema.TaggedStruct("PreVote", {
   /** The term that the sender would begin: one more than its current one. */
@@ -76,7 +88,8 @@ export const PreVoteReply = Schema.TaggedStruct("PreVoteReply", {
 export type PreVoteReply = typeof PreVoteReply.Type
 
 /**
- * A candidate asks for a vote (section 5.2). The request and the reply carry store ids, because the store behind either node id may change while they are in flight.
+ * A candidate asks for a vote (section 5.2). The request and the reply carry store ids, because the store
+ * behind either node id may change while they are in flight.
  */
 export const RequestVote = Schema.TaggedStruct("RequestVote", {
   term: Term,
@@ -84,8 +97,8 @@ export const RequestVote = Schema.TaggedStruct("RequestVote", {
   lastLogIndex: LogIndex,
   lastLogTerm: Term,
   /**
-   * The leader asked for this election, so voters consider the request even if they have just heard from that leader
-   * (thesis, section 3.10).
+   * The leader asked for this election, so voters consider the request even if they have just heard from that
+   * leader (thesis, section 3.10).
    */
   leadershipTransfer: Schema.Boolean,
   wallMillis,
@@ -109,7 +122,10 @@ export const AppendEntries = Schema.TaggedStruct("AppendEntries", {
   /** Consecutive blocks, the first of which begins at `prevLogIndex + 1`. Empty in a heartbeat. */
   blocks: Schema.Array(Block),
   leaderCommit: LogIndex,
-  /** Echoed in the reply. The leader uses it to confirm its leadership for reads (section 8; see consensus/ReadIndex). */
+  /**
+   * Echoed in the reply. The leader uses it to confirm its leadership for reads (section 8; see
+   * consensus/ReadIndex).
+   */
   round: Schema.Natural,
   /** How far the receiver's wall clock is ahead of the majority's; negative if it is behind. */
   clockSkewSeconds: Schema.Int.check(Schema.isInt32()),
@@ -118,8 +134,8 @@ export const AppendEntries = Schema.TaggedStruct("AppendEntries", {
 export type AppendEntries = typeof AppendEntries.Type
 
 /**
- * Sends a new commit index to a follower that has acknowledged the whole log. It contains nothing that the follower
- * could reject, and has no reply.
+ * Sends a new commit index to a follower that has acknowledged the whole log. It contains nothing that the
+ * follower could reject, and has no reply.
  */
 export const CommitNotice = Schema.TaggedStruct("CommitNotice", { term: Term, leaderCommit: LogIndex })
 export type CommitNotice = typeof CommitNotice.Type
@@ -129,7 +145,8 @@ export const AppendEntriesAccepted = Schema.TaggedStruct("AppendEntriesAccepted"
   term: Term,
   matchIndex: LogIndex,
   /**
-   * The last index that the follower has applied (see consensus/PreferredLeader). A learner reports 0 until its state has passed the startup check, and is not promoted until then.
+   * The last index that the follower has applied (see consensus/PreferredLeader). A learner reports 0 until
+   * its state has passed the startup check, and is not promoted until then.
    */
   appliedIndex: LogIndex,
   /** The follower holds so many unapplied entries that it wants no more for now (see consensus/Unapplied). */
@@ -153,7 +170,9 @@ export const AppendEntriesRejected = Schema.TaggedStruct("AppendEntriesRejected"
 export type AppendEntriesRejected = typeof AppendEntriesRejected.Type
 
 /**
- * Rejects a request from a term earlier than `term` (section 5.1). It contains nothing else, because the requester may already lead `term`, and could mistake any other kind of reply for the answer to a request in that term.
+ * Rejects a request from a term earlier than `term` (section 5.1). It contains nothing else, because the
+ * requester may already lead `term`, and could mistake any other kind of reply for the answer to a request in
+ * that term.
  */
 export const StaleTerm = Schema.TaggedStruct("StaleTerm", { term: Term })
 export type StaleTerm = typeof StaleTerm.Type
@@ -175,7 +194,8 @@ export const ReadIndexReply = Schema.TaggedStruct("ReadIndexReply", {
 export type ReadIndexReply = typeof ReadIndexReply.Type
 
 /**
- * A chunk of the leader's snapshot, for a peer that needs entries that are no longer in the leader's log (section 7).
+ * A chunk of the leader's snapshot, for a peer that needs entries that are no longer in the leader's log
+ * (section 7).
  */
 export const InstallSnapshot = Schema.TaggedStruct("InstallSnapshot", {
   term: Term,
@@ -199,7 +219,10 @@ export const InstallSnapshotReply = Schema.TaggedStruct("InstallSnapshotReply", 
 })
 export type InstallSnapshotReply = typeof InstallSnapshotReply.Type
 
-/** Forwards a command that was proposed on this node to the leader. Remote clients are told where the leader is instead. */
+/**
+ * Forwards a command that was proposed on this node to the leader. Remote clients are told where the leader
+ * is instead.
+ */
 export const ForwardProposal = Schema.TaggedStruct("ForwardProposal", {
   term: Term,
   /** The sender's id for the command. */
@@ -213,7 +236,9 @@ export const ForwardProposal = Schema.TaggedStruct("ForwardProposal", {
 })
 export type ForwardProposal = typeof ForwardProposal.Type
 
-/** The caller of a forwarded command has given up. The leader drops the command if it is not in the log yet. */
+/**
+ * The caller of a forwarded command has given up. The leader drops the command if it is not in the log yet.
+ */
 export const ForwardAbandoned = Schema.TaggedStruct("ForwardAbandoned", {
   term: Term,
   requestId: Schema.Natural
@@ -252,8 +277,8 @@ export const Note = Schema.TaggedStruct("Note", { term: Term, text: Schema.Strin
 /**
  * Any message between peers.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const RaftMessage = Schema.Union([
   PreVote,

@@ -6,7 +6,10 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as OptionSchema from "../../util/OptionSchema.ts"
 
-/** The default applies in the constructor, not during decoding, because nodes with a database and test clusters have different defaults for omitted settings. */
+/**
+ * The default applies in the constructor, not during decoding, because nodes with a database and test
+ * clusters have different defaults for omitted settings.
+ */
 export const setting = <S extends Schema.Top & Schema.WithoutConstructorDefault>(
   schema: S,
   byDefault: S["~type.make.in"]
@@ -48,34 +51,50 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     ...snapshotSettings,
     ...leaseSettings,
     /**
-     * Whether a node asks for pre-votes before an election, so that a rejoining node does not disturb the leader
-     * (thesis, 9.6).
+     * Whether a node asks for pre-votes before an election, so that a rejoining node does not disturb the
+     * leader (thesis, 9.6).
      */
     preVote: enabled,
     /**
-     * Whether a leader that has lost contact with a quorum steps down after an election timeout (thesis, 6.2), and voters ignore candidates while they hear from a leader (4.2.3).
+     * Whether a leader that has lost contact with a quorum steps down after an election timeout (thesis,
+     * 6.2), and voters ignore candidates while they hear from a leader (4.2.3).
      */
     checkQuorum: enabled,
-    /** The maximum size of an append message. A message can always hold one entry, even if that entry is larger. */
+    /**
+     * The maximum size of an append message. A message can always hold one entry, even if that entry is
+     * larger.
+     */
     maxAppendBytes: sentBytes(512 * 1024),
     /** The maximum number of unacknowledged entries per follower. At the limit, the leader waits. */
     maxInflightEntries: positive(16_384),
     /** The maximum number of unacknowledged bytes per follower. At the limit, the leader waits. */
     maxInflightBytes: positive(8 * 1024 * 1024),
     /**
-     * How many bytes of the committed log a learner may be missing when it becomes a voter. Beyond that, the change is rejected, because the learner could not help to form a quorum until it has caught up (thesis, section 4.2.1).
+     * How many bytes of the committed log a learner may be missing when it becomes a voter. Beyond that, the
+     * change is rejected, because the learner could not help to form a quorum until it has caught up (thesis,
+     * section 4.2.1).
      */
     maxPromotionLagBytes: natural(1024 * 1024),
     /** How many proposals and reads may wait in the mailbox. Any more fail with `Overloaded`. */
     maxQueuedRequests: positive(16_384),
-    /** How many messages from peers may wait in the mailbox. Any more are dropped, as a network might drop them. */
+    /**
+     * How many messages from peers may wait in the mailbox. Any more are dropped, as a network might drop
+     * them.
+     */
     maxQueuedMessages: positive(16_384),
     /**
-     * The smallest log for which a snapshot is taken. Above this size, a snapshot is due when the log is six times as large as the last snapshot, or twice as large once the log exceeds eight times this value. One second after the last entry, half the size of the last snapshot is sufficient.
+     * The smallest log for which a snapshot is taken. Above this size, a snapshot is due when the log is six
+     * times as large as the last snapshot, or twice as large once the log exceeds eight times this value. One
+     * second after the last entry, half the size of the last snapshot is sufficient.
      */
     snapshotAtLeastBytes: positive(2 * 1024 * 1024),
     /**
-     * The maximum size of the entries kept after compaction. The node keeps as many bytes as the state takes up, but at least 512 KiB and a quarter of what the snapshot covers. A leader keeps up to the full amount for a follower that still needs the entries. So the log is at most as large as this value plus `snapshotEveryBytes`, except while the leader is sending a snapshot: then it also keeps the entries since the previous snapshot, or this many bytes if snapshots are more frequent. For an on-disk state, four times this value is kept during a transfer.
+     * The maximum size of the entries kept after compaction. The node keeps as many bytes as the state takes
+     * up, but at least 512 KiB and a quarter of what the snapshot covers. A leader keeps up to the full
+     * amount for a follower that still needs the entries. So the log is at most as large as this value plus
+     * `snapshotEveryBytes`, except while the leader is sending a snapshot: then it also keeps the entries
+     * since the previous snapshot, or this many bytes if snapshots are more frequent. For an on-disk state,
+     * four times this value is kept during a transfer.
      */
     snapshotTrailingBytes: natural(16 * 1024 * 1024),
     /** The size of one chunk of a snapshot that is sent to a follower. */

@@ -1,5 +1,6 @@
 /**
- * The metadata of a snapshot (paper, section 7). A snapshot contains the state as of an index, and replaces the log up to that index.
+ * The metadata of a snapshot (paper, section 7). A snapshot contains the state as of an index, and replaces
+ * the log up to that index.
  */
 import * as Schema from "effect/Schema"
 import { withApplicationFields } from "./ApplicationFields.ts"
@@ -8,15 +9,17 @@ import { Membership } from "./Membership.ts"
 import { Term } from "./Term.ts"
 
 /**
- * Identifies a snapshot. Snapshots with the same id have the same bytes, so an interrupted transfer can be resumed. 1 to 100 letters, digits, dots, dashes or underscores.
+ * Identifies a snapshot. Snapshots with the same id have the same bytes, so an interrupted transfer can be
+ * resumed. 1 to 100 letters, digits, dots, dashes or underscores.
  */
 export const SnapshotId = Schema.String.check(Schema.isPattern(/^[A-Za-z0-9._-]{1,100}$/))
 
 /**
- * What a snapshot covers, and the membership as of its last entry (paper, section 7). The application may add fields.
+ * What a snapshot covers, and the membership as of its last entry (paper, section 7). The application may add
+ * fields.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const SnapshotMeta = withApplicationFields({
   id: SnapshotId,
@@ -30,10 +33,14 @@ export const SnapshotMeta = withApplicationFields({
   termStartMillis: Schema.Finite,
   /** The membership as of that entry. */
   membership: Membership,
-  /** The log is dropped at least up to this index: a peer may be unable to apply those entries, so it must get the snapshot. */
+  /**
+   * The log is dropped at least up to this index: a peer may be unable to apply those entries, so it must get
+   * the snapshot.
+   */
   obsoleteIndex: Schema.optionalKey(LogIndex),
   /**
-   * The size of the application's own files. Present only in a mark: a snapshot that leaves those files out, because they are durable at least up to `lastIndex`.
+   * The size of the application's own files. Present only in a mark: a snapshot that leaves those files out,
+   * because they are durable at least up to `lastIndex`.
    */
   onDiskBytes: Schema.optionalKey(Schema.Natural)
 })
@@ -49,11 +56,15 @@ export interface MachineSnapshot {
 /** A state that is being restored from a snapshot. Only the most recently started restoration is used. */
 export interface Restoration {
   /**
-   * Adds the next chunk, which may be any size. Its bytes are never modified, so they may be kept. Should take at most a few milliseconds.
+   * Adds the next chunk, which may be any size. Its bytes are never modified, so they may be kept. Should
+   * take at most a few milliseconds.
    */
   readonly add: (chunk: Uint8Array) => void
 
-  /** For an `add` that only queues its chunk: decodes for a few milliseconds, and returns whether more is queued. */
+  /**
+   * For an `add` that only queues its chunk: decodes for a few milliseconds, and returns whether more is
+   * queued.
+   */
   readonly step?: (() => boolean) | undefined
 
   /** Replaces the state. Throws, and leaves the state unchanged, if the snapshot is invalid. */

@@ -1,14 +1,14 @@
 /**
- * Terms: Raft's logical clock (paper, section 5.1). A term begins with an election and has at most
- * one leader.
+ * Terms: Raft's logical clock (paper, section 5.1). A term begins with an election and has at most one
+ * leader.
  */
 import * as Schema from "effect/Schema"
 
 /**
  * A natural number that never decreases; 0 means "before the first election".
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const Term = Schema.Natural.pipe(Schema.brand("effect-raft/Term"))
 export type Term = typeof Term.Type

@@ -1,5 +1,6 @@
 /**
- * The actor: the fiber that owns a node's state. It handles the mail in turns, and passes the results to the other fibers.
+ * The actor: the fiber that owns a node's state. It handles the mail in turns, and passes the results to the
+ * other fibers.
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -14,7 +15,9 @@ import * as RoleFibers from "./RoleFibers.ts"
 import type { Snapshots } from "./Snapshots.ts"
 import * as Turn from "./Turn.ts"
 
-/** Runs until the mailbox is closed. At each `yield*` other fibers may run, and the actor may be interrupted. */
+/**
+ * Runs until the mailbox is closed. At each `yield*` other fibers may run, and the actor may be interrupted.
+ */
 export const run = Effect.fnUntraced(function* (
   node: Node,
   peers: Peers,
@@ -43,7 +46,8 @@ export const run = Effect.fnUntraced(function* (
     yield* peers.onTurn(turn)
     yield* roles.reconcile(after)
 
-    // The runtime yields after a number of steps, however long they take. Sockets and timers come before the next turn.
+    // The runtime yields after a number of steps, however long they take. Sockets and timers come before the
+    // next turn.
     if (Queue.sizeUnsafe(node.mailbox.queue) > 0) yield* Effect.yieldNow
   }
 }, Effect.scoped)

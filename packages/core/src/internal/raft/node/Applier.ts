@@ -1,10 +1,10 @@
 /**
- * The applier: the fiber that takes committed entries from `applyCh`, applies them to the state machine in order, and
- * completes their callers' Deferreds (paper, section 5.3: "when the entry has been safely replicated, the leader
- * applies the entry").
+ * The applier: the fiber that takes committed entries from `applyCh`, applies them to the state machine in
+ * order, and completes their callers' Deferreds (paper, section 5.3: "when the entry has been safely
+ * replicated, the leader applies the entry").
  *
- * When the node starts, and after a leader's snapshot is installed, the state machine is restored from the newest
- * snapshot on disk. Entries are applied in batches, and other fibers run in between.
+ * When the node starts, and after a leader's snapshot is installed, the state machine is restored from the
+ * newest snapshot on disk. Entries are applied in batches, and other fibers run in between.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -80,7 +80,10 @@ export class Applier {
     node.proposals.failUpTo(index)
   }
 
-  /** Applies the next entries, stopping at the first that the application postpones. Throws if the state machine is broken. */
+  /**
+   * Applies the next entries, stopping at the first that the application postpones. Throws if the state
+   * machine is broken.
+   */
   applyBatch<Reply>({ commitIndex, log }: ApplyMessage, application: Applying<Reply>): NotYet | undefined {
     const { nowMillis, proposals, stateRef, tracer } = this.node
     const first = LogIndex.plus(this.appliedIndex(), 1)
@@ -115,8 +118,8 @@ export class Applier {
       return undefined
     } finally {
       application.onApplied?.(log, this.applied, beganMillis, endMillis)
-      // Callers are answered after the batch, because completing a Deferred runs them. They get their answers even if
-      // the machine has failed on a later entry.
+      // Callers are answered after the batch, because completing a Deferred runs them. They get their answers
+      // even if the machine has failed on a later entry.
       for (const [{ outcome }, applied] of answers) {
         const { reply } = applied
         Deferred.doneUnsafe(
@@ -172,7 +175,8 @@ export const run = Effect.fnUntraced(function* <Reply>(
       if (applier.appliedIndex() >= message.commitIndex) break
       // The runtime yields after a number of steps, however long they take.
       yield* Effect.yieldNow
-      // A newer message may point to a snapshot, which lets a slow follower skip the remaining entries and free their memory.
+      // A newer message may point to a snapshot, which lets a slow follower skip the remaining entries and
+      // free their memory.
       if (postponed === undefined && Queue.sizeUnsafe(node.applyCh) > 0) break
     }
   }

@@ -1,7 +1,10 @@
 /**
  * Keeps the backlog of work in a leader's log short.
  *
- * Every node must apply every log entry, whether or not anyone still wants the result. If a leader appended everything that arrived, a load spike would leave it with minutes of work for callers that have given up. So the log has a *window*: a limit on unapplied work, which is estimated from the recent cost of each kind of command. Commands that don't fit wait in a `ProposalQueue`.
+ * Every node must apply every log entry, whether or not anyone still wants the result. If a leader appended
+ * everything that arrived, a load spike would leave it with minutes of work for callers that have given up.
+ * So the log has a _window_: a limit on unapplied work, which is estimated from the recent cost of each kind
+ * of command. Commands that don't fit wait in a `ProposalQueue`.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -18,13 +21,19 @@ import type { Turn } from "./Turn.ts"
 /** Sends a proposal on its way to the log, or returns why it is refused. */
 export type Offer = (proposal: PendingProposal) => Reason | undefined
 
-/** How much work the log may hold: enough for a round trip between regions, but little compared with a caller's timeout. */
+/**
+ * How much work the log may hold: enough for a round trip between regions, but little compared with a
+ * caller's timeout.
+ */
 const targetMillis = 150
 
 /** One entry can be replicated while another is applied. */
 const minEntries = 2
 
-/** The number of entries is limited too, for when the disks or the followers are the bottleneck. The limit never drops below this. */
+/**
+ * The number of entries is limited too, for when the disks or the followers are the bottleneck. The limit
+ * never drops below this.
+ */
 const initialEntries = 128
 
 export const make = Effect.fnUntraced(function* (
@@ -60,7 +69,8 @@ export const make = Effect.fnUntraced(function* (
   const hasRoom = ({ log, recentWrites }: NodeState): boolean => {
     const applied = applier.appliedIndex()
     const entries = log.lastIndex - applied + inMailbox.entries
-    // A commit waits for two writes: the one in progress and its own. The applier should have work in the meantime.
+    // A commit waits for two writes: the one in progress and its own. The applier should have work in the
+    // meantime.
     const windowMillis = Math.min(targetMillis + 2 * recentWrites.lastMillis, config.requestTimeoutMillis / 3)
     if (entries >= minEntries && proposals.workMillis + inMailbox.workMillis >= windowMillis) return false
     if (applied > countedIndex) limit.onAnswered(applied - countedIndex)
@@ -99,11 +109,16 @@ export const make = Effect.fnUntraced(function* (
     offer,
     offerAtOnce,
     describeBlockedLog,
-    /** The actor has appended or refused all proposals in the mailbox. Call it before any caller is answered. */
+    /**
+     * The actor has appended or refused all proposals in the mailbox. Call it before any caller is answered.
+     */
     onTaken: (): void => {
       inMailbox.entries = inMailbox.workMillis = 0
     },
-    /** Call this after each turn while commands are waiting. Refused proposals free up room even though nothing is applied. */
+    /**
+     * Call this after each turn while commands are waiting. Refused proposals free up room even though
+     * nothing is applied.
+     */
     onTurn: ({ after, nowMillis: atMillis }: Turn): void => {
       if (after.role._tag !== "Leader") return queue.refuseAll(toRefusal("NotLeader", after))
       catchUp.observe(after.role, applier.appliedIndex(), atMillis)

@@ -1,8 +1,9 @@
 /**
  * Writes the log to storage: a fiber that takes writes from a Queue.
  *
- * While a write is in progress, all later ones wait and are then written together (group commit). After each write the
- * actor receives the ticket up to which everything is durable. A failed write stops the node and is never retried.
+ * While a write is in progress, all later ones wait and are then written together (group commit). After each
+ * write the actor receives the ticket up to which everything is durable. A failed write stops the node and is
+ * never retried.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -24,9 +25,9 @@ interface Writer extends Pick<Node, "nowMillis" | "pauses" | "writes"> {
 /**
  * Runs until the storage fails.
  *
- * `writes` needs no capacity limit. On a follower it is bounded by the leader's limits on in-flight entries. A leader whose
- * disk has stalled steps down if another voter stores its entries (see StepDown). Otherwise it commits nothing, and
- * `maxUncommittedBytes` is the bound.
+ * `writes` needs no capacity limit. On a follower it is bounded by the leader's limits on in-flight entries.
+ * A leader whose disk has stalled steps down if another voter stores its entries (see StepDown). Otherwise it
+ * commits nothing, and `maxUncommittedBytes` is the bound.
  */
 export const run = (node: Writer): Effect.Effect<never, StorageError> =>
   Effect.gen(function* () {
@@ -51,8 +52,8 @@ export const run = (node: Writer): Effect.Effect<never, StorageError> =>
 const mergeAll = (batches: ReadonlyArray<WriteBatch>): WriteBatch => batches.reduce(merge)
 
 /**
- * Combines two writes into one. A truncation in the second removes blocks of the first. If it removes all of them, it
- * may also remove entries that are already on disk.
+ * Combines two writes into one. A truncation in the second removes blocks of the first. If it removes all of
+ * them, it may also remove entries that are already on disk.
  */
 export const merge = (first: WriteBatch, second: WriteBatch): WriteBatch => {
   const hardState = second.hardState ?? first.hardState

@@ -1,7 +1,11 @@
 /**
- * The actor's mailbox: one Queue for events (messages from peers, timers, completed writes) and callers' requests.
+ * The actor's mailbox: one Queue for events (messages from peers, timers, completed writes) and callers'
+ * requests.
  *
- * Limits are enforced before mail enters the Queue. Excess messages are dropped, as a network might drop them, and excess requests are refused. The node's own events are never dropped, since only a few occur between two turns. A turn drains the Queue, so a heartbeat is handled in the next turn no matter how many requests are waiting.
+ * Limits are enforced before mail enters the Queue. Excess messages are dropped, as a network might drop
+ * them, and excess requests are refused. The node's own events are never dropped, since only a few occur
+ * between two turns. A turn drains the Queue, so a heartbeat is handled in the next turn no matter how many
+ * requests are waiting.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -32,14 +36,19 @@ export const make = Effect.fnUntraced(function* (config: ResolvedConfig) {
     /** Adds a request. Returns `false` if too many are queued. */
     offerRequest: (request: Request) =>
       ++requests <= config.maxQueuedRequests && Queue.offerUnsafe(queue, request),
-    /** Only the actor reads this queue. It takes all mail in one batch, and reports the batch to `onTaken`. */
+    /**
+     * Only the actor reads this queue. It takes all mail in one batch, and reports the batch to `onTaken`.
+     */
     queue: Queue.asDequeue(queue),
     onTaken: (batch: ReadonlyArray<Mail>) => {
       lastBatch = batch
       messages = 0
       requests = 0
     },
-    /** Stops the actor. Returns the mail that it has not taken, and its last batch, which a defect may have cut short. */
+    /**
+     * Stops the actor. Returns the mail that it has not taken, and its last batch, which a defect may have
+     * cut short.
+     */
     close: (): ReadonlyArray<Mail> => {
       const left = [...lastBatch]
       for (let next = Queue.takeUnsafe(queue); next && Exit.isSuccess(next); next = Queue.takeUnsafe(queue))

@@ -1,5 +1,6 @@
 /**
- * Everything that a node's fibers share (the `Raft` struct of the labs): its state, and the queues and refs between them.
+ * Everything that a node's fibers share (the `Raft` struct of the labs): its state, and the queues and refs
+ * between them.
  *
  *     callers, peers, timers ─ mailbox ─▶ actor ─ writes ──▶ log writer ─ Persisted ─▶ mailbox
  *                                           └─── applyCh ─▶ applier ──── a Deferred for each caller
@@ -33,7 +34,10 @@ export interface Options extends Recovery.Options {
   readonly readsWaitUntil?: ReadsWait
 }
 
-/** The rules that a node runs. Tests replace them with faulty ones, to check that the simulator finds the fault. */
+/**
+ * The rules that a node runs. Tests replace them with faulty ones, to check that the simulator finds the
+ * fault.
+ */
 export type Rules = typeof Transition.apply
 
 export const RaftRules = Context.Reference<Rules>("@effect-raft/core/RaftRules", {
@@ -101,7 +105,9 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     /** The wall clock, in milliseconds since the epoch. */
     wallMillis,
     takeReadings,
-    /** Measures how long this process was paused. Timeouts that blame a peer or the disk exclude that time. */
+    /**
+     * Measures how long this process was paused. Timeouts that blame a peer or the disk exclude that time.
+     */
     pauses,
     /** The total pause time reported to the rules so far. Only a turn assigns it. */
     reportedPauseMillis: MutableRef.make(0),
@@ -122,7 +128,10 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     status: yield* SubscriptionRef.make(statusOf(state, false)),
     /** The index of the last applied entry. The applier sets it after each batch. */
     applied,
-    /** Opens once the application has checked its state, if it needs to. Until then the node takes no snapshots. */
+    /**
+     * Opens once the application has checked its state, if it needs to. Until then the node takes no
+     * snapshots.
+     */
     checked,
     /** Set when the node is about to stop; see `StepContext`. */
     isStopping: MutableRef.make(false),

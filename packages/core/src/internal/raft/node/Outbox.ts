@@ -3,8 +3,8 @@ import type { NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
 
 /**
- * Sends the messages that the rules emit. A message that depends on a write waits here until that write is durable (paper, figure 2: "updated
- * on stable storage before responding").
+ * Sends the messages that the rules emit. A message that depends on a write waits here until that write is
+ * durable (paper, figure 2: "updated on stable storage before responding").
  */
 export class Outbox {
   private readonly send: (to: NodeId, message: RaftMessage) => void
@@ -31,7 +31,9 @@ export class Outbox {
     for (const { message, ticket, to } of heldBack) if (ticket <= durableTicket) this.send(to, message)
   }
 
-  /** While a disk hangs, every heartbeat repeats the same acknowledgements. Only the latest of each is kept. */
+  /**
+   * While a disk hangs, every heartbeat repeats the same acknowledgements. Only the latest of each is kept.
+   */
   private holdBack(action: SendWhenDurable): void {
     const repeated = this.heldBack.findLastIndex(
       ({ message, ticket, to }) =>

@@ -30,7 +30,10 @@ export interface Options extends Pick<Handshakes.Options, "address" | "machines"
   readonly attributes?: Readonly<Record<string, string>>
   /** Where this process can be reached, for error messages. Default: its address. */
   readonly location?: string
-  /** Validates the application's fields in the metadata of a leader's snapshot. If they are invalid, the chunk is dropped. */
+  /**
+   * Validates the application's fields in the metadata of a leader's snapshot. If they are invalid, the chunk
+   * is dropped.
+   */
   readonly isPossibleSnapshot?: (chunk: InstallSnapshot) => boolean
 }
 
@@ -49,7 +52,9 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
 
   const isRestored = (applied: number) => applied >= node.recovered.snapshotIndex
   /**
-   * `PeersFound` triggers the first election. A node that is still loading its snapshot holds back, because other nodes can serve clients sooner. It campaigns only if there is still no leader after its election timeout.
+   * `PeersFound` triggers the first election. A node that is still loading its snapshot holds back, because
+   * other nodes can serve clients sooner. It campaigns only if there is still no leader after its election
+   * timeout.
    */
   const reportPeers = (): void => {
     if (isRestored(SubscriptionRef.getUnsafe(node.applied)))
@@ -157,7 +162,8 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
       return endpoint.send(to, message)
     },
     /**
-     * Tracks membership changes, publishes the status when a leader's reachable peers change, and logs any problem that the rules found with a peer or with this node's log.
+     * Tracks membership changes, publishes the status when a leader's reachable peers change, and logs any
+     * problem that the rules found with a peer or with this node's log.
      */
     onTurn: (turn: Turn): Effect.Effect<void> => {
       const { after, before } = turn

@@ -1,6 +1,8 @@
 /**
- * The path of a call through a node. A caller offers its request to the mailbox and waits for a Deferred. The Deferred is completed by the actor if the rules refuse the request, by the applier when the entry is applied, or by a timer when the call times out.
- * While the leader's log is full, commands first wait in front of the mailbox (see LogAdmission).
+ * The path of a call through a node. A caller offers its request to the mailbox and waits for a Deferred. The
+ * Deferred is completed by the actor if the rules refuse the request, by the applier when the entry is
+ * applied, or by a timer when the call times out. While the leader's log is full, commands first wait in
+ * front of the mailbox (see LogAdmission).
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -57,7 +59,10 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
   const defaultCost = new CommandCost("an entry of Raft", false)
   let isStopping = false
 
-  /** Starts a proposal without waiting for its outcome. If the node is accepting proposals, passes it to `offer`. */
+  /**
+   * Starts a proposal without waiting for its outcome. If the node is accepting proposals, passes it to
+   * `offer`.
+   */
   const submit = (entry: CheckedEntry, offer: Offer, until: PendingProposal["until"] = "Applied") => {
     const { cost, decoded, kind, machine = 0, onWait, payload } = entry
     const proposal: PendingProposal = {
@@ -112,7 +117,10 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
     })
   )
 
-  /** Completing a Deferred runs its caller, which may stop the node. So everything is recorded before the first answer. */
+  /**
+   * Completing a Deferred runs its caller, which may stop the node. So everything is recorded before the
+   * first answer.
+   */
   const settle = (turn: Turn, applied: LogIndex.LogIndex): void => {
     const { actions, after, before, proposed } = turn
     let block = 0
@@ -131,11 +139,13 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       else if (action._tag === "ReadsRefused")
         reads.fail(action.readIds, new NotLeader({ leader: NodeState.leaderOf(after) }))
     }
-    // A follower can learn a read index before it has the entries up to it, and a waiting applier does not see new entries.
+    // A follower can learn a read index before it has the entries up to it, and a waiting applier does not
+    // see new entries.
     if (reads.readableIndex !== undefined && after.commitIndex > before.commitIndex) reads.onApplied(applied)
     admin.onTurn(before, after, actions)
     if (before.role._tag === "Leader" && after.role._tag !== "Leader") proposals.failAfter(after.commitIndex)
-    // After a transfer the previous leader's replies still arrive. Waiting for a silent leader would only delay the retry.
+    // After a transfer the previous leader's replies still arrive. Waiting for a silent leader would only
+    // delay the retry.
     const leader = NodeState.leaderOf(after)
     const wasSilent = turn.nowMillis - before.lastLeaderContactMillis >= after.config.electionTimeoutMillis
     if (leader !== null && leader !== NodeState.leaderOf(before) && wasSilent) forwarder.onFailover(leader)
@@ -153,7 +163,10 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       Effect.suspend(() =>
         proposals.await(submit(entry, entry.kind === "Command" ? admission.offer : admission.offerAtOnce))
       ),
-    /** Appends an entry, bypassing the admission queue, and returns as soon as it has a position (`Start` in the labs). */
+    /**
+     * Appends an entry, bypassing the admission queue, and returns as soon as it has a position (`Start` in
+     * the labs).
+     */
     start: (entry: CheckedEntry): Effect.Effect<EntryId, Reason> =>
       Effect.suspend(() => proposals.await(submit(entry, admission.offerAtOnce, "Appended"))),
     confirmRead: ({ machine, mayUseLease }: Reads.Options) =>
@@ -171,7 +184,10 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
       if (turn.before.role._tag !== "Leader" || turn.after.role._tag === "Leader") return
       if (turn.before.role.transfer !== undefined) handedOverTerm = turn.before.currentTerm
     },
-    /** The node is about to stop: from now on it refuses new proposals whenever it leads. As a follower it still forwards them. */
+    /**
+     * The node is about to stop: from now on it refuses new proposals whenever it leads. As a follower it
+     * still forwards them.
+     */
     refuseProposals: () => {
       isStopping = true
     },
@@ -194,7 +210,8 @@ export const make = Effect.fnUntraced(function* (node: Node, peers: Peers, appli
 })
 
 /**
- * Refuses proposals while a leader's state machine cannot keep up with commits. Unapplied entries are held in memory, so they get the same limit and the same error as uncommitted ones.
+ * Refuses proposals while a leader's state machine cannot keep up with commits. Unapplied entries are held in
+ * memory, so they get the same limit and the same error as uncommitted ones.
  */
 const checkBackpressure = (state: NodeState.NodeState, applied: LogIndex.LogIndex) => {
   const { commitIndex, config, log, role } = state

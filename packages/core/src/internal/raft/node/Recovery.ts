@@ -50,7 +50,9 @@ export interface Options extends StoreOwner {
 const isSameIdentity = Schema.toEquivalence(Schema.UndefinedOr(ClusterIdentity.StoredIdentity))
 
 /**
- * Warns if someone edited the node's member list in the hope of changing the cluster's members, which only the log determines. The list that the cluster was created with never causes a warning, even if the members have changed since.
+ * Warns if someone edited the node's member list in the hope of changing the cluster's members, which only
+ * the log determines. The list that the cluster was created with never causes a warning, even if the members
+ * have changed since.
  */
 const warnIfMembersDiffer = (
   configured: Membership,
@@ -112,7 +114,8 @@ export const recover = Effect.fnUntraced(function* (
   // A restored store needs no guard: the operator who restored it intends to start a cluster from it.
   const creationGuard = initial.snapshot === undefined ? yield* CreationGuard : undefined
   const guard = creationGuard && ((report: (reason: string) => void) => creationGuard(owner, report))
-  // A sole member creates its cluster here, unless it has a guard. Other nodes do so later, together with their peers.
+  // A sole member creates its cluster here, unless it has a guard. Other nodes do so later, together with
+  // their peers.
   const alone = { self: nodeId, identity: stored, introductions: new Map(), hasMetCluster: false }
   const created = guard ? undefined : ClusterCreation.next({ ...alone, membership: bootstrapMembers })
   const identity: ClusterIdentity.StoredIdentity = {

@@ -1,9 +1,9 @@
 /**
- * The fibers of the current role. They run in a Scope that is closed when the role or the term changes, so that a fiber
- * of an old term cannot act in a new one.
+ * The fibers of the current role. They run in a Scope that is closed when the role or the term changes, so
+ * that a fiber of an old term cannot act in a new one.
  *
- * These fibers wait, read the current state, send the messages that the rules return, and post events to the mailbox.
- * They decide nothing themselves and do not assign the state.
+ * These fibers wait, read the current state, send the messages that the rules return, and post events to the
+ * mailbox. They decide nothing themselves and do not assign the state.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -61,8 +61,8 @@ export const make = Effect.fnUntraced(function* (
 
   return {
     /**
-     * Call this after every turn. Replaces the Scope if `state` has a different role or term, starts or stops a leader's snapshot
-     * senders when its peers change, and wakes the fibers that have work.
+     * Call this after every turn. Replaces the Scope if `state` has a different role or term, starts or stops
+     * a leader's snapshot senders when its peers change, and wakes the fibers that have work.
      */
     reconcile: (state: NodeState): Effect.Effect<void> => {
       const hadSamePeers = hasSamePeers(previous, state)
@@ -92,15 +92,15 @@ const requestVotes = (node: RoleContext): Effect.Effect<void> =>
   })
 
 /**
- * The delay before the first retry, as a fraction of the heartbeat interval. A request is retried because it may have been
- * lost, or ignored by a peer that still believes in its leader. A pre-vote is also retried after a refusal, and sooner, because the
- * peer may notice the loss of the leader a moment later.
+ * The delay before the first retry, as a fraction of the heartbeat interval. A request is retried because it
+ * may have been lost, or ignored by a peer that still believes in its leader. A pre-vote is also retried
+ * after a refusal, and sooner, because the peer may notice the loss of the leader a moment later.
  */
 const firstRetryParts = { PreCandidate: 1 / 20, Candidate: 1 / 5 }
 
 /**
- * Repeats a vote request to one voter until it is answered, and a pre-vote until it is granted. The rules match the
- * reply to the current term.
+ * Repeats a vote request to one voter until it is answered, and a pre-vote until it is granted. The rules
+ * match the reply to the current term.
  */
 const requestVote = (node: RoleContext, voter: NodeId): Effect.Effect<void> =>
   Effect.gen(function* () {
@@ -118,8 +118,9 @@ const requestVote = (node: RoleContext, voter: NodeId): Effect.Effect<void> =>
   })
 
 /**
- * Posts `ElectionDue` at the election deadline (paper, section 5.2). A message from the leader moves the deadline but not
- * the timer, which checks the deadline again when it wakes up. Candidates use it to start the next attempt.
+ * Posts `ElectionDue` at the election deadline (paper, section 5.2). A message from the leader moves the
+ * deadline but not the timer, which checks the deadline again when it wakes up. Candidates use it to start
+ * the next attempt.
  */
 const electionTimer = (node: RoleContext): Effect.Effect<void> => {
   let postedFor = Number.NEGATIVE_INFINITY
@@ -141,8 +142,8 @@ const electionTimer = (node: RoleContext): Effect.Effect<void> => {
 const hasReads = ({ role }: NodeState): boolean => role._tag === "Follower" && role.reads.length > 0
 
 /**
- * Retries pending reads every heartbeat interval, because the request or its reply may have been lost. Suspended while
- * there are none.
+ * Retries pending reads every heartbeat interval, because the request or its reply may have been lost.
+ * Suspended while there are none.
  */
 const retryReads = (node: RoleContext, readsWait: Latch.Latch): Effect.Effect<void> =>
   Effect.suspend(() => {
@@ -168,9 +169,9 @@ interface RoleContext extends Pick<SnapshotSender.SendingNode, "nowMillis" | "se
 }
 
 /**
- * Whether the fibers for an earlier state can continue in a later one. A follower that lost the connection to its
- * leader, or found its peers before the first election, gets new fibers because its timer must fire earlier. A
- * candidate gets new ones when its own vote is durable, because it sends vote requests only then.
+ * Whether the fibers for an earlier state can continue in a later one. A follower that lost the connection to
+ * its leader, or found its peers before the first election, gets new fibers because its timer must fire
+ * earlier. A candidate gets new ones when its own vote is durable, because it sends vote requests only then.
  */
 const sharesScope = (earlier: NodeState, later: NodeState): boolean => {
   if (earlier.currentTerm !== later.currentTerm) return false

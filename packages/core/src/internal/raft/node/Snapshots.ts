@@ -1,5 +1,6 @@
 /**
- * Starts the fibers that take and receive a node's snapshots. The fibers that send snapshots belong to the leader role.
+ * Starts the fibers that take and receive a node's snapshots. The fibers that send snapshots belong to the
+ * leader role.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"

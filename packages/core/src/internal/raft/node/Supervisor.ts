@@ -1,6 +1,7 @@
 /**
- * Runs a node's fibers, and stops the node when its Scope closes (`Kill()` in the labs), or when any of its fibers
- * fails. In both cases every caller is answered first; then the fibers are interrupted and the resources released.
+ * Runs a node's fibers, and stops the node when its Scope closes (`Kill()` in the labs), or when any of its
+ * fibers fails. In both cases every caller is answered first; then the fibers are interrupted and the
+ * resources released.
  */
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
@@ -95,7 +96,10 @@ export const make = Effect.fnUntraced(function* (
   }
 })
 
-/** A typed failure becomes the reason for the stop. A defect means that an invariant of this library does not hold. */
+/**
+ * A typed failure becomes the reason for the stop. A defect means that an invariant of this library does not
+ * hold.
+ */
 const reasonOf = (cause: Cause.Cause<Failure>): Stop =>
   Option.match(Cause.findErrorOption(cause), {
     onNone: () => new InvariantBroken({ detail: messageOf(Cause.squash(cause)) }),

@@ -1,6 +1,7 @@
 /**
- * A turn of the actor: the critical section, which `rf.mu` guards in the labs. It applies the rules to a batch of mail.
- * It has no `yield*` and resumes no other fiber, so nothing can see a half-changed state, and it needs no lock.
+ * A turn of the actor: the critical section, which `rf.mu` guards in the labs. It applies the rules to a
+ * batch of mail. It has no `yield*` and resumes no other fiber, so nothing can see a half-changed state, and
+ * it needs no lock.
  */
 import * as Deferred from "effect/Deferred"
 import * as MutableRef from "effect/MutableRef"
@@ -15,7 +16,10 @@ import type { Mail } from "./Mailbox.ts"
 import type { Node } from "./Node.ts"
 
 export interface Turn extends RaftTrace.Turn {
-  /** The proposals of each `Proposed` event. The rules answer each with one `ProposalsAppended` or `ProposalsRefused`. */
+  /**
+   * The proposals of each `Proposed` event. The rules answer each with one `ProposalsAppended` or
+   * `ProposalsRefused`.
+   */
   readonly proposed: ReadonlyArray<ReadonlyArray<PendingProposal>>
 }
 
@@ -54,10 +58,16 @@ export const run = (node: Node, batch: ReadonlyArray<Mail>): Turn => {
   return turn
 }
 
-/** The maximum size of the proposals in one `Proposed` event, and so in one log block. A single proposal may exceed it. */
+/**
+ * The maximum size of the proposals in one `Proposed` event, and so in one log block. A single proposal may
+ * exceed it.
+ */
 const maxBlockBytes = 8 * 1024 * 1024
 
-/** Converts a batch to events. Proposals and reads are combined, and come last. Interrupted calls are left out. */
+/**
+ * Converts a batch to events. Proposals and reads are combined, and come last. Interrupted calls are left
+ * out.
+ */
 export const eventsOf = (
   batch: ReadonlyArray<Mail>,
   reads: Pick<PendingReads, "has">

@@ -1,5 +1,6 @@
 /**
- * Reports the rules' actions to operators: which messages were dropped, how this follower is catching up, why this leader stepped down, and what is wrong with a peer.
+ * Reports the rules' actions to operators: which messages were dropped, how this follower is catching up, why
+ * this leader stepped down, and what is wrong with a peer.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -19,10 +20,15 @@ import type { AppendEntriesRejected } from "../model/RaftMessage.ts"
 import * as RaftMetrics from "../trace/RaftMetrics.ts"
 import type { Step } from "../trace/RaftTrace.ts"
 
-/** At most one dropped message per reason is logged in this interval, because a sender may repeat its messages. */
+/**
+ * At most one dropped message per reason is logged in this interval, because a sender may repeat its
+ * messages.
+ */
 const dropIntervalMillis = 60_000
 
-/** Rejected appends, installed snapshots and a full follower are each logged at most once in this interval. */
+/**
+ * Rejected appends, installed snapshots and a full follower are each logged at most once in this interval.
+ */
 const catchUpIntervalMillis = 10_000
 
 export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
@@ -33,7 +39,10 @@ export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
   const countDrop = (reason: DropReason | "QueueFull") =>
     Metric.withAttributes(RaftMetrics.messagesDropped, { reason }).updateUnsafe(1, context)
 
-  /** Counts a message that failed a check (see `consensus/MessageCheck`). Returns the log message, if it is to be logged. */
+  /**
+   * Counts a message that failed a check (see `consensus/MessageCheck`). Returns the log message, if it is to
+   * be logged.
+   */
   const onDropped = (dropped: MessageDropped): Effect.Effect<void> | undefined => {
     const { reason } = dropped
     countDrop(reason)
@@ -41,7 +50,10 @@ export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
     return (reason === "Contradicted" ? Effect.logError : Effect.logWarning)(describeDrop(dropped))
   }
 
-  /** Rejected appends and installed snapshots are normal after a restart or an election, so they are not warnings. */
+  /**
+   * Rejected appends and installed snapshots are normal after a restart or an election, so they are not
+   * warnings.
+   */
   const makeReporter = (topic: string, counter: Metric.Counter<number>) => (line: string) => {
     const count = Metric.update(counter, 1)
     const omitted = throttle(topic, nowMillis())
@@ -52,7 +64,10 @@ export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
   const onRejected = makeReporter("rejected", RaftMetrics.appendsRejected)
   const onInstalled = makeReporter("installed", RaftMetrics.snapshotsInstalled)
 
-  /** Returns the effect that reports an action, if one is needed. Takes the state as of the end of the action's turn. */
+  /**
+   * Returns the effect that reports an action, if one is needed. Takes the state as of the end of the
+   * action's turn.
+   */
   const report = (action: Action, { config, currentTerm }: NodeState): Effect.Effect<void> | undefined => {
     switch (action._tag) {
       case "SendNow":

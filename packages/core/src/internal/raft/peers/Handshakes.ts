@@ -1,6 +1,6 @@
 /**
- * The handshake at the beginning of each connection. From the peers' introductions a node learns whether to accept
- * their messages, at which addresses they listen, and when its cluster is created. The rules are in
+ * The handshake at the beginning of each connection. From the peers' introductions a node learns whether to
+ * accept their messages, at which addresses they listen, and when its cluster is created. The rules are in
  * consensus/ClusterCreation.
  */
 import * as Deferred from "effect/Deferred"
@@ -33,7 +33,10 @@ export interface Options {
   readonly location: string
   /** What the node replicates. It refuses a peer that replicates something else. */
   readonly machines: Introduction["machines"]
-  /** Anything besides the backup and its index that restored nodes must agree on to create a cluster. Messages show it after those two. */
+  /**
+   * Anything besides the backup and its index that restored nodes must agree on to create a cluster. Messages
+   * show it after those two.
+   */
   readonly restoreNote?: string | undefined
   /** The initial membership of a new cluster. */
   readonly membership: Membership.Membership
@@ -105,7 +108,10 @@ export const make = (options: Options) => {
   let creationObstacle: string | null = null
   const duplicate = Deferred.makeUnsafe<never, DuplicateNode>()
 
-  /** Serializes updates. Cluster creation, the application and contradictions each change different fields, and must not overwrite one another. */
+  /**
+   * Serializes updates. Cluster creation, the application and contradictions each change different fields,
+   * and must not overwrite one another.
+   */
   const saving = Semaphore.makeUnsafe(1)
   const updateIdentity = (change: (current: StoredIdentity) => StoredIdentity) =>
     saving.withPermit(
@@ -175,7 +181,8 @@ export const make = (options: Options) => {
       introductions.delete(peer)
       if (!refusal.isTemporary) refusals.add(peer, refusal.detail)
     }
-    // An empty node that a cluster counts as a member has lost its data, even if the two refuse each other for now.
+    // An empty node that a cluster counts as a member has lost its data, even if the two refuse each other
+    // for now.
     const isExpected = introduction.isPeerMember && options.state().snapshot === undefined
     const hasMetCluster =
       introduction.cluster?.isCreated === true && (refusal?.isTemporary !== false || isExpected)
@@ -187,15 +194,16 @@ export const make = (options: Options) => {
   }
 
   /**
-   * Whether to accept messages from a peer: both nodes must belong to the same, fully created cluster. Even a dropped message can prove that the cluster has been created, which this node then persists.
+   * Whether to accept messages from a peer: both nodes must belong to the same, fully created cluster. Even a
+   * dropped message can prove that the cluster has been created, which this node then persists.
    */
   const acceptsMessagesFrom = (peer: NodeId): boolean => {
     const { cluster } = identity
     const introduction = introductions.get(peer)
     if (cluster === null || introduction?.cluster?.id !== cluster.id) return false
     if (cluster.isCreated) return true
-    // A peer sends messages only after its cluster was created, so this message proves that it was. This node must first
-    // persist that fact, so it drops the message, and the peer resends it.
+    // A peer sends messages only after its cluster was created, so this message proves that it was. This node
+    // must first persist that fact, so it drops the message, and the peer resends it.
     if (!introduction.cluster.isCreated) {
       introductions.set(peer, { ...introduction, cluster: { ...introduction.cluster, isCreated: true } })
       changed.openUnsafe()
@@ -204,8 +212,8 @@ export const make = (options: Options) => {
   }
 
   /**
-   * The input for the rules of ClusterCreation. Until the cluster has an id, disconnected peers are left out, because
-   * they may return with a new store.
+   * The input for the rules of ClusterCreation. Until the cluster has an id, disconnected peers are left out,
+   * because they may return with a new store.
    */
   const creation = () => ({
     self,
@@ -294,11 +302,14 @@ export const make = (options: Options) => {
     identity: (): StoredIdentity => identity,
     updateIdentity,
     clusterId: () => identity.cluster?.id ?? null,
-    /** Why a node without a cluster is not creating one: the guard's latest report, or that the node has found an existing cluster. */
+    /**
+     * Why a node without a cluster is not creating one: the guard's latest report, or that the node has found
+     * an existing cluster.
+     */
     creationObstacle: () => (isCreated() ? null : creationObstacle),
     /**
-     * Stores the cluster's identity when it is known, and sends it to the peers. Fails if a peer is connected to another
-     * process that has this node's id.
+     * Stores the cluster's identity when it is known, and sends it to the peers. Fails if a peer is connected
+     * to another process that has this node's id.
      */
     run: (endpoint: Endpoint): Effect.Effect<never, StorageError | DuplicateNode> =>
       Effect.raceFirst(createCluster(endpoint), reportMissing).pipe(
@@ -310,7 +321,9 @@ export const make = (options: Options) => {
 }
 
 /**
- * Of two introductions from the same run of a peer, the one further along in cluster creation was sent later. They can arrive out of order if both nodes dialled at the same time, because a hello may be in flight while the cluster is created over the other connection.
+ * Of two introductions from the same run of a peer, the one further along in cluster creation was sent later.
+ * They can arrive out of order if both nodes dialled at the same time, because a hello may be in flight while
+ * the cluster is created over the other connection.
  */
 const newerOf = (known: Introduction | undefined, received: Introduction): Introduction =>
   known?.runId === received.runId && creationStepOf(known) > creationStepOf(received) ? known : received
@@ -318,6 +331,9 @@ const newerOf = (known: Introduction | undefined, received: Introduction): Intro
 const creationStepOf = ({ cluster }: Introduction): number =>
   cluster === null ? 0 : cluster.isCreated ? 2 : 1
 
-/** Names the backup that a node was restored from, with the index: one backup can be restored to different indexes. */
+/**
+ * Names the backup that a node was restored from, with the index: one backup can be restored to different
+ * indexes.
+ */
 const describeOrigin = (snapshot: SnapshotMeta | undefined, note = ""): string | null =>
   snapshot === undefined ? null : `${snapshot.id} at index ${snapshot.lastIndex}${note}`

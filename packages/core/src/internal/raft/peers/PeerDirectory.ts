@@ -1,8 +1,9 @@
 /**
  * Updates the transport's peers when the membership or an address changes.
  *
- * The peers are the members of the latest configuration (paper, section 6), the members of the last committed configuration (which takes effect again if the latest is truncated), and removed members to which a leader still replicates. The actor
- * does not wait while the transport opens and closes connections.
+ * The peers are the members of the latest configuration (paper, section 6), the members of the last committed
+ * configuration (which takes effect again if the latest is truncated), and removed members to which a leader
+ * still replicates. The actor does not wait while the transport opens and closes connections.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -14,8 +15,8 @@ import type { PeerAddress } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 
 /**
- * A peer is dialled at the most recently learned address, whether it came from this node's options (`configured`) at startup, from the
- * peer's introduction, or from a change in the log.
+ * A peer is dialled at the most recently learned address, whether it came from this node's options
+ * (`configured`) at startup, from the peer's introduction, or from a change in the log.
  */
 export const make = (state: () => NodeState, configured: ReadonlyMap<string, PeerAddress>) => {
   const atStart = peers(state())

@@ -1,7 +1,9 @@
 /**
  * Which peers a node can reach.
  *
- * A closed connection is noticed immediately, so calls that need to fail fast ask whether a quorum is still *connected*. A silent peer is noticed only after an election timeout, and only by the leader, whose status says which peers are *reachable*.
+ * A closed connection is noticed immediately, so calls that need to fail fast ask whether a quorum is still
+ * _connected_. A silent peer is noticed only after an election timeout, and only by the leader, whose status
+ * says which peers are _reachable_.
  *
  * The rules of Raft use neither: a connection may be back a moment later.
  */
@@ -33,7 +35,9 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
   }
 
   /**
-   * Whether a finalizer should wait for the cluster. With in-memory storage it does not wait for a failover, which may need a timer. When an assertion fails, a test closes its nodes with a defect, which stops them like a crash, and nobody advances its `TestClock`.
+   * Whether a finalizer should wait for the cluster. With in-memory storage it does not wait for a failover,
+   * which may need a timer. When an assertion fails, a test closes its nodes with a defect, which stops them
+   * like a crash, and nobody advances its `TestClock`.
    */
   const isWorthWaiting = (): boolean => hasQuorum() && !(isVolatile && isFailingOver())
 
@@ -41,14 +45,16 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
   const unavailable: Effect.Effect<void> = Effect.suspend(() => {
     if (!isWorthWaiting()) return Effect.void
     peerLost.closeUnsafe()
-    // A transport that has lost one of two connections reports the peer as lost, and right after that as found.
+    // A transport that has lost one of two connections reports the peer as lost, and right after that as
+    // found.
     return peerLost.await.pipe(Effect.andThen(Effect.yieldNow), Effect.andThen(unavailable))
   })
 
   const describePeers = (): PeerStatuses => {
     const { config, role, stores } = state()
     if (role._tag !== "Leader") return []
-    // Measured from the last heartbeat, because contact times are not corrected for a process pause until the next turn.
+    // Measured from the last heartbeat, because contact times are not corrected for a process pause until the
+    // next turn.
     const sinceMillis = role.heartbeatMillis - config.electionTimeoutMillis
     return peersOf(state()).map((nodeId) => {
       const { appliedIndex, contactMillis, matchIndex } = role.progress.get(nodeId)!
@@ -74,7 +80,9 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
         .join()
       return announced !== previous
     },
-    /** Fails a proposal as soon as the cluster is `unavailable`, instead of waiting until the request timeout. */
+    /**
+     * Fails a proposal as soon as the cluster is `unavailable`, instead of waiting until the request timeout.
+     */
     failFast: <A, E>(proposal: Effect.Effect<A, E>): Effect.Effect<A, E | NoLeader | OutcomeUnknown> =>
       Effect.suspend((): Effect.Effect<A, E | NoLeader | OutcomeUnknown> => {
         if (!isWorthWaiting()) return Effect.fail(new NoLeader({ waitedMillis: 0 }))

@@ -2,11 +2,12 @@ import * as Context from "effect/Context"
 import { constVoid } from "effect/Function"
 
 /**
- * A storage adapter calls this right after an fsync that blocked the event loop for a long time, passing the duration in milliseconds.
- * The node then reports a slow disk. Otherwise it would only see that its process has paused.
+ * A storage adapter calls this right after an fsync that blocked the event loop for a long time, passing the
+ * duration in milliseconds. The node then reports a slow disk. Otherwise it would only see that its process
+ * has paused.
  *
- * @category references
  * @since 0.1.0
+ * @category references
  */
 export const OnBlockingFsync = Context.Reference<(millis: number) => void>(
   "@effect-raft/core/OnBlockingFsync",

@@ -1,5 +1,6 @@
 /**
- * Free space reserved for the log and the state. A failed log write stops the node, so anything nonessential, such as a query's sort, a copy or an archive, fails before it can fill the disk even briefly.
+ * Free space reserved for the log and the state. A failed log write stops the node, so anything nonessential,
+ * such as a query's sort, a copy or an archive, fails before it can fill the disk even briefly.
  */
 export const diskReserveBytes = 64 * 1024 * 1024
 

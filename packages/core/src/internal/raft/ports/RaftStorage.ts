@@ -1,12 +1,13 @@
 /**
  * The interface to the disk.
  *
- * A node writes one batch at a time, and relies on a batch only after `write` has succeeded. Term, vote, truncations
- * and entries form one ordered history. After a crash, the store contains a prefix of the batches that includes every successful write, and no partial batch. After a failed write the store must not be used
+ * A node writes one batch at a time, and relies on a batch only after `write` has succeeded. Term, vote,
+ * truncations and entries form one ordered history. After a crash, the store contains a prefix of the batches
+ * that includes every successful write, and no partial batch. After a failed write the store must not be used
  * again.
  *
- * Snapshots are stored beside the log. A new snapshot replaces the previous one atomically when it is complete and
- * durable. Only then may a batch remove the entries that it covers.
+ * Snapshots are stored beside the log. A new snapshot replaces the previous one atomically when it is
+ * complete and durable. Only then may a batch remove the entries that it covers.
  */
 import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
@@ -24,8 +25,8 @@ import * as Term from "../model/Term.ts"
 /**
  * The node that a store belongs to. Every file names it, and no other node can open the store.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export const StoreOwner = Schema.Struct({ clusterName: ClusterName, groupId: GroupId, nodeId: NodeId })
 export type StoreOwner = typeof StoreOwner.Type
@@ -33,8 +34,8 @@ export type StoreOwner = typeof StoreOwner.Type
 /**
  * The persistent state of the paper's figure 2, without the log.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface HardState {
   readonly currentTerm: Term.Term
@@ -44,25 +45,25 @@ export interface HardState {
 /**
  * Changes that become durable together. They are applied in this order: hard state, truncation, base, blocks.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface WriteBatch {
   readonly hardState?: HardState
   /** Remove the entries from this index on. Must be after the base of the log. */
   readonly truncateFrom?: LogIndex.LogIndex
   /**
-   * Remove the entries up to and including this one. If the log ends before it, the log becomes empty. A base that is
-   * not after the current one changes nothing. A durable snapshot must cover the removed entries; otherwise the write
-   * dies.
+   * Remove the entries up to and including this one. If the log ends before it, the log becomes empty. A base
+   * that is not after the current one changes nothing. A durable snapshot must cover the removed entries;
+   * otherwise the write dies.
    */
   readonly base?: EntryId
   /** Consecutive blocks; the first one follows the last remaining entry. May be empty. */
   readonly blocks: ReadonlyArray<EntryBlock>
   /**
-   * The commit index when the batch was created. When the batch is written, all entries up to it are in the log or covered
-   * by a snapshot, and a later batch removes them only if a snapshot covers them. It lets a restarted node apply them
-   * without a leader; safety does not depend on it.
+   * The commit index when the batch was created. When the batch is written, all entries up to it are in the
+   * log or covered by a snapshot, and a later batch removes them only if a snapshot covers them. It lets a
+   * restarted node apply them without a leader; safety does not depend on it.
    */
   readonly committed?: LogIndex.LogIndex
 }
@@ -70,8 +71,8 @@ export interface WriteBatch {
 /**
  * The contents of a store when it was opened.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface RecoveredState {
   /** Term 0 and no vote if the store is new. */
@@ -96,22 +97,26 @@ export interface RecoveredState {
 /**
  * An open store. Only one `write` may run at a time.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface LogStore {
   readonly recovered: RecoveredState
-  /** Where the application may keep its own files, such as on-disk state. Without a directory, that state is kept in memory. */
+  /**
+   * Where the application may keep its own files, such as on-disk state. Without a directory, that state is
+   * kept in memory.
+   */
   readonly directory?: string | undefined
   /**
-   * Whether the store is lost when its process exits, as in tests. Its node then avoids two waits that would never end under `TestClock`: a sole
-   * member becomes leader immediately, and running jobs get no grace period when their layer closes. Default: false.
+   * Whether the store is lost when its process exits, as in tests. Its node then avoids two waits that would
+   * never end under `TestClock`: a sole member becomes leader immediately, and running jobs get no grace
+   * period when their layer closes. Default: false.
    */
   readonly isVolatile?: boolean | undefined
   /**
-   * Succeeds when the whole batch is durable. Dies if the batch does not match the log (see {@link
-   * validateBatch}). After a write that fails or is interrupted, all later writes fail with `IoFailed`, and the
-   * next `open` may or may not find the batch.
+   * Succeeds when the whole batch is durable. Dies if the batch does not match the log (see
+   * {@link validateBatch}). After a write that fails or is interrupted, all later writes fail with `IoFailed`,
+   * and the next `open` may or may not find the batch.
    */
   readonly write: (batch: WriteBatch) => Effect.Effect<void, StorageError>
   /**
@@ -125,20 +130,23 @@ export interface LogStore {
 /**
  * Whether a snapshot is taken from the node's own state machine or received from the leader.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type SnapshotPurpose = "Take" | "Receive"
 
 /**
  * The snapshots of one store. Other fibers may use them while `write` runs.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface SnapshotStore {
   /**
-   * Starts writing a snapshot. With `resume`, it continues from the intact part of an unfinished snapshot with the same `purpose` and `meta`. If the Scope closes before `commit`, the partial snapshot is kept for a later `resume`. A partial snapshot with different `meta` is removed. Dies if a writer for the same `purpose` is already open.
+   * Starts writing a snapshot. With `resume`, it continues from the intact part of an unfinished snapshot
+   * with the same `purpose` and `meta`. If the Scope closes before `commit`, the partial snapshot is kept for
+   * a later `resume`. A partial snapshot with different `meta` is removed. Dies if a writer for the same
+   * `purpose` is already open.
    */
   readonly writer: (options: {
     readonly meta: SnapshotMeta
@@ -146,26 +154,31 @@ export interface SnapshotStore {
     /** Continue an unfinished snapshot. Default: false. */
     readonly resume?: boolean
   }) => Effect.Effect<SnapshotWriter, StorageError, Scope.Scope>
-  /** The newest complete snapshot. Its checksum is verified while it is read. `undefined` if there is none. */
+  /**
+   * The newest complete snapshot. Its checksum is verified while it is read. `undefined` if there is none.
+   */
   readonly reader: Effect.Effect<SnapshotReader | undefined, StorageError, Scope.Scope>
 }
 
 /**
- * Writes one snapshot. Only one fiber may use it at a time. If an operation fails or is interrupted, only the writer becomes unusable: the
- * previous snapshot remains the newest one, and the log can still be written. After a failure, the store may remove the
- * unfinished snapshot, so that a full disk has space for the log.
+ * Writes one snapshot. Only one fiber may use it at a time. If an operation fails or is interrupted, only the
+ * writer becomes unusable: the previous snapshot remains the newest one, and the log can still be written.
+ * After a failure, the store may remove the unfinished snapshot, so that a full disk has space for the log.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface SnapshotWriter {
   /** The number of bytes written so far. Starts at 0 unless an unfinished snapshot is resumed. */
   readonly offset: () => number
-  /** Appends a chunk of any size, without making it durable. The caller may reuse the buffer once this has succeeded. */
+  /**
+   * Appends a chunk of any size, without making it durable. The caller may reuse the buffer once this has
+   * succeeded.
+   */
   readonly write: (chunk: Uint8Array) => Effect.Effect<void, StorageError>
   /**
-   * Durably stores the snapshot as the newest one, and removes older ones. A snapshot that ends before the newest one
-   * is dropped instead. The writer must not be used afterwards.
+   * Durably stores the snapshot as the newest one, and removes older ones. A snapshot that ends before the
+   * newest one is dropped instead. The writer must not be used afterwards.
    */
   readonly commit: Effect.Effect<void, StorageError>
 }
@@ -173,16 +186,16 @@ export interface SnapshotWriter {
 /**
  * An open snapshot, from which ranges of bytes are read.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface SnapshotReader {
   readonly meta: SnapshotMeta
   readonly sizeBytes: number
   /**
-   * Reads up to `maxBytes` bytes from `offset`, fewer only at the end of the snapshot. Fails with `DamagedStore` if the
-   * bytes have changed since they were written. Continues to work after a newer snapshot has replaced this one. The
-   * returned bytes must not be modified.
+   * Reads up to `maxBytes` bytes from `offset`, fewer only at the end of the snapshot. Fails with
+   * `DamagedStore` if the bytes have changed since they were written. Continues to work after a newer
+   * snapshot has replaced this one. The returned bytes must not be modified.
    */
   readonly read: (offset: number, maxBytes: number) => Effect.Effect<Uint8Array, StorageError>
 }
@@ -190,8 +203,8 @@ export interface SnapshotReader {
 /**
  * Another process, or another node in this process, has opened the store.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class StoreLocked extends Schema.TaggedError<StoreLocked>()("StoreLocked", {
   location: Schema.String,
@@ -207,8 +220,8 @@ export class StoreLocked extends Schema.TaggedError<StoreLocked>()("StoreLocked"
 /**
  * The store belongs to another node, group or cluster.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ForeignStore extends Schema.TaggedError<ForeignStore>()("ForeignStore", {
   location: Schema.String,
@@ -228,8 +241,8 @@ export class ForeignStore extends Schema.TaggedError<ForeignStore>()("ForeignSto
 /**
  * What an operator can do about a damaged store.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const damageAdvice = listSteps(
   "If it is the only node, restore a backup and skip the other steps. Never put an older copy of the directory in its place: the copy lacks votes and entries that the node has acknowledged",
@@ -239,8 +252,8 @@ export const damageAdvice = listSteps(
 /**
  * The store contains bytes that have changed since they were written. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class DamagedStore extends Schema.TaggedError<DamagedStore>()("DamagedStore", {
   location: Schema.String,
@@ -255,8 +268,8 @@ export class DamagedStore extends Schema.TaggedError<DamagedStore>()("DamagedSto
 /**
  * The directory is not empty, but does not contain a store. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class NotAStore extends Schema.TaggedError<NotAStore>()("NotAStore", {
   location: Schema.String,
@@ -270,8 +283,8 @@ export class NotAStore extends Schema.TaggedError<NotAStore>()("NotAStore", {
 /**
  * This binary does not support the store's format version. Nothing was changed.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class UnsupportedFormat extends Schema.TaggedError<UnsupportedFormat>()("UnsupportedFormat", {
   location: Schema.String,
@@ -284,10 +297,11 @@ export class UnsupportedFormat extends Schema.TaggedError<UnsupportedFormat>()("
 }
 
 /**
- * A file system operation failed. After a failed log write, do not use the store again. After a failed snapshot write, do not use that writer again. Acknowledged data is safe.
+ * A file system operation failed. After a failed log write, do not use the store again. After a failed
+ * snapshot write, do not use that writer again. Acknowledged data is safe.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class IoFailed extends Schema.TaggedError<IoFailed>()("IoFailed", {
   operation: Schema.String,
@@ -302,8 +316,8 @@ export class IoFailed extends Schema.TaggedError<IoFailed>()("IoFailed", {
 /**
  * A store operation failed; `reason` says why.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class StorageError extends Schema.TaggedError<StorageError>()("StorageError", {
   reason: Schema.Union([StoreLocked, ForeignStore, NotAStore, DamagedStore, UnsupportedFormat, IoFailed])
@@ -316,15 +330,16 @@ export class StorageError extends Schema.TaggedError<StorageError>()("StorageErr
 /**
  * The service that a storage adapter provides. It opens the store of one node of one group.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class RaftStorage extends Context.Service<
   RaftStorage,
   {
     /**
-     * Opens the store of `owner`, or creates it, and reads its contents. When this succeeds, everything in `recovered`
-     * is durable, even a batch whose `write` never succeeded. The store is locked until the Scope closes.
+     * Opens the store of `owner`, or creates it, and reads its contents. When this succeeds, everything in
+     * `recovered` is durable, even a batch whose `write` never succeeded. The store is locked until the Scope
+     * closes.
      */
     readonly open: (owner: StoreOwner) => Effect.Effect<LogStore, StorageError, Scope.Scope>
   }
@@ -333,8 +348,8 @@ export class RaftStorage extends Context.Service<
 /**
  * The contents of a store: the result of all its batches. {@link applyBatch} modifies it.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface StoredState {
   hardState: HardState
@@ -347,8 +362,8 @@ export interface StoredState {
 /**
  * An empty store.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const emptyState = (): StoredState => ({
   hardState: { currentTerm: Term.zero, votedFor: null },
@@ -360,8 +375,8 @@ export const emptyState = (): StoredState => ({
 /**
  * Whether a node has already used this log.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const isUsed = ({
   base,
@@ -370,7 +385,10 @@ export const isUsed = ({
 }: Pick<RecoveredState, "base" | "blocks" | "hardState">): boolean =>
   hardState.currentTerm > 0 || base.index > 0 || blocks.length > 0
 
-/** Which kind of node wrote a store's data: one with state machines, or the `Raft` service. `undefined` if there is no data. */
+/**
+ * Which kind of node wrote a store's data: one with state machines, or the `Raft` service. `undefined` if
+ * there is no data.
+ */
 export const findWriter = (
   recovered: Omit<RecoveredState, "notes">
 ): "Machines" | "RaftService" | undefined => {
@@ -381,8 +399,8 @@ export const findWriter = (
 /**
  * Index of the last entry, or of the base if there is none.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const lastIndexOf = (state: StoredState): LogIndex.LogIndex =>
   state.blocks.length === 0 ? state.base.index : LogEntry.lastIndex(state.blocks[state.blocks.length - 1]!)
@@ -390,8 +408,8 @@ export const lastIndexOf = (state: StoredState): LogIndex.LogIndex =>
 /**
  * Where a log begins and ends, and how much of it is committed: enough to validate the next batch.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface LogExtent {
   /** The entry before the first one. */
@@ -404,8 +422,8 @@ export interface LogExtent {
 /**
  * The first and last positions of a stored log.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const extentOf = (state: StoredState): LogExtent => ({
   base: state.base,
@@ -416,8 +434,8 @@ export const extentOf = (state: StoredState): LogExtent => ({
 /**
  * The extent of a log after a valid batch.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const extentAfter = (log: LogExtent, batch: WriteBatch): LogExtent => ({
   base: baseAfter(log, batch),
@@ -444,11 +462,11 @@ const lastIndexBeforeBlocks = (log: LogExtent, batch: WriteBatch): LogIndex.LogI
 }
 
 /**
- * Why a batch is invalid for a log: it removes compacted or committed entries, leaves a gap, contains existing
- * entries or decreasing terms, or has a commit index after the end of the log.
+ * Why a batch is invalid for a log: it removes compacted or committed entries, leaves a gap, contains
+ * existing entries or decreasing terms, or has a commit index after the end of the log.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const validateBatch = (log: LogExtent, batch: WriteBatch): string | undefined => {
   if (batch.truncateFrom !== undefined && batch.truncateFrom <= log.base.index)
@@ -476,8 +494,8 @@ const isCovered = (log: LogExtent, batch: WriteBatch): boolean => baseAfter(log,
 /**
  * Why the log cannot be compacted to the base of `batch`, given that `snapshot` is the newest one.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const validateBase = (
   { base }: WriteBatch,
@@ -492,8 +510,8 @@ export const validateBase = (
 /**
  * Applies a valid batch to the contents of a store, without copying entries.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const applyBatch = (state: StoredState, batch: WriteBatch): void => {
   if (batch.hardState !== undefined) state.hardState = batch.hardState

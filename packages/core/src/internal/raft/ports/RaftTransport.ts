@@ -1,10 +1,10 @@
 /**
  * The interface to the other nodes.
  *
- * Raft tolerates lost, delayed, duplicated and reordered messages, but not forged ones. So `send` never waits and
- * never fails: a message that cannot be queued is dropped. The transport also checks that both ends of a connection
- * belong to the same cluster and group, and reports new and broken connections, so that a follower can start an
- * election before its timeout.
+ * Raft tolerates lost, delayed, duplicated and reordered messages, but not forged ones. So `send` never waits
+ * and never fails: a message that cannot be queued is dropped. The transport also checks that both ends of a
+ * connection belong to the same cluster and group, and reports new and broken connections, so that a follower
+ * can start an election before its timeout.
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -17,8 +17,8 @@ import type { RaftMessage } from "../model/RaftMessage.ts"
 /**
  * The transport cannot listen at the address, for example because it is in use.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ListenFailed extends Schema.TaggedError<ListenFailed>()("ListenFailed", {
   connectionsFrom: Schema.Literals(["peers", "clients", "HTTP clients", "etcd clients"]).pipe(
@@ -37,8 +37,8 @@ export class ListenFailed extends Schema.TaggedError<ListenFailed>()("ListenFail
 /**
  * The transport cannot parse an address.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class InvalidAddress extends Schema.TaggedError<InvalidAddress>()("InvalidAddress", {
   nodeId: NodeId,
@@ -53,8 +53,8 @@ export class InvalidAddress extends Schema.TaggedError<InvalidAddress>()("Invali
 /**
  * A transport cannot listen, or an address is invalid; `reason` says which.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class TransportError extends Schema.TaggedError<TransportError>()("TransportError", {
   reason: Schema.Union([ListenFailed, InvalidAddress])
@@ -67,12 +67,14 @@ export class TransportError extends Schema.TaggedError<TransportError>()("Transp
 /**
  * The callbacks that a transport invokes on its node. All are synchronous and fast, and never throw.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface TransportHandler {
   /**
-   * A message arrived. The blocks in it may be views of a buffer, which is never modified afterwards. An in-memory transport may call this from within `send`, even for the reply to the message that is being sent.
+   * A message arrived. The blocks in it may be views of a buffer, which is never modified afterwards. An
+   * in-memory transport may call this from within `send`, even for the reply to the message that is being
+   * sent.
    */
   readonly onMessage: (from: NodeId, message: RaftMessage) => void
   /** The connection to this peer broke, so the peer may be down. May be called several times, or never. */
@@ -82,37 +84,45 @@ export interface TransportHandler {
   /** The introduction that this node sends to `peer` at the beginning of each connection. Default: none. */
   readonly introduce?: (peer: NodeId) => string
   /**
-   * A peer has sent its introduction, at the beginning of a connection or later. If this returns a refusal, the
-   * connection is closed, and both nodes may log the reason. `isAlsoConnected` means that a connection to a node with this id is already open. Before refusing the new connection, the transport checks that the existing one still responds.
+   * A peer has sent its introduction, at the beginning of a connection or later. If this returns a refusal,
+   * the connection is closed, and both nodes may log the reason. `isAlsoConnected` means that a connection to
+   * a node with this id is already open. Before refusing the new connection, the transport checks that the
+   * existing one still responds.
    */
   readonly onIntroduced?: (
     peer: NodeId,
     introduction: string,
     isAlsoConnected?: boolean
   ) => HandshakeRefusal | undefined
-  /** The connection was refused for this reason, either by the peer or by this node after the peer's answer. `isSecondProcess` comes from the peer's refusal. */
+  /**
+   * The connection was refused for this reason, either by the peer or by this node after the peer's answer.
+   * `isSecondProcess` comes from the peer's refusal.
+   */
   readonly onRefused?: (peer: NodeId, detail: string, isSecondProcess?: boolean) => void
 }
 
 /**
  * Why a connection between two nodes was refused.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface HandshakeRefusal {
   readonly detail: string
   /** Not an error: a later attempt may succeed. */
   readonly isTemporary: boolean
-  /** Another process with the refused node's id is already connected. The refused node stops if the transport tells it so. */
+  /**
+   * Another process with the refused node's id is already connected. The refused node stops if the transport
+   * tells it so.
+   */
   readonly isSecondProcess?: boolean
 }
 
 /**
  * The identity of a node, its peers, and its handler.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface EndpointOptions {
   readonly clusterName: ClusterName
@@ -128,13 +138,14 @@ export interface EndpointOptions {
 /**
  * A node's access to the network.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface Endpoint {
   /**
-   * Queues a message and returns immediately; `false` if the message was dropped, because the peer is unknown or the
-   * queue is full. It can also reply to a connected node that is not in `peers` but has this node as a peer.
+   * Queues a message and returns immediately; `false` if the message was dropped, because the peer is unknown
+   * or the queue is full. It can also reply to a connected node that is not in `peers` but has this node as a
+   * peer.
    */
   readonly send: (to: NodeId, message: RaftMessage) => boolean
   /** Replaces the set of peers: connects to new ones, and disconnects from removed ones. */
@@ -150,15 +161,15 @@ export interface Endpoint {
 /**
  * The service that a transport adapter provides. It opens the endpoint of one node of one group.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class RaftTransport extends Context.Service<
   RaftTransport,
   {
     /**
-     * Connects a node to the network until the Scope closes. After that `send` drops all messages, and the handler is
-     * no longer called.
+     * Connects a node to the network until the Scope closes. After that `send` drops all messages, and the
+     * handler is no longer called.
      */
     readonly open: (options: EndpointOptions) => Effect.Effect<Endpoint, TransportError, Scope.Scope>
   }

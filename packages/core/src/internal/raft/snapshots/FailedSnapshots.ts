@@ -1,6 +1,7 @@
 /**
- * What a node does when it cannot write a snapshot, for example because the disk is full: it logs and counts the
- * failure, and continues. The log still has all entries that the snapshot covers. Only a log failure stops a node: all nodes have about the same data, so they would otherwise all stop at the same snapshot.
+ * What a node does when it cannot write a snapshot, for example because the disk is full: it logs and counts
+ * the failure, and continues. The log still has all entries that the snapshot covers. Only a log failure
+ * stops a node: all nodes have about the same data, so they would otherwise all stop at the same snapshot.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"

@@ -1,10 +1,11 @@
 /**
  * Receives a leader's snapshot and writes it to disk.
  *
- * Chunks may arrive out of order, twice, or not at all. The expected chunk is written immediately, a few later ones are kept
- * in memory, and the leader is told the next offset after each. If a transfer is interrupted, it continues from what is
- * on disk when the same snapshot is sent again. When the whole snapshot is durable, the actor is notified. Nothing
- * depends on a snapshot before that, so the node keeps running if the write fails (see FailedSnapshots).
+ * Chunks may arrive out of order, twice, or not at all. The expected chunk is written immediately, a few
+ * later ones are kept in memory, and the leader is told the next offset after each. If a transfer is
+ * interrupted, it continues from what is on disk when the same snapshot is sent again. When the whole
+ * snapshot is durable, the actor is notified. Nothing depends on a snapshot before that, so the node keeps
+ * running if the write fails (see FailedSnapshots).
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -24,7 +25,10 @@ const maxWaitingChunks = 32
 const maxHeldChunks = 16
 
 interface Transfer {
-  /** The metadata from the first chunk, which is what is on disk. A later chunk with the same id cannot change it. */
+  /**
+   * The metadata from the first chunk, which is what is on disk. A later chunk with the same id cannot change
+   * it.
+   */
   readonly snapshot: Chunk["snapshot"]
   readonly sizeBytes: number
   readonly writer: SnapshotWriter

@@ -1,9 +1,10 @@
 /**
- * Restores the state machine from a snapshot, chunk by chunk, so that a large snapshot neither blocks the event loop
- * nor sits in memory twice.
+ * Restores the state machine from a snapshot, chunk by chunk, so that a large snapshot neither blocks the
+ * event loop nor sits in memory twice.
  *
  * The chunks of a leader's snapshot are decoded as they arrive. The result replaces the state only when the
- * snapshot is complete, durable and installed. The newest snapshot is read from disk instead at startup, and after a resumed transfer, whose first chunks were not decoded.
+ * snapshot is complete, durable and installed. The newest snapshot is read from disk instead at startup, and
+ * after a resumed transfer, whose first chunks were not decoded.
  */
 import * as Effect from "effect/Effect"
 import { isStop, type Stop } from "../errors/Reason.ts"
@@ -23,7 +24,9 @@ export interface ReceivedChunk {
 
 /** The optional members are for a state machine that copies the end of a snapshot into files of its own. */
 export interface SnapshotRestoration extends Restoration {
-  /** How many bytes of the snapshot `add` needs, as far as that is known from the chunks so far. Default: all. */
+  /**
+   * How many bytes of the snapshot `add` needs, as far as that is known from the chunks so far. Default: all.
+   */
   readonly neededBytes?: () => number
   /** Reads the rest, and calls `finish` with the number of bytes that stay in the store. */
   readonly install?: (
@@ -47,7 +50,9 @@ interface Prepared {
   bytes: number
 }
 
-/** Snapshots are read and written in pieces of this size, so that their checksums do not block the event loop. */
+/**
+ * Snapshots are read and written in pieces of this size, so that their checksums do not block the event loop.
+ */
 export const chunkBytes = 512 * 1024
 
 export type SnapshotRestorer = ReturnType<typeof make>
@@ -146,7 +151,10 @@ export const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
 
 export type Failure = Stop | StorageError
 
-/** The reason for stopping a node after its state machine threw at `index`. The application may throw a reason of its own. */
+/**
+ * The reason for stopping a node after its state machine threw at `index`. The application may throw a reason
+ * of its own.
+ */
 export const failure = (index: LogIndex.LogIndex, cause: unknown): Failure =>
   isStop(cause) || cause instanceof StorageError
     ? cause

@@ -1,9 +1,11 @@
 /**
  * Sends snapshots to one peer, when the peer needs entries that are no longer in the log.
  *
- * The fiber runs alongside heartbeats and appends. While the peer acknowledges chunks, up to {@link windowChunks} are in
- * flight. A peer that does not respond gets one chunk at a time, which is resent when the peer responds again: chunks
- * for an unreachable peer would only queue up and delay other messages. The transfer then resumes from the peer's offset, or starts over with a newer snapshot if the log no longer contains the entries after this one.
+ * The fiber runs alongside heartbeats and appends. While the peer acknowledges chunks, up to
+ * {@link windowChunks} are in flight. A peer that does not respond gets one chunk at a time, which is resent
+ * when the peer responds again: chunks for an unreachable peer would only queue up and delay other messages.
+ * The transfer then resumes from the peer's offset, or starts over with a newer snapshot if the log no longer
+ * contains the entries after this one.
  */
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
@@ -29,7 +31,10 @@ export interface SendingNode {
   readonly send: (to: NodeId, message: RaftMessage) => void
   /** Opens the newest snapshot on disk, for sending to a peer. */
   readonly openSnapshot: Effect.Effect<SnapshotReader | undefined, StorageError, Scope.Scope>
-  /** Replaces `openSnapshot` for on-disk state. A copy is expensive, so it is kept only while the peer is responding. */
+  /**
+   * Replaces `openSnapshot` for on-disk state. A copy is expensive, so it is kept only while the peer is
+   * responding.
+   */
   readonly makeCopy?: Effect.Effect<SnapshotReader, StorageError, Scope.Scope> | undefined
   /** Starts a fiber in the current Scope, and stops the node if the fiber fails. */
   readonly fork: (
@@ -94,8 +99,10 @@ interface Latches {
 }
 
 /**
- * Sends a snapshot whenever the peer needs one. After a transfer it checks again, because the peer may already need the
- * next snapshot. If nothing was sent, it waits for the next turn. A snapshot that cannot be read stops the node. A failed copy does not: the state itself is intact, and the next leader's disk may be just as full.
+ * Sends a snapshot whenever the peer needs one. After a transfer it checks again, because the peer may
+ * already need the next snapshot. If nothing was sent, it waits for the next turn. A snapshot that cannot be
+ * read stops the node. A failed copy does not: the state itself is intact, and the next leader's disk may be
+ * just as full.
  */
 const sendWhenNeeded = (
   node: SendingNode,
@@ -137,7 +144,8 @@ const transfer = (node: SendingNode, peer: NodeId, moved: Latch.Latch, reader: S
     while (true) {
       const progress = Snapshotting.transferProgressOf(node.state(), peer, meta)
       if (progress === undefined) return hasSent
-      // A peer that has the whole snapshot reports that it is installed. An offset at or past the end is otherwise invalid.
+      // A peer that has the whole snapshot reports that it is installed. An offset at or past the end is
+      // otherwise invalid.
       const offset = progress.offset < sizeBytes ? progress.offset : 0
       window = onPeerProgress(window, { ...progress, offset }, node.nowMillis(), options)
       if (!window.isResponding && Snapshotting.isOutdated(node.state(), meta)) return hasSent
@@ -200,7 +208,10 @@ export interface SnapshotWindow {
   readonly progressMillis: number
 }
 
-/** The maximum number of chunks in flight: enough to cover the time a follower takes to receive, write and acknowledge one. */
+/**
+ * The maximum number of chunks in flight: enough to cover the time a follower takes to receive, write and
+ * acknowledge one.
+ */
 const windowChunks = 16
 
 /** Before the first chunk. */

@@ -2,8 +2,8 @@
  * Writes snapshots of this node's state machine to disk (paper, section 7: each server takes its own).
  *
  * The applier requests a snapshot after a batch of entries. The state machine returns a cheap view that later
- * commands do not change, so writing it does not block anything. Only one snapshot is written at a time. If that
- * fails, a later state is written after a backoff (see FailedSnapshots).
+ * commands do not change, so writing it does not block anything. Only one snapshot is written at a time. If
+ * that fails, a later state is written after a backoff (see FailedSnapshots).
  */
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -24,7 +24,10 @@ import * as FailedSnapshots from "./FailedSnapshots.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 
 /**
- * The log size at which a snapshot is due. Frequent snapshots mean more disk writes; a long log means more memory and a slower startup. While the log is below eight times `snapshotAtLeastBytes`, it may grow to six times the snapshot's size, so snapshots add a sixth to the bytes written. Beyond that it may grow to twice the snapshot's size, which adds half.
+ * The log size at which a snapshot is due. Frequent snapshots mean more disk writes; a long log means more
+ * memory and a slower startup. While the log is below eight times `snapshotAtLeastBytes`, it may grow to six
+ * times the snapshot's size, so snapshots add a sixth to the bytes written. Beyond that it may grow to twice
+ * the snapshot's size, which adds half.
  */
 const bytesUntilDue = (config: ResolvedConfig, snapshotBytes: number): number => {
   const { snapshotAtLeastBytes: least, snapshotEveryBytes: most } = config
@@ -32,7 +35,8 @@ const bytesUntilDue = (config: ResolvedConfig, snapshotBytes: number): number =>
 }
 
 /**
- * The log size at which a snapshot is due on an idle node: half the snapshot's size. So an idle node writes at most twice as many bytes as its clients wrote.
+ * The log size at which a snapshot is due on an idle node: half the snapshot's size. So an idle node writes
+ * at most twice as many bytes as its clients wrote.
  */
 const bytesUntilDueWhenIdle = (config: ResolvedConfig, snapshotBytes: number): number =>
   Math.min(bytesUntilDue(config, snapshotBytes), Math.max(config.snapshotAtLeastBytes, snapshotBytes / 2))
@@ -85,14 +89,15 @@ export const make = (options: {
 
     const consider = (state: SnapshotSource, dueBytes: number): void => {
       if (isBusy || !isDue(state, dueBytes)) return
-      // The entry is no longer in the log, because a leader's snapshot has been installed and will replace this state.
+      // The entry is no longer in the log, because a leader's snapshot has been installed and will replace
+      // this state.
       if (state.index <= state.log.base.index) return
       isBusy = Queue.offerUnsafe(inbox, state.snapshot())
     }
 
     /**
-     * A single generator function for all snapshots. V8 keeps everything that a new `function*` closure references
-     * until a major collection, which would be every snapshot since then.
+     * A single generator function for all snapshots. V8 keeps everything that a new `function*` closure
+     * references until a major collection, which would be every snapshot since then.
      */
     const write = Effect.fnUntraced(
       function* ({ meta, chunks, writer: ownWriter }: CapturedSnapshot) {
@@ -138,12 +143,16 @@ export const make = (options: {
       considerIdle: (state: SnapshotSource) =>
         consider(state, bytesUntilDueWhenIdle(config, stateBytes(state))),
       /**
-       * Writes a snapshot that the application supplied, and retries until it succeeds, because Raft cannot ask for another. Replaces any snapshot that is still waiting.
+       * Writes a snapshot that the application supplied, and retries until it succeeds, because Raft cannot
+       * ask for another. Replaces any snapshot that is still waiting.
        */
       save: (snapshot: MachineSnapshot) => void Queue.offerUnsafe(inbox, { ...snapshot, isHandedIn: true }),
       /** Whether a snapshot is being written, or the backoff after a failed one has not ended. */
       isBusy: () => isBusy,
-      /** A leader's snapshot was installed, so the threshold for this node's next snapshot is measured from its last index. */
+      /**
+       * A leader's snapshot was installed, so the threshold for this node's next snapshot is measured from
+       * its last index.
+       */
       startAfter: (index: LogIndex.LogIndex) => {
         lastIndex = LogIndex.max(lastIndex, index)
       },
@@ -190,9 +199,9 @@ export interface Options {
 }
 
 /**
- * Takes a snapshot when the node becomes idle. Under heavy write load, snapshots are rare, because each one writes the
- * whole state. When writes have stopped, the disk is free, and replacing a long log with a snapshot saves memory and
- * makes the next start three times as fast.
+ * Takes a snapshot when the node becomes idle. Under heavy write load, snapshots are rare, because each one
+ * writes the whole state. When writes have stopped, the disk is free, and replacing a long log with a
+ * snapshot saves memory and makes the next start three times as fast.
  */
 export const runIdle = ({ applier, onIdle, snapshotter }: Options): Effect.Effect<never> =>
   Effect.gen(function* () {

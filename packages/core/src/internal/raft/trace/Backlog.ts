@@ -1,5 +1,6 @@
 /**
- * Measures how long the oldest unfinished work has been waiting. Work has ascending positions, such as log indexes, and is finished in order.
+ * Measures how long the oldest unfinished work has been waiting. Work has ascending positions, such as log
+ * indexes, and is finished in order.
  */
 
 /** Once there are this many marks, new work counts as being as old as the last mark. */
@@ -13,7 +14,10 @@ export class Backlog {
   /** The highest position that was added. */
   end = 0
 
-  /** Work added within `resolutionMillis` shares a mark. `finished` returns the position up to which all work is finished. */
+  /**
+   * Work added within `resolutionMillis` shares a mark. `finished` returns the position up to which all work
+   * is finished.
+   */
   constructor(resolutionMillis: number, finished: () => number) {
     this.resolutionMillis = resolutionMillis
     this.finished = finished

@@ -1,7 +1,11 @@
 /**
- * Whether a node is up to date, and whether its disk and its clock are working. Streams, the status and the metrics all rely on this module.
+ * Whether a node is up to date, and whether its disk and its clock are working. Streams, the status and the
+ * metrics all rely on this module.
  *
- * The *lag* is the age of the applied state: the time since the last contact with a leader whose commit index this node has applied. So it grows without a leader, and also while a follower hears from the leader but does not keep up, for whatever reason. The limits exclude process pauses, after which the leader's messages are still waiting in a socket.
+ * The _lag_ is the age of the applied state: the time since the last contact with a leader whose commit index
+ * this node has applied. So it grows without a leader, and also while a follower hears from the leader but
+ * does not keep up, for whatever reason. The limits exclude process pauses, after which the leader's messages
+ * are still waiting in a socket.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -18,7 +22,10 @@ import type { Turn } from "./RaftTrace.ts"
 import { Backlog } from "./Backlog.ts"
 import * as Slowness from "./Slowness.ts"
 
-/** The limit for the lag and for the age of a write that is waiting for fsync, in election timeouts. An election takes less time than this. */
+/**
+ * The limit for the lag and for the age of a write that is waiting for fsync, in election timeouts. An
+ * election takes less time than this.
+ */
 const limitInElectionTimeouts = 4
 
 /** How often the warning about a wrong clock is repeated. */
@@ -27,7 +34,10 @@ const clockWarningIntervalMillis = 3_600_000
 export interface Sources {
   readonly state: () => NodeState
   readonly appliedIndex: () => number
-  /** The applied index, or a higher one while the application keeps answering reads despite an entry that it has postponed. */
+  /**
+   * The applied index, or a higher one while the application keeps answering reads despite an entry that it
+   * has postponed.
+   */
   readonly readableIndex: () => number
   readonly isChecked: () => boolean
   readonly nowMillis: () => number
@@ -35,7 +45,10 @@ export interface Sources {
   readonly pauses: PauseDetector
 }
 
-/** Returns the node's health state and a description, which is logged whenever the state changes. If it returns `undefined`, nothing is logged. */
+/**
+ * Returns the node's health state and a description, which is logged whenever the state changes. If it
+ * returns `undefined`, nothing is logged.
+ */
 export type Report = (health: Health) => { readonly state: string; readonly text: string } | undefined
 
 const reportOfRaft: Report = (health) => ({ state: health.state, text: describeHealth(health) })
@@ -53,7 +66,10 @@ export const make = (node: Sources) => {
   /** Writes to the log, by ticket. */
   const unflushed = new Backlog(resolutionMillis, () => node.state().durability.durableTicket)
   unflushed.add(durability.lastTicket, startMillis)
-  /** When this node last had contact with a quorum as the leader of an earlier term. `NodeState` does not keep this. */
+  /**
+   * When this node last had contact with a quorum as the leader of an earlier term. `NodeState` does not keep
+   * this.
+   */
   let quorumContactMillis = Number.NEGATIVE_INFINITY
   let wasOutdated = false
   let outdated = Deferred.makeUnsafe<never, NoLeader | Lagging>()
@@ -84,7 +100,8 @@ export const make = (node: Sources) => {
   const lagProblem = (): NoLeader | Lagging | undefined => {
     const nowMillis = node.nowMillis()
     const ageMillis = ranSince(upToDateMillis(nowMillis), nowMillis)
-    // Hysteresis: otherwise a node whose lag is near the limit would keep accepting streams and then closing them.
+    // Hysteresis: otherwise a node whose lag is near the limit would keep accepting streams and then closing
+    // them.
     wasOutdated = ageMillis > (wasOutdated ? limitMillis / 2 : limitMillis)
     if (!wasOutdated) return undefined
     return unapplied.sinceMillis() === undefined || !hasContact()
@@ -131,7 +148,10 @@ export const make = (node: Sources) => {
     }
   }
 
-  /** Fails the fibers waiting in {@link untilOutdated}. Logs when the node falls behind or its disk stalls, and when it recovers. */
+  /**
+   * Fails the fibers waiting in {@link untilOutdated}. Logs when the node falls behind or its disk stalls, and
+   * when it recovers.
+   */
   const run = Effect.fnUntraced(function* (report: Report = reportOfRaft) {
     const warnOfClock = makeClockWarning(node.nowMillis)
     let logged = "Healthy"
@@ -173,13 +193,20 @@ export const make = (node: Sources) => {
       const { lastTicket } = after.durability
       if (lastTicket > unflushed.end) unflushed.add(lastTicket, nowMillis)
     },
-    /** A write to the log took `writeMillis`, not counting the `pausedMillis` for which the process was paused. */
+    /**
+     * A write to the log took `writeMillis`, not counting the `pausedMillis` for which the process was
+     * paused.
+     */
     onWritten: (writeMillis: number, pausedMillis: number): void => {
       fsyncMillis = writeMillis
-      // Up to a tick of each pause goes unnoticed, which may be five times the part that was detected. The disk must not be blamed for that.
+      // Up to a tick of each pause goes unnoticed, which may be five times the part that was detected. The
+      // disk must not be blamed for that.
       if (writeMillis > 10 * pausedMillis) slowestWriteMillis = Math.max(slowestWriteMillis, writeMillis)
     },
-    /** The time that this node's own pauses and its slow disk may have cost a call that began at `sinceMillis`. */
+    /**
+     * The time that this node's own pauses and its slow disk may have cost a call that began at
+     * `sinceMillis`.
+     */
     slownessSince: (sinceMillis: number, nowMillis: number): number => {
       const state = node.state()
       const diskMillis = SlowDisk.stallTimeoutMillis(state, nowMillis) - electionTimeoutMillis
@@ -203,7 +230,10 @@ export const make = (node: Sources) => {
   }
 }
 
-/** Why a node that is meant to vote does not count toward a majority. A rollout must not move on to the next node until this one counts. */
+/**
+ * Why a node that is meant to vote does not count toward a majority. A rollout must not move on to the next
+ * node until this one counts.
+ */
 export const whyNotVoting = (state: NodeState): "WrongStore" | "Joining" | undefined => {
   const { membership, self } = state
   if (isVoter(membership, self)) return countsAsVoter(state, self) ? undefined : "WrongStore"
@@ -218,7 +248,10 @@ const logProblem = (health: Health, text: string): Effect.Effect<void> =>
     ? Effect.logInfo(`This node is not ready yet: ${text}`)
     : Effect.logWarning(`This node is unhealthy: ${text}`)
 
-/** Warns only after two checks in a row find a problem: after a pause, a leader gets stale clock readings from queued messages. */
+/**
+ * Warns only after two checks in a row find a problem: after a pause, a leader gets stale clock readings from
+ * queued messages.
+ */
 const makeClockWarning = (nowMillis: () => number) => {
   let dueMillis: number | undefined
   return (health: Health): Effect.Effect<void> => {
@@ -233,7 +266,9 @@ const makeClockWarning = (nowMillis: () => number) => {
   }
 }
 
-/** The commit index that the leader reports, or 0. A follower's own commit index stops at the end of its log. */
+/**
+ * The commit index that the leader reports, or 0. A follower's own commit index stops at the end of its log.
+ */
 const leaderCommitIn = (event: Event, { currentTerm, role }: NodeState): number => {
   if (event._tag !== "Received" || role._tag !== "Follower" || event.from !== role.leader) return 0
   const { message } = event

@@ -1,8 +1,8 @@
 /**
  * The metrics of a node. Every series has the attributes `node` and `group`.
  *
- * Every node records them. Applications export them with `effect/observability`. Most are read from
- * the node when they are exported, so they add no work to a command.
+ * Every node records them. Applications export them with `effect/observability`. Most are read from the node
+ * when they are exported, so they add no work to a command.
  */
 import * as Metric from "effect/Metric"
 import { boundsSeconds } from "./Durations.ts"
@@ -89,8 +89,8 @@ export const leaderChanges = Metric.counter("raft_leader_changes_total", {
 })
 
 /**
- * By `outcome`. `applied`: the entry was applied, even if its command failed. `none`: refused. `unknown`: it may still
- * be applied, or its reply is lost.
+ * By `outcome`. `applied`: the entry was applied, even if its command failed. `none`: refused. `unknown`: it
+ * may still be applied, or its reply is lost.
  */
 export const proposals = Metric.counter("raft_proposals_total", {
   description: "Proposals handled by this node as the leader, by outcome",
@@ -104,7 +104,10 @@ export const refusedCalls = Metric.counter("raft_refused_calls_total", {
   incremental: true
 })
 
-/** By `kind`: `queued` in front of the leader's log, `proposals` in that log, `reads`, or `forwarded` to the leader. */
+/**
+ * By `kind`: `queued` in front of the leader's log, `proposals` in that log, `reads`, or `forwarded` to the
+ * leader.
+ */
 export const waitingCalls = Metric.gauge("raft_waiting_calls", { description: "Waiting calls, by kind" })
 
 export const oldestProposalSeconds = Metric.gauge("raft_oldest_proposal_seconds", {
@@ -126,7 +129,10 @@ export const snapshotSeconds = Metric.histogram("raft_snapshot_duration_seconds"
   boundaries: [0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30, 100]
 })
 
-/** By `purpose`: `Take` for the node's own snapshots, `Receive` for those from a leader, `Send` for copies for a follower. */
+/**
+ * By `purpose`: `Take` for the node's own snapshots, `Receive` for those from a leader, `Send` for copies for
+ * a follower.
+ */
 export const snapshotsFailed = Metric.counter("raft_snapshots_failed_total", {
   description:
     "Snapshots that could not be written to disk, by purpose: taken by the node, received, or copied for a follower",
@@ -144,8 +150,8 @@ export const appendsRejected = Metric.counter("raft_appends_rejected_total", {
 })
 
 /**
- * By `reason`: `QueueFull`, or the check that failed: `NotAMember`, `ReplyFromNonMember`, `TermTooFarAhead`, `Contradicted` or `Impossible`
- * (see `DropReason`).
+ * By `reason`: `QueueFull`, or the check that failed: `NotAMember`, `ReplyFromNonMember`, `TermTooFarAhead`,
+ * `Contradicted` or `Impossible` (see `DropReason`).
  */
 export const messagesDropped = Metric.counter("raft_messages_dropped_total", {
   description: "Messages from other nodes that were dropped, by reason",

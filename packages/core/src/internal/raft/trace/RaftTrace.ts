@@ -1,7 +1,9 @@
 /**
  * Observes a node: its events and decisions, the messages that it sends, and the entries that it applies.
  *
- * The tracer is a `Context.Reference` that does nothing by default. The testing kit checks invariants with it, and writes its trace. A tracer must be fast. If it throws, the node stops. Callbacks that a tracer omits cost nothing.
+ * The tracer is a `Context.Reference` that does nothing by default. The testing kit checks invariants with
+ * it, and writes its trace. A tracer must be fast. If it throws, the node stops. Callbacks that a tracer
+ * omits cost nothing.
  */
 import * as Context from "effect/Context"
 import type { Stop } from "../errors/Reason.ts"
@@ -26,13 +28,16 @@ export interface Turn extends Step {
   readonly events: ReadonlyArray<Event>
 }
 
-/** The functions are called in the order in which things happen. `onTurn` follows the steps that it summarizes. */
+/**
+ * The functions are called in the order in which things happen. `onTurn` follows the steps that it
+ * summarizes.
+ */
 export interface RaftTracer {
   /** The node starts with the state from its storage. */
   readonly onStart?: ((state: NodeState, nowMillis: number) => void) | undefined
   /**
-   * Called before the rules process an event. Messages that bypass the rules, such as forwarded commands, are also
-   * reported as `Received`.
+   * Called before the rules process an event. Messages that bypass the rules, such as forwarded commands, are
+   * also reported as `Received`.
    */
   readonly onEvent?: ((event: Event) => void) | undefined
   /** Called after the rules have processed an event. */

@@ -1,4 +1,7 @@
-/** Counts the calls that were refused with `Overloaded` or abandoned in a queue, and warns about them at a bounded rate. */
+/**
+ * Counts the calls that were refused with `Overloaded` or abandoned in a queue, and warns about them at a
+ * bounded rate.
+ */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import type { Overloaded } from "../errors/Unavailable.ts"

@@ -1,5 +1,6 @@
 /**
- * Warns when this node is slow, and says whether its process or its disk is to blame. The node tolerates both without an election, so an operator would otherwise see only slow calls.
+ * Warns when this node is slow, and says whether its process or its disk is to blame. The node tolerates both
+ * without an election, so an operator would otherwise see only slow calls.
  */
 import * as Effect from "effect/Effect"
 import * as LogThrottle from "../../util/LogThrottle.ts"
@@ -8,8 +9,8 @@ import * as LogThrottle from "../../util/LogThrottle.ts"
 const quietMillis = 60_000
 
 /**
- * Returns a check for the duration of the slowest write since the previous check. Call it every election timeout.
- * `pausedMillis` returns the sum of all pauses so far.
+ * Returns a check for the duration of the slowest write since the previous check. Call it every election
+ * timeout. `pausedMillis` returns the sum of all pauses so far.
  */
 export const makeWarnings = (
   electionTimeoutMillis: number,

@@ -1,6 +1,6 @@
 /**
- * Encodes the messages with which followers forward commands to the leader, and the replies. `MessageCodec` adds the
- * term.
+ * Encodes the messages with which followers forward commands to the leader, and the replies. `MessageCodec`
+ * adds the term.
  */
 import { ProposalKind } from "../model/LogEntry.ts"
 import type { ForwardOutcome, ForwardProposal, ForwardReply } from "../model/RaftMessage.ts"

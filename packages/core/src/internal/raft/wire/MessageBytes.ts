@@ -6,8 +6,8 @@ import type { Term } from "../model/Term.ts"
 /**
  * The bytes are not a valid message. `detail` is printable, so it can be logged.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class MalformedMessage extends Schema.TaggedError<MalformedMessage>()("MalformedMessage", {
   detail: Schema.String
@@ -23,7 +23,10 @@ const fromUtf8 = new TextDecoder("utf-8", { fatal: true })
 /** The encoded size of {@link Writer.text}. */
 export const textBytes = (value: string): number => 4 + toUtf8.encode(value).byteLength
 
-/** Fields are copied through this buffer, because a `DataView` for each message would cost more than the copies. */
+/**
+ * Fields are copied through this buffer, because a `DataView` for each message would cost more than the
+ * copies.
+ */
 const scratch = new Uint8Array(8)
 const scratchView = new DataView(scratch.buffer)
 

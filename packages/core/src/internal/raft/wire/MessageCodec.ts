@@ -1,9 +1,12 @@
 /**
  * Encodes Raft messages: one byte for the type, and then the fields.
  *
- * Messages that are sent for each command or read are encoded by hand, without their Schemas, so the decoder must check the range of each value itself. The others, such as votes and snapshots, are encoded from their Schemas.
+ * Messages that are sent for each command or read are encoded by hand, without their Schemas, so the decoder
+ * must check the range of each value itself. The others, such as votes and snapshots, are encoded from their
+ * Schemas.
  *
- * Entries are not encoded here: the leader has already encoded their blocks. A block is copied into the message, and the receiver's block is a view of its receive buffer.
+ * Entries are not encoded here: the leader has already encoded their blocks. A block is copied into the
+ * message, and the receiver's block is a view of its receive buffer.
  */
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -72,7 +75,9 @@ const rare = schemaCodec(
   ])
 )
 
-/** The chunk's data precedes this header in the message, so that the receiver does not have to copy the data. */
+/**
+ * The chunk's data precedes this header in the message, so that the receiver does not have to copy the data.
+ */
 const snapshotHeader = schemaCodec(
   "chunk of a snapshot",
   Message.InstallSnapshot.mapFields(Struct.omit(["data"]))
@@ -83,12 +88,15 @@ const snapshotHeader = schemaCodec(
 /**
  * The size of an encoded message in bytes.
  *
- * @category encoding
  * @since 0.1.0
+ * @category encoding
  */
 export const encodedBytes = (message: RaftMessage): number => 1 + bodyBytes(message)
 
-/** The size without the type: 8 bytes for each number, including the term, and 4 for a length, a count or a skew. */
+/**
+ * The size without the type: 8 bytes for each number, including the term, and 4 for a length, a count or a
+ * skew.
+ */
 const bodyBytes = (message: RaftMessage): number => {
   switch (message._tag) {
     case "AppendEntries": {
@@ -126,8 +134,8 @@ const configurationBytes = ({ configuration }: WithConfiguration): number =>
 // --- encoding -----------------------------------------------------------------------------------------
 
 /**
- * Encodes a message into a new buffer and returns it. To avoid a copy, pass a `target` such as a send buffer, with room
- * for {@link encodedBytes} bytes at `offset`. Throws a `RangeError` if the message does not fit.
+ * Encodes a message into a new buffer and returns it. To avoid a copy, pass a `target` such as a send buffer,
+ * with room for {@link encodedBytes} bytes at `offset`. Throws a `RangeError` if the message does not fit.
  *
  * **Example**
  *
@@ -141,8 +149,8 @@ const configurationBytes = ({ configuration }: WithConfiguration): number =>
  * }
  * ```
  *
- * @category encoding
  * @since 0.1.0
+ * @category encoding
  */
 export const encode = (
   message: RaftMessage,
@@ -217,10 +225,12 @@ const encodeConfiguration = (writer: Writer, { configuration }: WithConfiguratio
 // --- decoding -----------------------------------------------------------------------------------------
 
 /**
- * Decodes the message that fills `bytes`, or the range from `start` to `end`. For invalid input, it returns a `MalformedMessage` instead of throwing. Entries and commands are not copied, so `bytes` must not be overwritten afterwards if {@link holdsViews} is true.
+ * Decodes the message that fills `bytes`, or the range from `start` to `end`. For invalid input, it returns a
+ * `MalformedMessage` instead of throwing. Entries and commands are not copied, so `bytes` must not be
+ * overwritten afterwards if {@link holdsViews} is true.
  *
- * @category encoding
  * @since 0.1.0
+ * @category encoding
  */
 export const decode = (
   bytes: Uint8Array,
@@ -242,8 +252,8 @@ export const decode = (
 /**
  * Whether a message holds views of the buffer that it was read from.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const holdsViews = (message: RaftMessage): boolean =>
   message._tag === "AppendEntries"

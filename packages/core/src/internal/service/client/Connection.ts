@@ -1,5 +1,6 @@
 /**
- * A connection to a node, with the calls that were sent on it. Each answer completes the `Deferred` of its call.
+ * A connection to a node, with the calls that were sent on it. Each answer completes the `Deferred` of its
+ * call.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -96,7 +97,9 @@ export class Connection implements ConnectionHandler {
   private readonly pending = new PendingCalls<Call>()
   private wire: ClientConnection | undefined
   private lastId = 0
-  /** Whether the client needs no particular node, and so leaves one whose release does not understand a query. */
+  /**
+   * Whether the client needs no particular node, and so leaves one whose release does not understand a query.
+   */
   private readonly takesAnyNode: boolean
 
   constructor(endpoint: string, takesAnyNode = false) {
@@ -116,7 +119,10 @@ export class Connection implements ConnectionHandler {
     )
   }
 
-  /** Sends a call; `false` if it was certainly not sent. If it is too large, it fails as if the node had refused it. */
+  /**
+   * Sends a call; `false` if it was certainly not sent. If it is too large, it fails as if the node had
+   * refused it.
+   */
   send(call: Call): boolean {
     const wire = Deferred.isDoneUnsafe(this.retired) ? undefined : this.wire
     if (wire === undefined || this.pending.size >= wire.handshake.maxClientRequests) {
@@ -186,7 +192,10 @@ export class Connection implements ConnectionHandler {
     this.checkIdle()
   }
 
-  /** Closes the connection without waiting for answers. If the node `isSilent`, one of the queries may be blocking it. */
+  /**
+   * Closes the connection without waiting for answers. If the node `isSilent`, one of the queries may be
+   * blocking it.
+   */
   close(problem: string, isSilent = false): void {
     this.retire({ problem, state: "Down" })
     const unknown = Effect.fail(new OutcomeUnknown({ detail: problem }))

@@ -65,7 +65,10 @@ export const make = (settings: Settings) => {
     mayDial.openUnsafe()
   }
 
-  /** The node has checked the cluster, unless it has none yet or another connection has set the client's meanwhile. */
+  /**
+   * The node has checked the cluster, unless it has none yet or another connection has set the client's
+   * meanwhile.
+   */
   const checkCluster = (endpoint: string, { handshake }: ClientConnection) => {
     // It may create another cluster while the connection is open.
     if (handshake.clusterId === null) {
@@ -79,7 +82,9 @@ export const make = (settings: Settings) => {
       : Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: true }))
   }
 
-  /** Connects within the timeout. A fiber holds the connection until `closed` completes or the Scope closes. */
+  /**
+   * Connects within the timeout. A fiber holds the connection until `closed` completes or the Scope closes.
+   */
   const connect = Effect.fnUntraced(function* (
     endpoint: string,
     handler: ConnectionHandler,

@@ -1,9 +1,9 @@
 /**
  * Selects the node to which a client connects next, and how long it pauses before.
  *
- * It cycles through the configured endpoints, and follows redirects to the leader, also to addresses that were not
- * configured: the handshake checks that the node belongs to the right cluster. A redirect that failed is ignored for a
- * while, because the other nodes may reach an address that this client cannot.
+ * It cycles through the configured endpoints, and follows redirects to the leader, also to addresses that
+ * were not configured: the handshake checks that the node belongs to the right cluster. A redirect that
+ * failed is ignored for a while, because the other nodes may reach an address that this client cannot.
  */
 import type { ConnectFailed } from "../ports/RaftClientTransport.ts"
 import { Unreachable } from "../../../RaftError.ts"
@@ -17,7 +17,10 @@ const maxTimeoutFactor = 4
 /** Why a client has left a node. */
 export interface Departure {
   readonly problem: string
-  /** "Down": it does not respond. "Leaderless": it knows of no leader. "Declined": it cannot serve for another reason. */
+  /**
+   * "Down": it does not respond. "Leaderless": it knows of no leader. "Declined": it cannot serve for another
+   * reason.
+   */
   readonly state: "Down" | "Leaderless" | "Declined"
 }
 
@@ -65,8 +68,8 @@ export class Endpoints {
   }
 
   /**
-   * The pause before the next connection: none while there are nodes that were not tried in this round, and twice as
-   * long after each round. A redirect at the end of the first round is still a part of it.
+   * The pause before the next connection: none while there are nodes that were not tried in this round, and
+   * twice as long after each round. A redirect at the end of the first round is still a part of it.
    */
   pauseMillis(firstMillis: number, maxMillis: number): number {
     const rounds = this.failures / this.configured.length
@@ -74,7 +77,10 @@ export class Endpoints {
     return rounds > 0 && Number.isInteger(rounds) ? Math.min(maxMillis, firstMillis * 2 ** (rounds - 1)) : 0
   }
 
-  /** The multiple of the connect timeout that an endpoint gets. It doubles with each timeout, until a node serves the client. */
+  /**
+   * The multiple of the connect timeout that an endpoint gets. It doubles with each timeout, until a node
+   * serves the client.
+   */
   timeoutFactorOf(endpoint: string): number {
     return this.timeoutFactors.get(endpoint) ?? 1
   }
@@ -94,7 +100,8 @@ export class Endpoints {
     this.leaderAt = endpoint
     const ignoredUntil = this.ignoredUntil.get(endpoint) ?? 0
     if (ignoredUntil > this.outages) {
-      // Only a redirect leads to an address that was not configured. So it must be tried again even if no other node is ever down.
+      // Only a redirect leads to an address that was not configured. So it must be tried again even if no
+      // other node is ever down.
       if (!this.configured.includes(endpoint)) this.ignoredUntil.set(endpoint, ignoredUntil - 1)
       return false
     }
@@ -119,8 +126,8 @@ export class Endpoints {
   }
 
   /**
-   * The error after waiting for `waitedMillis`. It is permanent if the only nodes that answer refuse the client, as after
-   * the recovery of one node.
+   * The error after waiting for `waitedMillis`. It is permanent if the only nodes that answer refuse the
+   * client, as after the recovery of one node.
    */
   unreachable(waitedMillis: number, detail: string): Unreachable {
     const { refusal } = this

@@ -1,9 +1,10 @@
 /**
  * Keeps a client away from groups that were added by raising the count.
  *
- * Such a group starts on an empty directory, so it cannot tell that it is not part of a new cluster, and would answer
- * for keys whose data is elsewhere. But group 0 exists under every count, and its nodes refuse to start with another
- * one. So a client connects to the other groups only after one node of group 0 has accepted it.
+ * Such a group starts on an empty directory, so it cannot tell that it is not part of a new cluster, and
+ * would answer for keys whose data is elsewhere. But group 0 exists under every count, and its nodes refuse
+ * to start with another one. So a client connects to the other groups only after one node of group 0 has
+ * accepted it.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -15,7 +16,10 @@ type Transport = RaftClientTransport["Service"]
 
 const handler = { onAnswers: constVoid, onLost: constVoid }
 
-/** `groupId` and `endpoints` are those of group 0. The check needs no quorum, and is not repeated once it has passed. */
+/**
+ * `groupId` and `endpoints` are those of group 0. The check needs no quorum, and is not repeated once it has
+ * passed.
+ */
 export const around = (
   transport: Transport,
   groupId: GroupId,

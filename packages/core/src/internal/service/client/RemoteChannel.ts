@@ -1,12 +1,13 @@
 /**
  * The channel to a cluster, for a process that need not be one of its nodes.
  *
- * It gets the addresses of some nodes, finds the leader through any of them, follows it when it changes, and uses one
- * connection for all calls. A call is only retried if that is safe: a query unless its node has stopped responding,
- * and a command only while it certainly had no effect. Otherwise the call fails with `QueryStalled` or `OutcomeUnknown`, and
- * the caller decides.
+ * It gets the addresses of some nodes, finds the leader through any of them, follows it when it changes, and
+ * uses one connection for all calls. A call is only retried if that is safe: a query unless its node has
+ * stopped responding, and a command only while it certainly had no effect. Otherwise the call fails with
+ * `QueryStalled` or `OutcomeUnknown`, and the caller decides.
  *
- * After an interruption the node drops a call that still waits. A command that was already sent may also be applied.
+ * After an interruption the node drops a call that still waits. A command that was already sent may also be
+ * applied.
  */
 import * as Effect from "effect/Effect"
 import * as MutableRef from "effect/MutableRef"
@@ -73,7 +74,8 @@ export const make = Effect.fnUntraced(function* (
       options?.failFast === true
         ? leader.callFailingFast((id) => ({ _tag: "Propose", id, command, failFast: true }))
         : leader.call((id) => ({ _tag: "Propose", id, command }), false),
-    // A record whose answer is lost is retried by `Session`, which knows whether an earlier attempt may have been applied.
+    // A record whose answer is lost is retried by `Session`, which knows whether an earlier attempt may have
+    // been applied.
     proposeRecord: (proposed, deadline) => {
       const { decode } = SessionRecord.answerCodec
       if (proposed._tag === "Open")

@@ -1,9 +1,10 @@
 /**
  * Sends the calls of a client to a node that can process them.
  *
- * A caller sends its request on the current connection and awaits a `Deferred`. If there is no connection, or no room on
- * it, the call waits in the backlog. The router's fiber connects to one node after the other, and sends the backlog in
- * order. Calls have no fibers or timers of their own, unless they have less time than the client's timeout.
+ * A caller sends its request on the current connection and awaits a `Deferred`. If there is no connection, or
+ * no room on it, the call waits in the backlog. The router's fiber connects to one node after the other, and
+ * sends the backlog in order. Calls have no fibers or timers of their own, unless they have less time than
+ * the client's timeout.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -43,8 +44,8 @@ interface RoutedCall extends Call {
 const mismatchPauseMillis = 50
 
 /**
- * Starts a router that uses the leader, or any node. When the Scope closes, the router and all its calls end. `fallback` gets
- * the queries that the leader's release does not understand.
+ * Starts a router that uses the leader, or any node. When the Scope closes, the router and all its calls end.
+ * `fallback` gets the queries that the leader's release does not understand.
  */
 export const make = Effect.fnUntraced(function* (
   settings: Dialer.Settings,
@@ -131,8 +132,9 @@ export class Router {
   }
 
   /**
-   * Sends a request, and again while that is safe. A command carries the caller's span. After an interruption the node drops
-   * the request if it still waits; a command may also be applied. `deadline` can end the call before its timeout.
+   * Sends a request, and again while that is safe. A command carries the caller's span. After an interruption
+   * the node drops the request if it still waits; a command may also be applied. `deadline` can end the call
+   * before its timeout.
    */
   call(
     request: Call["request"],
@@ -202,7 +204,10 @@ export class Router {
     return Deferred.await(call.answer)
   }
 
-  /** A node's fault needs no pause: it has retired the connection, so the call waits in the backlog for the next one. */
+  /**
+   * A node's fault needs no pause: it has retired the connection, so the call waits in the backlog for the
+   * next one.
+   */
   private retry(
     call: RoutedCall,
     reason: SpecificReason,
@@ -241,7 +246,8 @@ export class Router {
 
   /** Ends calls without an answer: a command that was sent with `OutcomeUnknown`, the others with `cause`. */
   private abort(calls: ReadonlyArray<RoutedCall>, detail: string, cause: Cause.Cause<SpecificReason>): void {
-    // All of them first, because a caller continues inside `doneUnsafe`, and nothing may send them afterwards.
+    // All of them first, because a caller continues inside `doneUnsafe`, and nothing may send them
+    // afterwards.
     for (const call of calls) this.remove(call)
     for (const call of calls) {
       call.aborted = call.isSent && !call.isQuery ? Cause.fail(new OutcomeUnknown({ detail })) : cause

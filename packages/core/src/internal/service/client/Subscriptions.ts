@@ -1,12 +1,12 @@
 /**
  * The subscriptions of a remote client, as streams of items.
  *
- * They share one connection, which is not the one of the client's calls: any node can serve them, so it need not follow
- * the leader. It puts the items of each subscription into a `Queue`. When it is lost, it fails the queues, and
- * `Stream.retry` continues each subscription at the next node.
+ * They share one connection, which is not the one of the client's calls: any node can serve them, so it need
+ * not follow the leader. It puts the items of each subscription into a `Queue`. When it is lost, it fails the
+ * queues, and `Stream.retry` continues each subscription at the next node.
  *
- * A queue fails only after its items were taken, and a stream is pulled only when its consumer has processed all earlier
- * items. So the request of the retry can say which item is the next: none is lost or repeated.
+ * A queue fails only after its items were taken, and a stream is pulled only when its consumer has processed
+ * all earlier items. So the request of the retry can say which item is the next: none is lost or repeated.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -90,13 +90,15 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
 
 interface Held<A> {
   readonly value: A
-  /** Makes later users get a new resource. It runs once, so that a late caller does not discard the new one. */
+  /**
+   * Makes later users get a new resource. It runs once, so that a late caller does not discard the new one.
+   */
   readonly invalidate: Effect.Effect<void>
 }
 
 /**
- * Shares a resource that is replaced when it breaks: an `RcRef` with a safe `invalidate`. The returned effect holds it for
- * its Scope, and fails with `ShuttingDown` once the owner has closed.
+ * Shares a resource that is replaced when it breaks: an `RcRef` with a safe `invalidate`. The returned effect
+ * holds it for its Scope, and fails with `ShuttingDown` once the owner has closed.
  */
 const share = Effect.fnUntraced(function* <A, E, R>(acquire: Effect.Effect<A, E, R>) {
   const ref: RcRef.RcRef<Held<A>, E> = yield* RcRef.make({
@@ -112,7 +114,10 @@ const share = Effect.fnUntraced(function* <A, E, R>(acquire: Effect.Effect<A, E,
   )
 })
 
-/** Connects to the next node. Returns the function that opens a stream there, until the Scope of its caller closes. */
+/**
+ * Connects to the next node. Returns the function that opens a stream there, until the Scope of its caller
+ * closes.
+ */
 const connect = Effect.fnUntraced(function* (
   dialer: Dialer.Dialer,
   lastsMillis: number,
@@ -218,12 +223,15 @@ const stateAfter = (reason: SpecificReason): Departure["state"] => {
   return reason._tag === "NoLeader" ? "Leaderless" : "Declined"
 }
 
-/** Whether the stream fails instead of moving to another node. All streams share a connection, so one over a limit must not end it. */
+/**
+ * Whether the stream fails instead of moving to another node. All streams share a connection, so one over a
+ * limit must not end it.
+ */
 const isRefusal = (reason: SpecificReason): boolean => !reason.isRetryable || reason._tag === "Overloaded"
 
 /**
- * Lets a subscription try the other nodes when one says that it lacks what the request needs (a miss). Nodes keep their
- * histories separately, so one that was restarted lacks changes that the others have.
+ * Lets a subscription try the other nodes when one says that it lacks what the request needs (a miss). Nodes
+ * keep their histories separately, so one that was restarted lacks changes that the others have.
  *
  * Returns the operators for the attempts of one subscription that implement its option `isMiss`.
  */

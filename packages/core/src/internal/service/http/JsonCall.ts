@@ -1,4 +1,7 @@
-/** Calls a method of a node's state machines by its name, with JSON in and out, for a caller that lacks their code. */
+/**
+ * Calls a method of a node's state machines by its name, with JSON in and out, for a caller that lacks their
+ * code.
+ */
 import * as Effect from "effect/Effect"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
@@ -62,7 +65,10 @@ const apisDiffer = ({ machine, node }: MachineService): boolean =>
 const toMismatch = ({ machine, node }: MachineService, detail: string) =>
   fromReason(new ApiMismatch({ machine: machine.name, nodeId: node.owner.nodeId, detail }))
 
-/** Refuses unknown fields. Otherwise the misspelled name of an optional field would silently leave its default. */
+/**
+ * Refuses unknown fields. Otherwise the misspelled name of an optional field would silently leave its
+ * default.
+ */
 const decodePayload = (service: MachineService, { name, payload = {} }: Request) => {
   const schema = payloadOf(schemasOf(service)[name]!)
   const decoded = Payloads.makeDecoder(schema, { onExcessProperty: "error" })(payload)
@@ -117,7 +123,9 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
 const toJson = (schema: object, value: unknown): Schema.Json =>
   Schema.encodeSync(Schema.toCodecJson(schema as Schema.Codec<unknown>))(value)
 
-/** An application that calls the admin API has the role `writer`, and so cannot use up the operators' reserve. */
+/**
+ * An application that calls the admin API has the role `writer`, and so cannot use up the operators' reserve.
+ */
 const withReserve = Effect.updateService(Caller.Current, (caller): Sender | undefined =>
   caller?.kind === "client" && (caller.role ?? "operator") === "operator"
     ? { ...caller, mayUseReserve: true }
@@ -125,8 +133,8 @@ const withReserve = Effect.updateService(Caller.Current, (caller): Sender | unde
 )
 
 /**
- * Runs on behalf of `Caller.Current`. An unknown name or an invalid payload fails with `InvalidArgument`, or with
- * `ApiMismatch` while the members run different releases.
+ * Runs on behalf of `Caller.Current`. An unknown name or an invalid payload fails with `InvalidArgument`, or
+ * with `ApiMismatch` while the members run different releases.
  */
 export const call = (
   machines: ReadonlyArray<MachineService>,

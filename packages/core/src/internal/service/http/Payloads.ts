@@ -29,7 +29,9 @@ export const makeParser = (schema: Schema.Codec<unknown, unknown>) => {
     Effect.mapErrorEager(decode(input, options), ({ issue }) => toInvalid(issue))
 }
 
-/** From JSON to a valid input of the method. It lacks the constructor's defaults, which may differ in a retry. */
+/**
+ * From JSON to a valid input of the method. It lacks the constructor's defaults, which may differ in a retry.
+ */
 export const makeDecoder = (
   payload: Schema.Struct<Record<string, Field>>,
   options?: SchemaAST.ParseOptions

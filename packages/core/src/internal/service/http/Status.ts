@@ -24,7 +24,8 @@ export const toStatus = (error: AnyRaftError): number => {
       if (reason.isDefect === true) return 500
       return reason.kind === "PermissionDenied" ? 403 : 401
     default:
-      // This includes `InvalidQuery`, whose payload was validated before, and `Forbidden`, whose certificate is the server's own.
+      // This includes `InvalidQuery`, whose payload was validated before, and `Forbidden`, whose certificate
+      // is the server's own.
       if (!isRetryable) return 500
       return outcome === "unknown" ? 504 : 503
   }

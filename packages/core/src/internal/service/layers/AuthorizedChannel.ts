@@ -1,4 +1,7 @@
-/** Makes the calls of a channel on behalf of `Caller.Current`. `server/ClientGuard` checks those of remote clients. */
+/**
+ * Makes the calls of a channel on behalf of `Caller.Current`. `server/ClientGuard` checks those of remote
+ * clients.
+ */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../../Caller.ts"
@@ -17,8 +20,8 @@ import type { Machine } from "../../machines/definition/Machine.ts"
 import { admit, checkProposal } from "../../machines/definition/Authorization.ts"
 
 /**
- * Wraps the channel of a node's own process, so that its calls are made on behalf of the current `Caller`. `session` is
- * that channel with its session, which is the node's own and so needs no permission.
+ * Wraps the channel of a node's own process, so that its calls are made on behalf of the current `Caller`.
+ * `session` is that channel with its session, which is the node's own and so needs no permission.
  */
 export const withAuthorization = (machine: Machine, node: LocalChannel, session: Channel): Channel => {
   const { command: codec } = machine
@@ -85,7 +88,9 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
   }
 }
 
-/** Wraps the channel of a remote client, so that it forwards web users. They all share the client's session. */
+/**
+ * Wraps the channel of a remote client, so that it forwards web users. They all share the client's session.
+ */
 export const withForwarding = (channel: Channel): Channel => {
   const addUser = (caller: Caller.Caller | undefined, bytes: Uint8Array) =>
     caller?.kind === "web" ? Envelope.encode({ caller, body: bytes }) : bytes

@@ -14,8 +14,9 @@ import type { Machine } from "../../machines/definition/Machine.ts"
 export type LocalNode = Effect.Success<ReturnType<typeof start>>
 
 /**
- * Starts a node on the `RaftTransport` and `RaftStorage` of the context. If that also has a listener for remote clients,
- * such as `TcpClientServer`, the listener serves them. When the Scope closes, the node stops and answers all pending calls.
+ * Starts a node on the `RaftTransport` and `RaftStorage` of the context. If that also has a listener for
+ * remote clients, such as `TcpClientServer`, the listener serves them. When the Scope closes, the node stops
+ * and answers all pending calls.
  */
 export const start = Effect.fnUntraced(function* (
   machines: ReadonlyArray<Machine>,

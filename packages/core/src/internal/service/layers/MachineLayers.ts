@@ -32,13 +32,16 @@ export interface Internals<Methods> {
   readonly machine: Machine
   readonly makeMethods: (channel: Channel) => Methods
   /**
-   * For a tool that has a different copy of the core and of Effect than the class. A replica recognizes the errors of its machine
-   * by their classes, so it must come from the same copy.
+   * For a tool that has a different copy of the core and of Effect than the class. A replica recognizes the
+   * errors of its machine by their classes, so it must come from the same copy.
    */
   readonly makeReplica: typeof DatabaseReplica.make
 }
 
-/** The channel that the methods of a node's own process use: with a session, and on behalf of the current caller. */
+/**
+ * The channel that the methods of a node's own process use: with a session, and on behalf of the current
+ * caller.
+ */
 export const connect = (
   machine: Machine,
   channel: LocalChannel,
@@ -136,7 +139,10 @@ export const layerClient = (machines: unknown, options: ClientOptions) =>
 export interface JobsOptions {
   /** How many jobs with the same name run at a time. Default: 16. */
   readonly concurrency?: number | undefined
-  /** How long running jobs may take to finish after SIGTERM, or when the layer closes (except with in-memory storage). Default: 5 seconds. */
+  /**
+   * How long running jobs may take to finish after SIGTERM, or when the layer closes (except with in-memory
+   * storage). Default: 5 seconds.
+   */
   readonly gracePeriod?: Duration.Input | undefined
 }
 

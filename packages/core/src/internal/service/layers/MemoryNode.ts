@@ -1,6 +1,6 @@
 /**
- * The node behind `layerMemory`: a cluster of one on the storage and transport in memory. It leads at once and has timeouts of
- * a day, so it needs no time to pass, and works with any clock.
+ * The node behind `layerMemory`: a cluster of one on the storage and transport in memory. It leads at once
+ * and has timeouts of a day, so it needs no time to pass, and works with any clock.
  */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -34,11 +34,12 @@ const nextMicrotask = new Scheduler.MixedScheduler("sync").setImmediate
 const maxMicrotasksPerTurn = 10_000
 
 /**
- * `TestClock.adjust` waits only one turn of the event loop for work that was pending before it, but a new timer or job passes
- * several fibers. In microtasks they all run within that turn, so the clock does not move past them.
+ * `TestClock.adjust` waits only one turn of the event loop for work that was pending before it, but a new
+ * timer or job passes several fibers. In microtasks they all run within that turn, so the clock does not move
+ * past them.
  *
- * The tasks still pass through the `parent`. That is how `TestClock` follows what a timer has caused, and so waits for the
- * subscribers of a live query too.
+ * The tasks still pass through the `parent`. That is how `TestClock` follows what a timer has caused, and so
+ * waits for the subscribers of a live query too.
  */
 const inMicrotasks = (parent: Scheduler.Scheduler): Scheduler.Scheduler => {
   let inThisTurn = 0
@@ -65,7 +66,10 @@ const inMicrotasks = (parent: Scheduler.Scheduler): Scheduler.Scheduler => {
   }
 }
 
-/** Returns when all machines run their newest version, or have their migrations. `wrap` makes a command die if a handler has broken a rule, or has stopped the node. */
+/**
+ * Returns when all machines run their newest version, or have their migrations. `wrap` makes a command die if
+ * a handler has broken a rule, or has stopped the node.
+ */
 export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machine>) {
   const violations: Array<string> = []
   const onViolation = (message: string) => void violations.push(message)

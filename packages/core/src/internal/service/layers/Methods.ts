@@ -1,6 +1,6 @@
 /**
- * The typed methods of a state machine's service, over any channel. This is the only place that encodes and decodes for
- * callers.
+ * The typed methods of a state machine's service, over any channel. This is the only place that encodes and
+ * decodes for callers.
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -48,7 +48,9 @@ export const make = (machine: Machine, channel: Channel): Record<string, unknown
   return methods
 }
 
-/** Only the admin API gets these, so that an application which calls its methods by name cannot expose them. */
+/**
+ * Only the admin API gets these, so that an application which calls its methods by name cannot expose them.
+ */
 export const makeBuiltIns = (machine: Machine, channel: Channel): Record<string, unknown> => {
   const { commands, queries = {} } = machine.definition
   const methods: Record<string, unknown> = {}
@@ -239,7 +241,9 @@ const commandSpan: typeof querySpan = (fiber, name, attributes, call) =>
         Effect.onExit(call, (exit) => Effect.annotateCurrentSpan("raft.outcome", toOutcome(exit)))
       )
 
-/** "applied", also if the state machine has answered with an error of its own; otherwise as in `RaftError`. */
+/**
+ * "applied", also if the state machine has answered with an error of its own; otherwise as in `RaftError`.
+ */
 const toOutcome = (exit: Exit.Exit<unknown, unknown>): "applied" | RaftError["outcome"] => {
   if (Exit.isSuccess(exit)) return "applied"
   const error = Option.getOrUndefined(Exit.findErrorOption(exit))

@@ -1,6 +1,6 @@
 /**
- * The public interfaces of a node in this process: `RaftNode`, and the `Node` of each state machine. They validate all
- * arguments, because a turn trusts its mail.
+ * The public interfaces of a node in this process: `RaftNode`, and the `Node` of each state machine. They
+ * validate all arguments, because a turn trusts its mail.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -107,7 +107,8 @@ export const toRaftNode = (
             commitIndex: node.health.leaderCommitIndex(),
             detail: describeHealth({ ...node.health.current(), state })
           })
-        // A rollout must not go on to the next node while this one holds all calls for the migrations of its release.
+        // A rollout must not go on to the next node while this one holds all calls for the migrations of its
+        // release.
         return node.health.isMigrationPending() ? node.migrationGate.refusal() : undefined
       }
     ).pipe(Effect.mapError(fromReason)),

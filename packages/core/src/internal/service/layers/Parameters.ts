@@ -1,6 +1,6 @@
 /**
- * The Schemas of the parameters of the public methods of nodes and state machines; see `raft/layer/Arguments.ts`. The payloads of
- * commands and queries have the Schemas of their state machine.
+ * The Schemas of the parameters of the public methods of nodes and state machines; see
+ * `raft/layer/Arguments.ts`. The payloads of commands and queries have the Schemas of their state machine.
  */
 import * as Schema from "effect/Schema"
 import { maxIdBytes } from "../../../Caller.ts"

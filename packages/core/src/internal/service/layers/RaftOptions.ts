@@ -36,7 +36,10 @@ export const schema = OptionSchema.struct<RaftNode.Options>()({
 /** The validated options, as `Wiring` needs them. */
 export type Checked = Omit<MachineRecovery.Options, "machines">
 
-/** A snapshot of a state on disk is only an fsync, but a follower that the log no longer reaches needs a whole copy. */
+/**
+ * A snapshot of a state on disk is only an fsync, but a follower that the log no longer reaches needs a whole
+ * copy.
+ */
 const defaultsOnDisk = {
   snapshotEveryBytes: 8 * 1024 * 1024,
   snapshotTrailingEntries: 250_000,

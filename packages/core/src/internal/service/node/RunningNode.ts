@@ -60,13 +60,19 @@ export interface RunningNode
   readonly estimateStateBytes: () => number
   readonly quotaOf: (replica: Replica) => Quota | undefined
   readonly schedulerOf: (replica: Replica) => Scheduler
-  /** Calls `f` with a replica's state; linearizable by default. It does not wait behind the reads of callers, and is never shed. */
+  /**
+   * Calls `f` with a replica's state; linearizable by default. It does not wait behind the reads of callers,
+   * and is never shed.
+   */
   readonly readState: <A>(
     replica: Replica,
     f: (applied: AppliedState) => A,
     consistency?: Consistency
   ) => Effect.Effect<A, SpecificReason>
-  /** `readState` for the reads of callers. It fails with `Overloaded` if it has to wait for too long behind their other reads. */
+  /**
+   * `readState` for the reads of callers. It fails with `Overloaded` if it has to wait for too long behind
+   * their other reads.
+   */
   readonly readForCaller: RunningNode["readState"]
   /** Whether `readForCaller` waits for so long that its callers may give up. */
   readonly areReadsQueued: () => boolean

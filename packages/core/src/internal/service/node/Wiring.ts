@@ -1,5 +1,6 @@
 /**
- * Starts a node with its state machines. Raft forks its own fibers (see `raft/Raft.ts`), and more run beside them.
+ * Starts a node with its state machines. Raft forks its own fibers (see `raft/Raft.ts`), and more run beside
+ * them.
  *
  * Each fiber, and what it waits for:
  *
@@ -9,7 +10,8 @@
  * - evaluator, for a state on disk: commands whose handlers it runs, while this node leads
  * - committer, for a state on disk: applied entries that are not committed
  * - consistency check, check entries: digests to compute or compare; a request from a node that has started
- * - start check, recorder: the end of the replay, and the digests of the peers; digests to save for the next start
+ * - start check, recorder: the end of the replay, and the digests of the peers; digests to save for the next
+ *   start
  * - quota, for the disk and for the heap: applied entries, which may have changed the size
  * - machine upgrade, for each machine: the moment when all members have it, or support a new version
  * - migrator, migration entries: the migrations of this binary; a request for one, while this node leads
@@ -202,7 +204,8 @@ const start = Effect.fnUntraced(function* (
   })
   yield* Raft.start(raft, machines.application, forkFibers)
 
-  // No call may see a state that the replay has changed. `failure` reports why else the node may have stopped.
+  // No call may see a state that the replay has changed. `failure` reports why else the node may have
+  // stopped.
   yield* Effect.catch(Effect.raceFirst(checks.replayed, node.supervisor.ended), (reason) =>
     reason._tag === "HistoryChanged" ? Effect.fail(reason) : Effect.void
   )
@@ -215,7 +218,10 @@ type Reader = () => Reads.ReadingNode<SpecificReason>
 const catchUp = (reader: Reader, machine?: MachineId) =>
   Effect.suspend(() => Reads.read(reader(), constVoid, { mayUseLease: false, machine }))
 
-/** The node's own reads, those of callers, and subscribers each have their own time slices, which `serve` hands out. */
+/**
+ * The node's own reads, those of callers, and subscribers each have their own time slices, which `serve`
+ * hands out.
+ */
 const makeReads = Effect.fnUntraced(function* (node: Host, { gate, makeSlowQueries }: Machines, own: Reader) {
   const { slowSteps, supervisor } = node
   const makeSlices = (lengthMillis: number) =>

@@ -1,9 +1,9 @@
 /**
  * A client transport within one process.
  *
- * A node listens at an address, and clients of the same transport can connect to it. Requests and answers are passed
- * on in batches, by one fiber for each direction, so that client and node do not call each other synchronously. Tests
- * can cut the connections to an address.
+ * A node listens at an address, and clients of the same transport can connect to it. Requests and answers are
+ * passed on in batches, by one fiber for each direction, so that client and node do not call each other
+ * synchronously. Tests can cut the connections to an address.
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -123,18 +123,19 @@ const deliverBatches = <A>(queue: Queue.Queue<A>, deliver: (batch: ReadonlyArray
 /**
  * The network of `layerMemory`, on which `layerMemoryServer` listens. A test can use it to cut connections.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class MemoryClients extends Context.Service<MemoryClients, MemoryClientTransport>()(
   "@effect-raft/core/MemoryClientTransport"
 ) {}
 
 /**
- * A network for the clients and nodes of one process. Provide it once, to `layerClient` and to each `layerMemoryServer`.
+ * A network for the clients and nodes of one process. Provide it once, to `layerClient` and to each
+ * `layerMemoryServer`.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layer: Layer.Layer<MemoryClients | RaftClientTransport> = Layer.effectContext(
   Effect.map(make, (network) =>
@@ -143,10 +144,11 @@ export const layer: Layer.Layer<MemoryClients | RaftClientTransport> = Layer.eff
 )
 
 /**
- * Provide it to a node, so that the clients of `layerMemory` reach that node at `listen`, which may be any name.
+ * Provide it to a node, so that the clients of `layerMemory` reach that node at `listen`, which may be any
+ * name.
  *
- * @category layers
  * @since 0.1.0
+ * @category layers
  */
 export const layerServer = (options: { readonly listen: string }): Layer.Layer<never, never, MemoryClients> =>
   Layer.effect(

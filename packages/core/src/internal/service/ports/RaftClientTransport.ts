@@ -1,9 +1,9 @@
 /**
  * The interface between remote clients and nodes.
  *
- * A connection carries requests in one direction and answers in the other, in batches: requests that are sent in the
- * same turn of the event loop may be written together. If the connection breaks, the outcome of all unanswered
- * requests is unknown, and the client decides what to do about each.
+ * A connection carries requests in one direction and answers in the other, in batches: requests that are sent
+ * in the same turn of the event loop may be written together. If the connection breaks, the outcome of all
+ * unanswered requests is unknown, and the client decides what to do about each.
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -19,8 +19,8 @@ import type { TraceParent } from "../../raft/model/Spans.ts"
 /**
  * The client could not connect. Nothing was sent.
  *
- * @category errors
  * @since 0.1.0
+ * @category errors
  */
 export class ConnectFailed extends Schema.TaggedError<ConnectFailed>()("ConnectFailed", {
   endpoint: Schema.String,
@@ -38,8 +38,8 @@ export class ConnectFailed extends Schema.TaggedError<ConnectFailed>()("ConnectF
 /**
  * The client callbacks that the transport invokes. All are synchronous and fast, and never throw.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ConnectionHandler {
   /** Called when answers arrive. Their bytes may be views of a buffer, which is never modified afterwards. */
@@ -48,9 +48,15 @@ export interface ConnectionHandler {
   readonly onLost: (
     detail: string,
     options?: {
-      /** The node has closed an idle connection, and guarantees that requests without an answer have had no effect. */
+      /**
+       * The node has closed an idle connection, and guarantees that requests without an answer have had no
+       * effect.
+       */
       readonly isEvicted?: boolean
-      /** The transport gave up because the node sent nothing. A query may be blocking it, so queries are not retried. */
+      /**
+       * The transport gave up because the node sent nothing. A query may be blocking it, so queries are not
+       * retried.
+       */
       readonly isSilent?: boolean
     }
   ) => void
@@ -59,8 +65,8 @@ export interface ConnectionHandler {
 /**
  * The node to connect to, and the expected cluster, group and state machine.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ConnectOptions {
   /** A node's client address, in the transport's format ("127.0.0.1:7201"). */
@@ -76,8 +82,8 @@ export interface ConnectOptions {
 /**
  * The client's end of an open connection.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ClientConnection {
   readonly handshake: ServerHandshake
@@ -88,8 +94,8 @@ export interface ClientConnection {
 /**
  * The service that an adapter provides to clients. It connects to the endpoint of a node.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class RaftClientTransport extends Context.Service<
   RaftClientTransport,
@@ -104,16 +110,19 @@ export class RaftClientTransport extends Context.Service<
 /**
  * The node's end of a client connection. The listener passes requests to it and sends the answers.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface AcceptedConnection {
   /**
-   * Accepts requests and returns immediately. Each request gets exactly one answer, unless the connection closes first, or the request is an `Abandon` or concerns a stream. The bytes may be views of a buffer, which must not be modified afterwards.
+   * Accepts requests and returns immediately. Each request gets exactly one answer, unless the connection
+   * closes first, or the request is an `Abandon` or concerns a stream. The bytes may be views of a buffer,
+   * which must not be modified afterwards.
    */
   readonly take: (requests: ReadonlyArray<ClientRequest>) => void
   /**
-   * The client has received earlier answers, so queries for which `room` returned "Later" can be answered now, and items held back by `isDrained` can be sent.
+   * The client has received earlier answers, so queries for which `room` returned "Later" can be answered
+   * now, and items held back by `isDrained` can be sent.
    */
   readonly resume: () => void
   /** The connection has ended, so no more answers are needed. */
@@ -121,44 +130,47 @@ export interface AcceptedConnection {
 }
 
 /**
- * Whether a query can be answered now. Answers may be large, so they are only created when there is room for them.
+ * Whether a query can be answered now. Answers may be large, so they are only created when there is room for
+ * them.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type Capacity = "Now" | "Later" | Overloaded
 
 /**
  * How a listener receives the answers for one connection.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface AcceptOptions {
   /** The state machine that the client has asked for: one of the handshake's `machineNames`. */
   readonly machineName: string
   /**
-   * Called before each query is answered. After "Later", the listener must call {@link AcceptedConnection.resume}.
-   * Default: always "Now".
+   * Called before each query is answered. After "Later", the listener must call
+   * {@link AcceptedConnection.resume}. Default: always "Now".
    */
   readonly room?: () => Capacity
   /**
-   * Called before stream items are sent. They wait while earlier answers are in flight, so that a client that does
-   * not read uses little memory. After `false`, the listener must call {@link AcceptedConnection.resume}. Default: always
-   * `true`.
+   * Called before stream items are sent. They wait while earlier answers are in flight, so that a client that
+   * does not read uses little memory. After `false`, the listener must call {@link AcceptedConnection.resume}.
+   * Default: always `true`.
    */
   readonly isDrained?: () => boolean
   /**
-   * Whether there is memory for a command's reply of this size. A committed command cannot wait for its client as a query
-   * does, so after `false` the reply is dropped, and the request fails with `OutcomeUnknown`. Also called with 0 before
-   * the reply is encoded. Default: always `true`.
+   * Whether there is memory for a command's reply of this size. A committed command cannot wait for its
+   * client as a query does, so after `false` the reply is dropped, and the request fails with
+   * `OutcomeUnknown`. Also called with 0 before the reply is encoded. Default: always `true`.
    */
   readonly admitReply?: (sizeBytes: number) => boolean
-  /** The maximum size of a reply, answer or item. A larger one fails its request or stream. Default: no limit. */
+  /**
+   * The maximum size of a reply, answer or item. A larger one fails its request or stream. Default: no limit.
+   */
   readonly maxAnswerBytes?: number
   /**
-   * The role of the client's certificate. Requests that need a higher role (`neededRoles`) fail with `Forbidden`. Default: all
-   * are allowed.
+   * The role of the client's certificate. Requests that need a higher role (`neededRoles`) fail with
+   * `Forbidden`. Default: all are allowed.
    */
   readonly role?: CertificateRole
   /** The client's authenticated identity. Default: anonymous. */
@@ -180,8 +192,8 @@ export const checkSize = (
 /**
  * The node's side: it serves the connections that a listener accepts.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export class RaftClientService extends Context.Service<
   RaftClientService,
@@ -195,18 +207,21 @@ export class RaftClientService extends Context.Service<
 /**
  * A listener for remote clients.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ClientListener {
-  /** The address at which clients reach the listener, and to which other nodes redirect them; `null` if there is none. */
+  /**
+   * The address at which clients reach the listener, and to which other nodes redirect them; `null` if there
+   * is none.
+   */
   readonly address: string | null
   /** Serves the clients of a node until the Scope closes; then their connections are closed. */
   readonly serve: (service: RaftClientService["Service"]) => Effect.Effect<void, never, Scope.Scope>
   /**
-   * Sets the function that authenticates clients that connect with credentials, if the transport carries any. `owner` is the
-   * caller identified by the client's certificate, and is the result while credentials are ignored. If the function fails, the
-   * client reconnects.
+   * Sets the function that authenticates clients that connect with credentials, if the transport carries any.
+   * `owner` is the caller identified by the client's certificate, and is the result while credentials are
+   * ignored. If the function fails, the client reconnects.
    */
   readonly authenticateWith?: (
     authenticate: (login: {
@@ -223,8 +238,8 @@ export const noListener: ClientListener = { address: null, serve: () => Effect.v
 /**
  * The listener that serves a node. Without one, it has no remote clients.
  *
- * @category services
  * @since 0.1.0
+ * @category services
  */
 export const RaftClientListener = Context.Reference<ClientListener>("@effect-raft/core/RaftClientListener", {
   defaultValue: () => noListener
@@ -232,12 +247,12 @@ export const RaftClientListener = Context.Reference<ClientListener>("@effect-raf
 
 // The messages between a client and a node.
 //
-// A client numbers its requests and may have many pending ones. Each answer contains the id of its request; answers may
-// arrive in any order. Commands, replies, queries and their answers are encoded by the state machine's codecs. The
-// transport encodes the messages themselves.
+// A client numbers its requests and may have many pending ones. Each answer contains the id of its request;
+// answers may arrive in any order. Commands, replies, queries and their answers are encoded by the state
+// machine's codecs. The transport encodes the messages themselves.
 //
-// A stream is opened by `Subscribe`. The node sends its items until the client cancels it or the node ends it. Streams
-// have their own ids, so a call and a stream may have the same one.
+// A stream is opened by `Subscribe`. The node sends its items until the client cancels it or the node ends
+// it. Streams have their own ids, so a call and a stream may have the same one.
 
 /** How recent the state must be that a query sees; see `Raft.Consistency`. */
 export type QueryConsistency = "linearizable" | "stale"
@@ -279,8 +294,8 @@ export interface SessionRequest extends ProposalOptions {
 }
 
 /**
- * Wait until the leader is a node other than `otherThan`, which does not respond. The answer is the address of that
- * leader for clients, in UTF-8, or empty if the answering node is the leader.
+ * Wait until the leader is a node other than `otherThan`, which does not respond. The answer is the address
+ * of that leader for clients, in UTF-8, or empty if the answering node is the leader.
  */
 export interface AwaitLeaderRequest {
   readonly _tag: "AwaitLeader"
@@ -289,8 +304,8 @@ export interface AwaitLeaderRequest {
 }
 
 /**
- * The caller of the request with this id has given up. If that request still waits, it fails with `Overloaded`. Otherwise it
- * gets its usual answer. This message gets no answer of its own.
+ * The caller of the request with this id has given up. If that request still waits, it fails with
+ * `Overloaded`. Otherwise it gets its usual answer. This message gets no answer of its own.
  */
 export interface AbandonRequest {
   readonly _tag: "Abandon"
@@ -308,8 +323,8 @@ export interface SubscribeRequest {
 }
 
 /**
- * Allow the node to send so many more bytes on a stream. The node sends an item whenever the stream has any credit left,
- * and subtracts {@link creditOf} the item, so an item may be larger than the credit.
+ * Allow the node to send so many more bytes on a stream. The node sends an item whenever the stream has any
+ * credit left, and subtracts {@link creditOf} the item, so an item may be larger than the credit.
  */
 export interface CreditRequest {
   readonly _tag: "Credit"
@@ -317,7 +332,10 @@ export interface CreditRequest {
   readonly creditBytes: number
 }
 
-/** Change what an open stream delivers. Only a query set takes updates; any other stream ends with `InvalidQuery`. */
+/**
+ * Change what an open stream delivers. Only a query set takes updates; any other stream ends with
+ * `InvalidQuery`.
+ */
 export interface UpdateRequest {
   readonly _tag: "Update"
   readonly id: number
@@ -336,16 +354,16 @@ export type StreamRequest = SubscribeRequest | CreditRequest | UpdateRequest | C
 /**
  * Requests that are proposed as log entries.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type ProposalRequest = ProposeRequest | OpenSessionRequest | SessionRequest
 
 /**
  * What a client sends to a node.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type ClientRequest =
   | ProposalRequest
@@ -357,8 +375,8 @@ export type ClientRequest =
 /**
  * Whether a request appends to the log.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const isProposalRequest = (request: ClientRequest): request is ProposalRequest =>
   request._tag === "Propose" || request._tag === "OpenSession" || request._tag === "Session"
@@ -366,8 +384,8 @@ export const isProposalRequest = (request: ClientRequest): request is ProposalRe
 /**
  * Whether a request opens, continues, updates or cancels a stream.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const isStreamRequest = (request: ClientRequest): request is StreamRequest =>
   request._tag === "Subscribe" ||
@@ -417,8 +435,8 @@ export interface EndAnswer {
 /**
  * What a node sends to a client: a result, an error, or an item or the end of a stream.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export type ClientAnswer = DoneAnswer | FailedAnswer | ItemAnswer | EndAnswer
 
@@ -431,8 +449,8 @@ export const creditOf = (item: Uint8Array): number => item.byteLength + itemOver
 /**
  * What a node sends to a client that has connected.
  *
- * @category models
  * @since 0.1.0
+ * @category models
  */
 export interface ServerHandshake {
   readonly clusterName: ClusterName
@@ -453,8 +471,8 @@ export interface ServerHandshake {
 /**
  * Why a client that expects this cluster, group and state machine is refused, or `undefined`.
  *
- * @category functions
  * @since 0.1.0
+ * @category functions
  */
 export const checkHello = (
   wanted: Pick<ConnectOptions, "clusterId" | "clusterName" | "groupId" | "machineName">,

@@ -1,7 +1,7 @@
 /**
- * An election takes a moment. If requests of remote clients failed meanwhile, the clients would have to search for the
- * new leader. So the requests wait, at most for an election timeout. When there is a leader, they are retried: this node
- * processes them if it is the leader; otherwise the client is redirected.
+ * An election takes a moment. If requests of remote clients failed meanwhile, the clients would have to
+ * search for the new leader. So the requests wait, at most for an election timeout. When there is a leader,
+ * they are retried: this node processes them if it is the leader; otherwise the client is redirected.
  */
 import * as Effect from "effect/Effect"
 import { NotLeader, type SpecificReason } from "../../../RaftError.ts"

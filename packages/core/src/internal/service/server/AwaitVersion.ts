@@ -1,6 +1,7 @@
 /**
- * A group switches to a new version of a machine a moment after it could: in a new cluster after the first election, and in a rollout
- * after the last restart. A command that needs the new version waits for that moment, instead of failing with `VersionNotActive`.
+ * A group switches to a new version of a machine a moment after it could: in a new cluster after the first
+ * election, and in a rollout after the last restart. A command that needs the new version waits for that
+ * moment, instead of failing with `VersionNotActive`.
  */
 import * as Effect from "effect/Effect"
 import type { SpecificReason } from "../../../RaftError.ts"
@@ -9,8 +10,8 @@ import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 
 /**
- * Succeeds when the version that the refused command needs is active. Fails with `refusal` if it has another reason, if a member lacks
- * the version, or after the request timeout.
+ * Succeeds when the version that the refused command needs is active. Fails with `refusal` if it has another
+ * reason, if a member lacks the version, or after the request timeout.
  */
 export const awaitVersion = (
   node: RunningNode,

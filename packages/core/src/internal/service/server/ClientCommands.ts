@@ -41,7 +41,10 @@ export interface CheckedRequest {
 export const make = (served: ServedClient, shared: SharedByCommands) => {
   const { caller, client, identity, node, pending, replica, sender } = served
 
-  /** Adds a valid request to `batch`, unless it needs a fiber of its own: for its span, to fail fast, or to confirm a denial. */
+  /**
+   * Adds a valid request to `batch`, unless it needs a fiber of its own: for its span, to fail fast, or to
+   * confirm a denial.
+   */
   const admit = (request: ProposalRequest, batch: Array<CheckedRequest>): void => {
     const { failFast, id, traceParent } = request
     const signed = sender === undefined ? request : ClientGuard.withCaller(request, sender)
@@ -106,7 +109,10 @@ export const make = (served: ServedClient, shared: SharedByCommands) => {
     )
   }
 
-  /** Proposes commands in one fiber. Those that fail with `NotLeader` are not in the log, and may wait for a leader. */
+  /**
+   * Proposes commands in one fiber. Those that fail with `NotLeader` are not in the log, and may wait for a
+   * leader.
+   */
   const proposeAll = (commands: ReadonlyArray<CheckedRequest>): void => {
     if (commands.length === 0) return
     if (commands.length === 1) return awaitOne(commands[0]!, node.propose(commands[0]!.proposal))
@@ -159,7 +165,10 @@ const sizeOf = (request: ProposalRequest): number =>
       ? request.record.byteLength
       : 0
 
-/** A client that fails fast tries each node only once, so a leader holds its command while the next leader is not known yet. */
+/**
+ * A client that fails fast tries each node only once, so a leader holds its command while the next leader is
+ * not known yet.
+ */
 const afterTransfer = (node: RunningNode, proposed: Effect.Effect<Applied<Reply>, SpecificReason>) =>
   Effect.retry(
     Effect.andThen(

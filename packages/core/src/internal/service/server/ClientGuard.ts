@@ -24,9 +24,9 @@ export const withCaller = <Request extends ClientRequest>(request: Request, call
 }
 
 /**
- * `undefined` if the caller may send this valid request, which is as the client has sent it.
- * Otherwise an effect that checks again after a linearizable read,
- * because this node may be behind, and fails if the denial stands.
+ * `undefined` if the caller may send this valid request, which is as the client has sent it. Otherwise an
+ * effect that checks again after a linearizable read, because this node may be behind, and fails if the
+ * denial stands.
  */
 export const checkProposal = (
   node: RunningNode,
@@ -50,7 +50,10 @@ export const checkProposal = (
 
 export const onlyWebUsers = "a client can name only a web user as the caller"
 
-/** The web user that a client has `named`, limited to the client's role, or else the client. `undefined` if it has named another client. */
+/**
+ * The web user that a client has `named`, limited to the client's role, or else the client. `undefined` if it
+ * has named another client.
+ */
 export const findSender = (client: Caller, named: Sender.Sender | undefined): Sender.Sender | undefined => {
   if (named === undefined) return client
   if (named.kind !== "web" || named.via !== undefined) return undefined

@@ -1,8 +1,8 @@
 /**
  * Answers the queries of a remote client, no faster than it reads the answers.
  *
- * The linearizable queries of a batch share a fiber, and wait for one quorum round, which is sufficient because they arrived
- * before it began (thesis, section 6.4).
+ * The linearizable queries of a batch share a fiber, and wait for one quorum round, which is sufficient
+ * because they arrived before it began (thesis, section 6.4).
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -22,8 +22,8 @@ import * as Requests from "../../machines/live/Requests.ts"
 import type { ServedClient } from "./PendingRequests.ts"
 
 /**
- * The pending queries of all connections take at most `maxUncommittedBytes`. Each connection may have this much in any
- * case, so that one that does not read its answers cannot lock the others out.
+ * The pending queries of all connections take at most `maxUncommittedBytes`. Each connection may have this
+ * much in any case, so that one that does not read its answers cannot lock the others out.
  */
 const reservedQueryBytes = 64 * 1024
 
@@ -81,7 +81,10 @@ export const make = (served: ServedClient, shared: SharedByQueries) => {
     )
   }
 
-  /** Answers for one time slice at a time. An answer may be large, so it is computed when the client has read earlier ones. */
+  /**
+   * Answers for one time slice at a time. An answer may be large, so it is computed when the client has read
+   * earlier ones.
+   */
   const answerAll = (requests: ReadonlyArray<QueryRequest>): Effect.Effect<void> => {
     if (!node.areReadsQueued()) return answerTogether(requests)
     // The wait will be long, so each query gets a place of its own in the queue, and can leave it.

@@ -1,12 +1,13 @@
 /**
  * Processes the requests of remote clients.
  *
- * A connection checks each batch of requests against its limit and the client's role, and passes them on by kind: to
- * ClientCommands, ClientQueries and ClientStreams. It answers only the question for the leader itself.
+ * A connection checks each batch of requests against its limit and the client's role, and passes them on by
+ * kind: to ClientCommands, ClientQueries and ClientStreams. It answers only the question for the leader
+ * itself.
  *
- * Requests are not forwarded: a node that is not the leader redirects the client. While there is no leader, they wait
- * for a short time (see AwaitLeader). When a client abandons a request or disconnects, what still waits is dropped, and
- * commands that are in the log remain there.
+ * Requests are not forwarded: a node that is not the leader redirects the client. While there is no leader,
+ * they wait for a short time (see AwaitLeader). When a client abandons a request or disconnects, what still
+ * waits is dropped, and commands that are in the log remain there.
  */
 import * as Effect from "effect/Effect"
 import {
@@ -40,7 +41,10 @@ import * as BoundedLog from "../../util/BoundedLog.ts"
 /** The attribute by which a node tells its peers the address at which its clients connect. */
 export const clientAttribute = "client"
 
-/** Pending queries for the leader on one connection. All of them are checked whenever the node's state changes. */
+/**
+ * Pending queries for the leader on one connection. All of them are checked whenever the node's state
+ * changes.
+ */
 const maxLeaderQueries = 16
 
 /** What the connections of a node share. */
@@ -99,7 +103,10 @@ export const make = (node: RunningNode, streams: ClientStreams): RaftClientServi
   }
 }
 
-/** An application's login may return a caller without a role. That must not lift the limits of the client's certificate. */
+/**
+ * An application's login may return a caller without a role. That must not lift the limits of the client's
+ * certificate.
+ */
 const toCaller = ({ caller = anonymous, role }: AcceptOptions): Caller =>
   caller.role !== undefined || role === undefined || role === "node" ? caller : { ...caller, role }
 

@@ -1,11 +1,12 @@
 /**
  * Sends the items of remote clients' subscriptions.
  *
- * An item is only taken from the state machine when it can be sent: its stream has credit, and the client has read most
- * of what was sent before. So a client that does not read costs a fixed amount of memory, however much happens.
+ * An item is only taken from the state machine when it can be sent: its stream has credit, and the client has
+ * read most of what was sent before. So a client that does not read costs a fixed amount of memory, however
+ * much happens.
  *
- * Items are sent in short turns, so that many of them delay neither replies nor the node's own work. The connections
- * take turns, and so do the streams of a connection.
+ * Items are sent in short turns, so that many of them delay neither replies nor the node's own work. The
+ * connections take turns, and so do the streams of a connection.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -31,7 +32,10 @@ const turnBytes = 64 * 1024
 /** What is sent on one connection before it is another one's turn, as credit. */
 const connectionTurnBytes = 16 * 1024
 
-/** How often the state machine is asked for an item that it has not announced, so that it can report its progress. */
+/**
+ * How often the state machine is asked for an item that it has not announced, so that it can report its
+ * progress.
+ */
 const pollIntervalMillis = 10_000
 
 type Node = Pick<RunningNode, "failure" | "fork" | "health" | "nowMillis" | "stopped">
@@ -73,8 +77,8 @@ export const make = (node: Node, config: MachineConfig): Effect.Effect<ClientStr
       for (const connection of connections) connection.poll()
     })
 
-    // Clients continue at a node that gets new entries. They learn their position first, because that node may not
-    // have the history from the last position that they know.
+    // Clients continue at a node that gets new entries. They learn their position first, because that node
+    // may not have the history from the last position that they know.
     const endIfOutdated = Effect.suspend(() => {
       const reason = node.health.whyOutdated()
       if (reason !== undefined) return Effect.sync(() => endAll(reason))
@@ -243,7 +247,9 @@ export class ConnectionStreams {
     this.owner.onReady(this)
   }
 
-  /** Sends items for about so much credit, or until the time slice is over. Returns the credit that they used. */
+  /**
+   * Sends items for about so much credit, or until the time slice is over. Returns the credit that they used.
+   */
   send(maxBytes: number, isOver: () => boolean): number {
     this.isQueued = false
     // After `false`, the listener calls `resume`.

@@ -1,6 +1,6 @@
 /**
- * The channel to the node of this process. Its commands pass the same check as those of remote clients, but a node that
- * does not lead forwards them. Its subscriptions are served like theirs, in the same turns.
+ * The channel to the node of this process. Its commands pass the same check as those of remote clients, but a
+ * node that does not lead forwards them. Its subscriptions are served like theirs, in the same turns.
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -81,7 +81,10 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
     : channel
 }
 
-/** Lets streams wait for the migrations of this binary. Reads wait in `readForCaller`, and commands in `propose`. */
+/**
+ * Lets streams wait for the migrations of this binary. Reads wait in `readForCaller`, and commands in
+ * `propose`.
+ */
 const afterMigrations = (channel: LocalChannel, wait: Effect.Effect<void, RaftError>): LocalChannel => {
   const local: LocalState = {
     ...channel.local(),
@@ -114,8 +117,9 @@ const propose = (
   })
 
 /**
- * Proposes a command without a session, and returns the reply with its index. A forwarded reply arrives encoded. A local
- * one is encoded too, so that a reply that violates its Schema fails the call on every node.
+ * Proposes a command without a session, and returns the reply with its index. A forwarded reply arrives
+ * encoded. A local one is encoded too, so that a reply that violates its Schema fails the call on every
+ * node.
  */
 export const proposeCommand = (
   node: RunningNode,

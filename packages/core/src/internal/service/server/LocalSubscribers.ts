@@ -1,6 +1,7 @@
 /**
- * The subscribers of live queries in the node's own process. One write can wake thousands, so each waits for a time slice
- * before it opens, takes an answer or closes. What its consumer does with the answer counts towards that slice.
+ * The subscribers of live queries in the node's own process. One write can wake thousands, so each waits for
+ * a time slice before it opens, takes an answer or closes. What its consumer does with the answer counts
+ * towards that slice.
  */
 import * as Array from "effect/Array"
 import * as Cause from "effect/Cause"

@@ -1,5 +1,6 @@
 /**
- * The requests of one remote client that have no answer yet. Each gets exactly one, through `done` or `failed`.
+ * The requests of one remote client that have no answer yet. Each gets exactly one, through `done` or
+ * `failed`.
  */
 import type * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -13,8 +14,9 @@ import type { RunningNode } from "../node/RunningNode.ts"
 import type { BoundedLog } from "../../util/BoundedLog.ts"
 
 /**
- * How long a batch may go on with malformed requests. Its further commands and subscriptions then fail with `Overloaded`.
- * A batch is decoded without a pause, and eleven bytes that announce an array of a million items take milliseconds.
+ * How long a batch may go on with malformed requests. Its further commands and subscriptions then fail with
+ * `Overloaded`. A batch is decoded without a pause, and eleven bytes that announce an array of a million
+ * items take milliseconds.
  */
 const maxMalformedMillis = 50
 
@@ -35,7 +37,10 @@ export class PendingRequests {
   private readonly scope = Scope.makeUnsafe()
   private hasEnded = false
 
-  /** All connections of a node share `warn`. `leaderAddress` tells where to redirect the client, if that is known. */
+  /**
+   * All connections of a node share `warn`. `leaderAddress` tells where to redirect the client, if that is
+   * known.
+   */
   constructor(
     node: RunningNode,
     client: AcceptOptions,
@@ -68,7 +73,10 @@ export class PendingRequests {
     if (!this.hasEnded) this.client.answer({ _tag: "Done", id, bytes })
   }
 
-  /** Logs a defect, and limits the time that a batch spends on malformed requests. The client's streams also report here. */
+  /**
+   * Logs a defect, and limits the time that a batch spends on malformed requests. The client's streams also
+   * report here.
+   */
   onFailure(reason: SpecificReason): void {
     if (isDefect(reason)) {
       const message = `A client's call to ${this.client.machineName} failed: ${reason.message}`
@@ -99,8 +107,8 @@ export class PendingRequests {
 }
 
 /**
- * Whether an exception of a query, a stream or `allow` has caused the failure. Clients get no stack trace, so the
- * node's log is the only place that can show file and line. The applier logs the exceptions of commands.
+ * Whether an exception of a query, a stream or `allow` has caused the failure. Clients get no stack trace, so
+ * the node's log is the only place that can show file and line. The applier logs the exceptions of commands.
  */
 const isDefect = (reason: SpecificReason): boolean =>
   reason._tag === "AccessDenied"
