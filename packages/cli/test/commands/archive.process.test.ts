@@ -23,7 +23,7 @@ it.live(
       for (const [flags, expected, text] of [
         [["--at", "2026-03-01T14:30:00"], 2, "has no time zone"],
         [["--at", "2026-02-30T14:30:00Z"], 2, "expected a time"],
-        [["--at", "2001-03-01 14:30+01:00"], 1, /13:30:00.000Z is before .* nearest time/],
+        [["--at", "2001-03-01 14:30+01:00"], 1, /13:30:00.000Z is before .* nearest restorable time/],
         [["--at", "latest"], 2, /code of Visits.*--sql-only/],
         [["--at", "latest", "--module", "absent.ts"], 2, "cannot be imported"]
       ] as const) {
