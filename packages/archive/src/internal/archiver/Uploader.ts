@@ -5,7 +5,7 @@
  * a deposed leader or a repeated request adds at most an object that overlaps with another.
  *
  * A leader that finds a fork when its term begins writes nothing, because it is probably the copy. One that
- * finds it later goes on with its segments, so that its branch has all writes, but takes no backup and
+ * finds it later continues with its segments, so that its branch has all writes, but takes no backup and
  * deletes nothing.
  */
 import * as Clock from "effect/Clock"

@@ -3,7 +3,7 @@
  * nodes go on.
  *
  * While a process is held up, none of its fibers runs, none of its timers fires, and it neither sends nor
- * receives messages. Its monotonic clock keeps running. Afterwards it goes on as Node does: first the overdue
+ * receives messages. Its monotonic clock keeps running. Afterwards it resumes as Node does: first the overdue
  * timers, then the messages, then the fibers.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
