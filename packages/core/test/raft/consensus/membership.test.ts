@@ -96,6 +96,20 @@ describe("a learner becomes a voter only after it has caught up (thesis, section
     expect([node.rejection, node.members]).toEqual([undefined, "n1 n2 n3 n4"])
   })
 
+  it.each([
+    { match: 4, millis: 99, members: "n1 n2 n3 n4" },
+    { match: 4, millis: 100, members: "n1 n2 n3 | n4" },
+    { match: 3, millis: 99, members: "n1 n2 n3 | n4" }
+  ])(
+    "under load, promoting a learner that has $match of a heartbeat's 4 entries after $millis ms gives $members",
+    ({ match, members, millis }) => {
+      const node = acknowledgedBy(lagging(), "n2", "n4").proposes("a").proposes("b").heartbeatDue()
+      acknowledgedBy(node.proposes("c".repeat(100)).waits(millis), "n2")
+      node.receives("n4", Build.accepted({ term: 2, match, applied: 1, round: 1 })).changes(promote("n4"))
+      expect(node.members).toBe(members)
+    }
+  )
+
   it("the promotion of a learner that has not answered for an election timeout is refused", () => {
     const node = acknowledgedBy(acknowledgedBy(lagging(), "n2", "n4").waits(99), "n2").changes(promote("n4"))
     expect(node.rejection).toBeUndefined()

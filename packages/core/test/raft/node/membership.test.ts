@@ -78,6 +78,35 @@ clusterTest(
     })
 )
 
+for (const [title, bytesPerSecond, isPromoted] of [
+  ["is promoted if it keeps up with the writes", 1_000_000, true],
+  ["is not promoted if its link is slower than the writes", 80_000, false]
+] as const)
+  clusterTest(
+    `at a round trip of 150 ms, a learner ${title}`,
+    { size: 1, spares: 1, config: { electionTimeoutMillis: 500, maxPromotionLagBytes: 4_000 } },
+    (cluster) =>
+      Effect.gen(function* () {
+        const [leader, nodeId] = [yield* cluster.awaitLeader(), id("n2")]
+        cluster.network.configure({
+          requestDelayMillis: [75, 75],
+          replyDelayMillis: [75, 75],
+          inOrder: true,
+          bytesPerSecond
+        })
+        const isVoter = () => Membership.isVoter(cluster.state(leader).membership, nodeId)
+        yield* cluster.at(leader).Append({ text: "first" })
+        yield* change(cluster, { _tag: "AddLearner", nodeId, address: "memory:n2", autoPromote: true })
+        // 100 kB a second, so 15 kB are always unacknowledged.
+        for (let count = 0; count < 200 && !isVoter(); count++) {
+          yield* cluster.at(leader).Append({ text: "x".repeat(2_000) })
+          yield* cluster.advance(20)
+        }
+        assert.strictEqual(isVoter(), isPromoted)
+        yield* cluster.until("it is a voter once the writes have ended", isVoter)
+      })
+  )
+
 clusterTest(
   "all three voters are replaced at once, through a joint membership",
   { size: 3, spares: 3 },

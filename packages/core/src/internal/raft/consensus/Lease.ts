@@ -43,17 +43,18 @@ const confirmedMillis = (state: NodeState, role: Leader): number =>
       : (role.progress.get(voter)?.confirmedMillis ?? Number.NEGATIVE_INFINITY)
   )
 
-/** Records the start time of a round. Every heartbeat starts a round, which renews the lease. */
+/**
+ * Records the start of a round. Every heartbeat starts a round, which renews the lease, and shows whether a
+ * learner is keeping up (see Reconfiguration).
+ */
 export const onRoundBegun = (state: NodeState, context: Readings): NodeState => {
   const { role, config } = state
-  if (role._tag !== "Leader" || !config.leaseReads) return state
+  if (role._tag !== "Leader" || (!config.leaseReads && state.membership.learners.length === 0)) return state
   const since = context.nowMillis - config.electionTimeoutMillis
   // Older rounds can no longer extend the lease.
   const recent = role.roundStarts.filter(({ startMillis }) => startMillis > since)
-  return {
-    ...state,
-    role: { ...role, roundStarts: [...recent, { round: role.round, startMillis: context.nowMillis }] }
-  }
+  const start = { round: role.round, startMillis: context.nowMillis, lastIndex: state.log.lastIndex }
+  return { ...state, role: { ...role, roundStarts: [...recent, start] } }
 }
 
 /** A peer has confirmed `round`, and with it all earlier rounds. */

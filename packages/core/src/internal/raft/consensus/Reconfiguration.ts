@@ -98,20 +98,36 @@ const laggingVoter = (
 }
 
 /**
- * Whether a learner is responding, has the leader's latest configuration, and is missing at most
- * `maxPromotionLagBytes` of the committed entries. Its state must also have passed the startup check: a new
- * voter that stops at that check may leave the cluster without a quorum. A full learner accepts no entries
- * (see Unapplied), so it could not help to form a quorum.
+ * Whether a learner is responding, has the leader's latest configuration, and either is keeping up or is
+ * missing at most `maxPromotionLagBytes` of the committed entries. Its state must also have passed the
+ * startup check: a new voter that stops at that check may leave the cluster without a quorum. A full learner
+ * accepts no entries (see Unapplied), so it could not help to form a quorum.
  */
-const hasCaughtUp = (state: NodeState, learner: NodeId, context: Readings): boolean => {
-  const progress = isLeader(state) ? state.role.progress.get(learner) : undefined
+const hasCaughtUp = (state: LeaderState, learner: NodeId, context: Readings): boolean => {
+  const progress = state.role.progress.get(learner)
   if (progress === undefined || progress.mode === "Probe" || !isResponding(state, progress, context))
     return false
   if (progress.appliedIndex === LogIndex.zero || progress.isFull) return false
   if (progress.matchIndex < LogIndex.max(state.log.base.index, latestIndex(state))) return false
+  if (isKeepingUp(state, progress, context)) return true
   const missing = LogIndex.plus(progress.matchIndex, 1)
   return RaftLog.bytesBetween(state.log, missing, state.commitIndex) <= state.config.maxPromotionLagBytes
 }
+
+/**
+ * Whether a peer has acknowledged all entries that the leader had at a heartbeat less than an election
+ * timeout ago (thesis, section 4.2.1). A limit in bytes can't show that: however fast a peer is, the leader
+ * is always waiting for it to acknowledge the writes of the last round trip.
+ */
+const isKeepingUp = (
+  { config, role }: LeaderState,
+  progress: Progress.Progress,
+  context: Readings
+): boolean =>
+  role.roundStarts.some(
+    ({ lastIndex, startMillis }) =>
+      progress.matchIndex >= lastIndex && context.nowMillis - startMillis < config.electionTimeoutMillis
+  )
 
 /**
  * If a majority of the new voters cannot be reached, nothing can be committed, not even a change that reverts

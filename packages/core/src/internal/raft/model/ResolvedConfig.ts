@@ -70,8 +70,8 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     /** The maximum number of unacknowledged bytes per follower. At the limit, the leader waits. */
     maxInflightBytes: positive(8 * 1024 * 1024),
     /**
-     * How many bytes of the committed log a learner may be missing when it becomes a voter. Beyond that, the
-     * change is rejected, because the learner could not help to form a quorum until it has caught up (thesis,
+     * How many bytes of the committed log a learner may be missing when it becomes a voter. Beyond that, it
+     * must be less than an election timeout behind the leader, so that it can help to form a quorum (thesis,
      * section 4.2.1).
      */
     maxPromotionLagBytes: natural(1024 * 1024),
