@@ -43,6 +43,8 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
         return yield* Effect.fail(`unexpected peer ${hello.nodeId} of ${hello.clusterName}/${hello.groupId}`)
       const refusal = handler.onIntroduced?.(hello.nodeId, hello.introduction)
       if (refusal !== undefined) {
+        // Without `isAlsoConnected`, the node has now forgotten the peer, and needs a new handshake.
+        for (const socket of connections.get(hello.nodeId) ?? []) socket.terminate()
         handler.onRefused?.(hello.nodeId, refusal.detail)
         return yield* Effect.fail(refusal.detail)
       }

@@ -2,6 +2,9 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Logger from "effect/Logger"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as ClusterCreation from "../../../src/internal/raft/consensus/ClusterCreation.ts"
 import * as MemoryStorage from "../../../src/internal/raft/memory/MemoryStorage.ts"
 import * as MemoryTransport from "../../../src/internal/raft/memory/MemoryTransport.ts"
@@ -28,12 +31,12 @@ const introduction: ClusterIdentity.Introduction = {
   address: null
 }
 
-/** The handshakes of n1, a member of a created cluster. */
-const make = Effect.gen(function* () {
+/** The handshakes of n1, a member of a created cluster unless it is empty. */
+const make = Effect.fnUntraced(function* ({ isEmpty } = { isEmpty: false }) {
   const { state } = follower({ term: 1, membership })
   return Handshakes.make({
     self: n1,
-    identity: { ...(yield* ClusterIdentity.newStore), cluster },
+    identity: { ...(yield* ClusterIdentity.newStore), cluster: isEmpty ? null : cluster },
     runId: 1,
     location: "",
     machines: [{ name: "test", signatureHashes: [] }],
@@ -51,7 +54,7 @@ const make = Effect.gen(function* () {
 
 it.effect("a peer stays connected although its hello on a second connection is older than the cluster", () =>
   Effect.gen(function* () {
-    const handshakes = yield* make
+    const handshakes = yield* make()
     const introduce = (changed: Partial<ClusterIdentity.Introduction>, isAlsoConnected: boolean) =>
       handshakes.onIntroduced(
         n2,
@@ -65,9 +68,42 @@ it.effect("a peer stays connected although its hello on a second connection is o
   }).pipe(Effect.scoped)
 )
 
+it.effect(
+  "a joining node accepts the leader's messages after it has refused a hello from before the election",
+  () =>
+    Effect.gen(function* () {
+      const handshakes = yield* make({ isEmpty: true })
+      const hello = (isLeader: boolean) =>
+        ClusterIdentity.encodeIntroduction({ ...introduction, cluster, isLeader })
+      assert.isUndefined(handshakes.onIntroduced(n2, hello(true), false))
+      assert.isDefined(handshakes.onIntroduced(n2, hello(false), true))
+      yield* handshakes.updateIdentity((identity) => ({ ...identity, cluster }))
+      assert.isTrue(handshakes.acceptsMessagesFrom(n2))
+    }).pipe(Effect.scoped)
+)
+
+it.effect("a node that keeps dropping a connected peer's messages warns after a while, once a minute", () => {
+  const lines: Array<string> = []
+  const warnings = () =>
+    lines.filter((line) => line.includes("connected to n1 but keeps dropping its messages"))
+  return Effect.gen(function* () {
+    const nodes = yield* TestCluster.make(Journal, { size: 1, spares: 1, seed: "1" })
+    yield* nodes.at().Append({ text: "first" })
+    yield* nodes.disk.hang(nodes.ownerOf(n2))
+    yield* nodes.drive(
+      nodes.node(n1).changeMembership({ _tag: "AddLearner", nodeId: n2, address: "memory:n2" })
+    )
+    const counts = yield* Effect.forEach([4_000, 2_000, 55_000, 5_000], (millis) =>
+      Effect.map(nodes.advance(millis), () => warnings().length)
+    )
+    yield* nodes.disk.repair(nodes.ownerOf(n2))
+    assert.deepStrictEqual(counts, [0, 1, 1, 2])
+  }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
+})
+
 it.effect("only a member can tell a node that another process has its id", () =>
   Effect.gen(function* () {
-    const handshakes = yield* make
+    const handshakes = yield* make()
     const endpoint = yield* (yield* MemoryTransport.make).open({
       ...home,
       peers: new Map(),
@@ -90,7 +126,7 @@ it.effect("only a member can tell a node that another process has its id", () =>
 
 it.effect("a node remembers a limited number of refused processes", () =>
   Effect.gen(function* () {
-    const handshakes = yield* make
+    const handshakes = yield* make()
     for (let count = 0; count < 1000; count++)
       handshakes.onIntroduced(Build.id(`stranger-${count}`), ClusterIdentity.encodeIntroduction(introduction))
     assert.lengthOf(handshakes.refusals(), 100)

@@ -96,7 +96,12 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     },
     onRefused: handshakes.onRefused,
     onMessage: (from, message) => {
-      if (supervisor.stopped() !== undefined || !handshakes.acceptsMessagesFrom(from)) return
+      if (supervisor.stopped() !== undefined) return
+      if (!handshakes.acceptsMessagesFrom(from)) {
+        const log = actionLog.onNotAccepted(from)
+        if (log !== undefined) supervisor.runFork(log)
+        return
+      }
       if (message._tag === "InstallSnapshot" && options.isPossibleSnapshot?.(message) === false) {
         const log = actionLog.onDropped({
           _tag: "MessageDropped",
@@ -114,6 +119,7 @@ export const open = Effect.fnUntraced(function* (node: Node, options: Options) {
     onPeerLost: (peer) => {
       connected.delete(peer)
       handshakes.onPeerLost(peer)
+      actionLog.onPeerLost(peer)
       Queue.offerUnsafe(inbox, { _tag: "PeerLost", peer })
       haveConnectionsChanged = true
       mailbox.post({ _tag: "PeerLost", peer })

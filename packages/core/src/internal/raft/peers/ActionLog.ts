@@ -31,10 +31,15 @@ const dropIntervalMillis = 60_000
  */
 const catchUpIntervalMillis = 10_000
 
+/** It is normal for a node to drop its peers' messages for a moment, while it saves the cluster's id. */
+const handshakeGraceMillis = 5_000
+
 export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
   const context = yield* Effect.context()
   const throttleDrops = LogThrottle.make(dropIntervalMillis)
   const throttle = LogThrottle.make(catchUpIntervalMillis)
+  /** When this node first dropped a message on the current connection to a peer, because of its handshake. */
+  const droppingSinceMillis = new Map<NodeId, number>()
 
   const countDrop = (reason: DropReason | "QueueFull") =>
     Metric.withAttributes(RaftMetrics.messagesDropped, { reason }).updateUnsafe(1, context)
@@ -100,6 +105,16 @@ export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
 
   return {
     onDropped,
+    /** A message was dropped because of the sender's handshake. Returns a warning if that keeps happening. */
+    onNotAccepted: (from: NodeId): Effect.Effect<void> | undefined => {
+      const sinceMillis = droppingSinceMillis.get(from) ?? nowMillis()
+      droppingSinceMillis.set(from, sinceMillis)
+      return nowMillis() - sinceMillis >= handshakeGraceMillis &&
+        throttleDrops("NotAccepted", nowMillis()) !== undefined
+        ? Effect.logWarning(describeNotAccepted(from))
+        : undefined
+    },
+    onPeerLost: (peer: NodeId): void => void droppingSinceMillis.delete(peer),
     /** Counts a message for which the mailbox had no room. */
     onQueueFull: () => countDrop("QueueFull"),
     onTurn: ({ actions, after }: Step): Effect.Effect<void> => {
@@ -136,6 +151,10 @@ const describeDrop = ({ reason, from, message }: MessageDropped): string => {
       return `${dropped}: it does not match any request from this node`
   }
 }
+
+const describeNotAccepted = (peer: NodeId): string =>
+  `This node is connected to ${peer} but keeps dropping its messages, because it has not confirmed that both belong to the same cluster. ` +
+  "Check this node's disk, where it must first save the cluster's id. If the disk works, restart this node to repeat the handshake, and report the bug"
 
 const describeFull = (leader: NodeId, limitBytes: number): string =>
   `This node has asked ${leader} to send no more entries for now, because the committed entries that it has not applied have ` +

@@ -87,7 +87,10 @@ export interface TransportHandler {
    * A peer has sent its introduction, at the beginning of a connection or later. If this returns a refusal,
    * the connection is closed, and both nodes may log the reason. `isAlsoConnected` means that a connection to
    * a node with this id is already open. Before refusing the new connection, the transport checks that the
-   * existing one still responds.
+   * existing one still responds, with a request that it sends after this call. A refused handshake may be
+   * outdated, so it must not affect the existing connection. A transport that does not pass `isAlsoConnected`
+   * must instead close all connections to a refused peer, because the node drops that peer's messages until
+   * the next handshake.
    */
   readonly onIntroduced?: (
     peer: NodeId,
@@ -96,7 +99,8 @@ export interface TransportHandler {
   ) => HandshakeRefusal | undefined
   /**
    * The connection was refused for this reason, either by the peer or by this node after the peer's answer.
-   * `isSecondProcess` comes from the peer's refusal.
+   * `isSecondProcess` comes from the peer's refusal. Don't call this if another connection to the peer stays
+   * open, because the refusal is then outdated.
    */
   readonly onRefused?: (peer: NodeId, detail: string, isSecondProcess?: boolean) => void
 }
