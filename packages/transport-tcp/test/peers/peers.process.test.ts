@@ -269,9 +269,57 @@ describe("two processes with the id of one peer", () => {
       assert.strictEqual(yield* Queue.take(introduced), "second")
     }).pipe(quietly)
   )
+
+  it.live("the second is accepted if the first has answered only an earlier ping before it ended", () =>
+    Effect.gen(function* () {
+      const { asked, introduced, peer, site } = yield* withFirst
+      yield* dialRaw(site.address, hello({ introduction: "second" }))
+      yield* asked
+      const latest = yield* dialRaw(site.address, hello({ introduction: "second" }))
+      yield* asked
+      peer.socket.end(frame(Pong))
+      const refusal = Effect.map(latest.closed, (bytes) => bytes.toString("latin1"))
+      assert.strictEqual(yield* Effect.raceFirst(Queue.take(introduced), refusal), "second")
+    }).pipe(quietly)
+  )
 })
 
 describe("two connections with one peer", () => {
+  it.live("a refusal is not reported if the peer has connected in the meantime", () =>
+    Effect.gen(function* () {
+      const dialled = yield* Queue.unbounded<RawPeer>()
+      const address = yield* serveRaw((peer) => Queue.offerUnsafe(dialled, peer))
+      const events = yield* Queue.unbounded<string>()
+      const record = (event: string) => () => void Queue.offerUnsafe(events, event)
+      const site = yield* TcpTransport.make(anyPort)
+      yield* openNode(
+        site,
+        a,
+        { b: address },
+        {
+          handler: {
+            onMessage: record("message"),
+            onPeerLost: record("lost"),
+            onPeerFound: record("found"),
+            onRefused: record("refused"),
+            onIntroduced: (_peer, introduction) =>
+              introduction === "current" ? undefined : { detail: "b runs twice", isTemporary: false }
+          }
+        }
+      )
+      const outdated = yield* Queue.take(dialled)
+      const { socket } = yield* dialRaw(site.address, hello({ introduction: "current" }))
+      socket.on("data", (chunk: Buffer) => {
+        if (chunk.includes(Buffer.from(HandshakeFrames.ping))) socket.write(HandshakeFrames.pong)
+      })
+      assert.strictEqual(yield* Queue.take(events), "found")
+      outdated.socket.write(Buffer.concat([Preamble.encode(Preamble.peerProtocol), accept({})]))
+      yield* outdated.closed
+      socket.write(frameOf(message(1)))
+      assert.strictEqual(yield* Queue.take(events), "message")
+    }).pipe(quietly)
+  )
+
   it.live("messages use the first, and the second when the first breaks", () =>
     Effect.gen(function* () {
       const dialled = yield* Queue.dropping<RawPeer>(10)
