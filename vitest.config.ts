@@ -70,7 +70,7 @@ const longRun = [
     { setupFiles: ["tools/vitest/SimulatedWindowsSetup.ts"] }
   ),
   project("planted", ["**/planted.hunt.ts"]),
-  project("fuzzers", ["**/requests*.hunt.ts"])
+  project("fuzzers", ["**/requests*.hunt.ts", "**/handshakes.hunt.ts"])
 ]
 
 const byHand = [
