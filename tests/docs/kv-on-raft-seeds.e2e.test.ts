@@ -32,7 +32,13 @@ it.effect(
       const runs = scaled(200)
       const { counters, operations } = yield* simulate({ runs })
       assert.isAbove(operations - counters.unknownOutcomes, 100 * runs)
-      for (const seen of ["snapshotsInstalled", "snapshotsCompared", "recoveries", "depositions"] as const)
+      for (const seen of [
+        "snapshotsInstalled",
+        "pagesRead",
+        "snapshotsCompared",
+        "recoveries",
+        "depositions"
+      ] as const)
         assert.isAbove(counters[seen], runs / 2, seen)
     }),
   600_000

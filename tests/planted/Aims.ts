@@ -270,6 +270,23 @@ export const compacting: Aim = (plan) => ({
   config: { ...plan.config, snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
 })
 
+/** While n5 is away, n1 leads, has entries truncated, and leads again. Then n5 catches up from n1's disk. */
+export const paging: Aim = ({ seed }) => {
+  const plan = DrawPlan.faultFreePlan(seed, { size: 5, durationMillis: 5_000, clients: 6 })
+  const [n1, n5] = [NodeId.make("n1"), NodeId.make("n5")]
+  return {
+    ...plan,
+    requestTimeoutMillis: 100,
+    config: { ...plan.config, snapshotEveryEntries: 20, snapshotTrailingBytes: 0 },
+    faults: [
+      { atMillis: 1_200, forMillis: 200, fault: { _tag: "Transfer", to: n1 } },
+      { atMillis: 1_400, forMillis: 3_000, fault: { _tag: "Isolate", node: n5 } },
+      { atMillis: 1_600, forMillis: 1_500, fault: { _tag: "Isolate", node: n1 } },
+      { atMillis: 3_800, forMillis: 500, fault: { _tag: "Transfer", to: n1 } }
+    ]
+  }
+}
+
 /**
  * Followers fall behind, or seem to because they are isolated, one after the other, and receive snapshots in
  * many small chunks.

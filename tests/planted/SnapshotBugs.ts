@@ -38,7 +38,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "only what a snapshot on disk covers may go (paper, 7)",
     file: "raft/consensus/Snapshotting.ts",
-    find: "const index = Compaction.lastToDrop(known, { previous: state.snapshot, snapshot, sizeBytes }, context)",
+    find: "const index = Compaction.lastToDrop(known, taken)",
     replace: "const index = LogIndex.min(known.log.lastIndex, LogIndex.plus(snapshot.lastIndex, 1))"
   },
   {
@@ -97,8 +97,17 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "a leader that has dropped the entry sends its snapshot (paper, 7)",
     file: "raft/consensus/Replication.ts",
-    find: "nextIndex <= state.log.base.index",
-    replace: "nextIndex < state.log.base.index"
+    find: "progress.nextIndex > state.log.base.index ? state.log",
+    replace: "progress.nextIndex >= state.log.base.index ? state.log"
+  },
+  {
+    name: "a page from an earlier term is used",
+    test: "core/test/raft/consensus/page-terms",
+    claim: "a leader sends only entries of its own log (paper, 5.3)",
+    file: "raft/consensus/CatchUp.ts",
+    find: "term !== state.currentTerm",
+    replace: "term > state.currentTerm",
+    unseen: "its reads take no time, so none outlasts two elections"
   },
   {
     name: "a machine continues from its old state after a snapshot was installed",

@@ -63,9 +63,9 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     test: "storage-file/test/log/retired-segments",
     claim:
       "under its old name a file is never read with what it holds in its next life (docs/decisions/log-on-disk.md)",
-    file: "log/SegmentFiles.ts",
-    find: "  if (segments.length > 0) yield* directory.sync\n  return retired\n",
-    replace: "  return retired\n",
+    file: "log/RetainedSegments.ts",
+    find: "  yield* directory.sync\n",
+    replace: "",
     unseen:
       "between the first byte of a next life and its name there are two fsyncs; retired-segments.test.ts looks at the order"
   },
@@ -148,6 +148,33 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     file: "log/Recovery.ts",
     find: "  applyBatch(state, batch)\n",
     replace: "  const { truncateFrom: _ignored, ...rest } = batch\n  applyBatch(state, rest)\n"
+  },
+  {
+    name: "a truncated entry is sent from an old segment",
+    claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
+    file: "log/Slices.ts",
+    find: ") truncateBlocks(blocks, batch.truncateFrom)",
+    replace: " && blocks.length > 0) break",
+    aim: Aims.paging
+  },
+  {
+    name: "an entry is sent from an old segment although a later segment truncates it",
+    test: "storage-file/test/log/slices.slow",
+    title: "readable in files",
+    claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
+    file: "log/Slices.ts",
+    find: "  truncateBlocks(blocks, LogIndex.LogIndex.make(lastIndex + 1))\n",
+    replace: "",
+    unseen: "its truncations are short, and rarely cross the end of a segment"
+  },
+  {
+    name: "an old segment is sent up to its damage, which may hide a truncation",
+    test: "storage-file/test/log/retained-segments",
+    claim: "a damaged old segment means a snapshot, never a wrong entry (docs/decisions/catching-up.md)",
+    file: "log/Slices.ts",
+    find: "if (found.end !== end)",
+    replace: "if (found.end === start)",
+    unseen: "no bit changes in its files"
   },
   {
     name: "entries below the snapshot come back when the log is read",

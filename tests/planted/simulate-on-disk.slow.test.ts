@@ -20,6 +20,7 @@ it("recovery, marks and transfers pass all checks under faults", () => {
     "statesFlushed",
     "statesCopied",
     "statesInstalled",
+    "pagesRead",
     "installsCutOff",
     "stateFailures"
   ] as const

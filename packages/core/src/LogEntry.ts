@@ -9,6 +9,7 @@
  */
 export {
   decodeBlock,
+  dropBefore,
   encodeBlock,
   type EntryBlock,
   type EntryId,

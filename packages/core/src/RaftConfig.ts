@@ -62,15 +62,23 @@ export interface RaftConfig {
   readonly maxCommandBytes?: ByteSize.Input | undefined
   /** The node takes a snapshot after at most this many entries. Default: 1,000,000. */
   readonly snapshotEveryEntries?: number | undefined
-  /** The node takes a snapshot after at most this many bytes of log. Default: 64 MiB; on disk 8 MiB. */
+  /**
+   * The node takes a snapshot after at most this many bytes of log. Default: 64 MiB; 8 MiB with a SQL
+   * machine, and 2 MiB for `OnDiskRaft`.
+   */
   readonly snapshotEveryBytes?: ByteSize.Input | undefined
   /**
-   * The maximum number of entries kept in the log after a snapshot has covered them, for followers that are
-   * slightly behind. None are kept if the snapshot covers the whole log and all followers are responding.
-   * Default: 10,000; for a state on disk, where some are always kept, 250,000. They take at most 16 MiB, or
-   * 32 MiB for a state on disk.
+   * A follower that is more than this many entries behind the leader's newest snapshot gets a snapshot, even
+   * if the entries would be cheaper to send. Tests set it low to force an install. Default: no limit.
    */
   readonly snapshotTrailingEntries?: number | undefined
+  /**
+   * The cap on the compacted log that a node retains for peers that are behind. Below the cap, a node retains
+   * about twice the size of its state, and a leader retains everything while a peer is catching up. So the
+   * cap must exceed what is written while a snapshot is made, sent and installed. Retained files are also
+   * deleted when the volume runs low. Default: an eighth of the volume; 16 MiB for storage in memory.
+   */
+  readonly maxRetainedBytes?: ByteSize.Input | undefined
   /**
    * The timeout for each stage of a request. Proposals and reads wait this long for a leader before they fail
    * with `NoLeader`, and this long in a stalled queue (four times as long in a moving one) before they fail

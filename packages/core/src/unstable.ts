@@ -77,6 +77,7 @@ export * as RaftOptions from "./internal/service/layers/RaftOptions.ts"
 export * as NodeOptions from "./internal/raft/layer/NodeOptions.ts"
 export * as OnDiskService from "./internal/raft/layer/OnDiskService.ts"
 export * as RaftService from "./internal/raft/layer/RaftService.ts"
+export * as MemoryEntries from "./internal/raft/memory/MemoryEntries.ts"
 export * as MemoryStorage from "./internal/raft/memory/MemoryStorage.ts"
 export * as MemoryTransport from "./internal/raft/memory/MemoryTransport.ts"
 export { clusterIdOf, newStore } from "./internal/raft/model/ClusterIdentity.ts"
@@ -129,7 +130,8 @@ export {
   emptyState,
   findWriter,
   isUsed,
-  lastIndexOf
+  lastIndexOf,
+  truncateBlocks
 } from "./internal/raft/ports/RaftStorage.ts"
 export * as RemoteChannel from "./internal/service/client/RemoteChannel.ts"
 export { clientAttribute } from "./internal/service/server/ClientService.ts"

@@ -56,7 +56,8 @@ describe("the simulator on the write-ahead log", () => {
       "segmentsRemoved",
       "segmentsReused",
       "recoveries",
-      "snapshotsInstalled"
+      "snapshotsInstalled",
+      "pagesRead"
     ] as const
     // These need more seeds than the short form has.
     const rare = scale < 1 ? [] : (["tornWrites", "failedWrites", "tailsCut"] as const)

@@ -9,6 +9,9 @@
  * }
  * ```
  *
+ * The cases for retained entries need a store that is not short of space. If it deletes whole files, they
+ * must be smaller than 64 MiB.
+ *
  * @since 0.1.0
  */
 import * as Effect from "effect/Effect"
@@ -16,6 +19,7 @@ import type { StoreOwner, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { GroupId } from "@effect-raft/core/Identity"
 import { defaultGroup, OptionSchema } from "@effect-raft/core/unstable"
 import * as Schema from "effect/Schema"
+import * as CatchUpContract from "./internal/contracts/CatchUpContract.ts"
 import * as LogBaseScripts from "./internal/contracts/LogBaseScripts.ts"
 import * as SnapshotContract from "./internal/contracts/SnapshotContract.ts"
 import * as SnapshotWriterContract from "./internal/contracts/SnapshotWriterContract.ts"
@@ -83,6 +87,7 @@ export const cases = <R = never>(options: ContractOptions<R>): ReadonlyArray<Con
   ...sessionCases,
   ...SnapshotContract.cases,
   ...SnapshotWriterContract.cases,
+  ...CatchUpContract.cases,
   ...(OptionSchema.decodeOrThrow(schema, options).homes === "Many"
     ? [...manyHomesCases, ...SnapshotContract.manyHomesCases]
     : oneHomeCases),

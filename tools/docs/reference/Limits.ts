@@ -145,6 +145,24 @@ export const limits = (): string =>
         limit("core/raft/ports/DiskReserve", "diskReserveBytes"),
         "`QueryTooExpensive` or `Overloaded`; copies, backups and archiving fail"
       ],
+      [
+        "bytes of a [snapshot](../concepts/catching-up.md) in flight to one node",
+        formatBytes(
+          settings.snapshotChunkBytes *
+            constantOf("core/src/internal/raft/snapshots/SnapshotSender.ts", "windowChunks")
+        ),
+        "the leader waits, so a round trip of 150 ms allows about 24 MiB a second"
+      ],
+      [
+        "changes of leader during the transfer of a snapshot",
+        "0",
+        "the new leader starts over with its own snapshot"
+      ],
+      [
+        "bytes that a link must carry per election timeout, if the majority needs a node that is catching up",
+        formatBytes(settings.maxAppendBytes),
+        "on a slower link, the leader steps down"
+      ],
       ["statements per SQL command", limit("sqlite/sql/Recording", "maxStatements"), "command fails"],
       ["database growth per SQL command", limit("sqlite/sql/Recording", "maxGrowthBytes"), "command fails"],
       [

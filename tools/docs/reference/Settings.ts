@@ -27,7 +27,7 @@ const nodes: ReadonlyArray<Group> = [
   ],
   [
     "Node without state machines",
-    "The options of `Raft.layer`. Its `config` takes `electionTimeout`, `heartbeatInterval`, `maxCommandBytes`, `maxUncommittedBytes`, `requestTimeout` and `snapshotTrailingEntries`. " +
+    "The options of `Raft.layer`. Its `config` takes `electionTimeout`, `heartbeatInterval`, `maxCommandBytes`, `maxRetainedBytes`, `maxUncommittedBytes`, `requestTimeout` and `snapshotTrailingEntries`. " +
       "`NodeRaft.layerService` also takes `autopilot`, `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above",
     [nodeOptions, "Options"]
   ],

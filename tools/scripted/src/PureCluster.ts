@@ -7,7 +7,7 @@
 import * as Election from "@effect-raft/core/internal/raft/consensus/Election"
 import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
 import type * as NodeState from "@effect-raft/core/internal/raft/consensus/NodeState"
-import * as Replication from "@effect-raft/core/internal/raft/consensus/Replication"
+import * as CatchUp from "@effect-raft/core/internal/raft/consensus/CatchUp"
 import * as Snapshotting from "@effect-raft/core/internal/raft/consensus/Snapshotting"
 import { emptyState } from "@effect-raft/core/internal/raft/ports/RaftStorage"
 import type { Event } from "@effect-raft/core/internal/raft/consensus/Event"
@@ -137,7 +137,7 @@ export class PureCluster {
     const { newest, bytes } = node.snapshots
     const { role, config, currentTerm: term } = node.state
     if (!node.isUp || newest === undefined || role._tag !== "Leader") return false
-    if (!Replication.needsSnapshot(node.state, peer)) return false
+    if (!CatchUp.needsPageOrSnapshot(node.state, peer)) return false
     const offset = Snapshotting.transferProgressOf(node.state, peer, newest.meta)?.offset
     const chunk = `${roleName(node.state)} ${newest.meta.id} ${offset} ${role.heartbeatCount}`
     if (offset === undefined || this.chunks.get(`${node.id}>${peer}`) === chunk) return false

@@ -190,7 +190,7 @@ const describeAppend = (message: MessageOf<"AppendEntries">): string => {
 const describeConflict = ({ conflictTerm, conflictIndex }: MessageOf<"AppendEntriesRejected">): string =>
   conflictTerm === 0
     ? `my log ends before ${conflictIndex}`
-    : `my term ${conflictTerm} begins at ${conflictIndex}`
+    : `I have term ${conflictTerm} from ${conflictIndex} on`
 
 const round = (message: { readonly round: number }): string =>
   message.round === 0 ? "" : ` (round ${message.round})`

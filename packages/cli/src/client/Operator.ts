@@ -86,8 +86,10 @@ export const waitFor = (
 /** The total is the most that the learners have lacked so far. */
 const reportLearners = () => {
   let totalBytes = 0
-  return ({ members }: Admin.Status) => {
-    const missing = members.reduce((sum, { missingBytes = 0 }) => sum + missingBytes, 0)
+  return ({ members, peers }: Admin.Status) => {
+    const missing = peers
+      .filter(({ nodeId }) => members.some(({ id, membership }) => id === nodeId && membership === "learner"))
+      .reduce((sum, { missingBytes }) => sum + missingBytes, 0)
     totalBytes = Math.max(totalBytes, missing)
     const label = missing === 0 ? "waiting for it to load and check the state" : "copying"
     return Progress.report(

@@ -126,6 +126,10 @@ const of = (report: InspectionReport): string =>
       report.parts.map(({ name, wholeBytes }) => [name, `${wholeBytes} bytes`])
     ),
     ...section(
+      "retained for peers that are behind (not checked, and safe to delete)",
+      report.retainedFiles.map((name) => [name])
+    ),
+    ...section(
       "state on disk (the application's rows are not checked)",
       report.stateFiles.map((name) => [name])
     ),

@@ -197,14 +197,20 @@ const formatAll = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): st
 }
 
 /** Only the leader has `peers`. It also knows how far a member has come that does not answer this command. */
-const formatPeers = ({ lastIndex, members, nodeId, peers }: Admin.Status): ReadonlyArray<string> => {
+const formatPeers = ({ lastIndex, nodeId, peers }: Admin.Status): ReadonlyArray<string> => {
   if (peers.length === 0) return []
   const table = Table.format([
-    ["PEER", "REACHABLE", "STORED", "APPLIED", "BEHIND"],
-    ...peers.map(({ appliedIndex, isReachable, matchIndex, nodeId: peer }) => {
-      const { missingBytes = 0 } = members.find(({ id }) => id === peer) ?? {}
+    ["PEER", "REACHABLE", "STORED", "APPLIED", "BEHIND", "RECEIVING"],
+    ...peers.map(({ appliedIndex, isReachable, matchIndex, missingBytes, nodeId: peer, receiving }) => {
       const behind = `${lastIndex - matchIndex}${missingBytes === 0 ? "" : ` (${missingBytes} bytes)`}`
-      return [peer, isReachable ? "yes" : "no", String(matchIndex), String(appliedIndex), behind]
+      return [
+        peer,
+        isReachable ? "yes" : "no",
+        String(matchIndex),
+        String(appliedIndex),
+        behind,
+        receiving?.toLowerCase() ?? "-"
+      ]
     })
   ])
   return [`Replication from ${nodeId}, whose log ends at ${lastIndex}:\n${table}`]

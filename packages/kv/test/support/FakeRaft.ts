@@ -227,7 +227,6 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     }),
     statusChanges: Stream.empty,
     attributesOf,
-    missingBytesOf: () => undefined,
     clientAddressOf: (id) => attributesOf(id)["client"],
     clientService: {
       handshake: () => ({

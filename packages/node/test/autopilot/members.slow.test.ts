@@ -111,7 +111,9 @@ describe("with a fixed list of members", () => {
               isReachable: true,
               storeId,
               matchIndex: LogIndex.zero,
-              appliedIndex: LogIndex.zero
+              appliedIndex: LogIndex.zero,
+              receiving: null,
+              missingBytes: 0
             }
           ]
         },

@@ -94,7 +94,6 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
         ...{ leader: raft.leader, health: raft.health }
       })),
       attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002" } : {}),
-      missingBytesOf: () => undefined,
       clientAddressOf: (id) => (id === "n2" ? "127.0.0.1:9002" : undefined),
       ready: orFail(real.ready, () => (raft.catchUps += 1)),
       catchUp: orFail(real.catchUp, () => (raft.catchUps += 1)),

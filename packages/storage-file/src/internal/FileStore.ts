@@ -48,7 +48,8 @@ const open = Effect.fnUntraced(function* (
   yield* directory.lock
   yield* refuseUnusable(directory)
   const { segmentBytes = defaultSegmentBytes, snapshotChunkBytes = defaultSnapshotChunkBytes } = options
-  const snapshots = yield* Snapshots.open(directory, { owner, chunkBytes: snapshotChunkBytes })
+  const makeRoom: Effect.Effect<void> = Effect.suspend(() => log.makeRoom)
+  const snapshots = yield* Snapshots.open(directory, { owner, chunkBytes: snapshotChunkBytes, makeRoom })
   const { newest } = snapshots
   // Before the log, which is changed when it is opened.
   const saved = yield* StoreDirectory.read(directory)
@@ -60,6 +61,7 @@ const open = Effect.fnUntraced(function* (
     recovered: { ...log.recovered, snapshot: newest(), identity: saved },
     directory: options.hasRealFiles === true ? directory.path : undefined,
     write: log.write,
+    entries: log.entries,
     saveIdentity: (changed) => StoreDirectory.write(directory, changed),
     snapshots
   } satisfies LogStore

@@ -8,6 +8,7 @@
  */
 import { createHash } from "node:crypto"
 import type { LogStore, WriteBatch } from "@effect-raft/core/RaftStorage"
+import { expectEntries } from "@effect-raft/testing/internal/contracts/CatchUpContract"
 import { type Snapshot, snapshotOf } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import {
   append,
@@ -22,6 +23,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import { fates, isPowerOff } from "../support/Fates.ts"
+import { retain, retainedIn } from "../support/Retaining.ts"
 import { directory, expectSnapshot, isInReusedFile, prefixOf, withStore } from "../support/Stores.ts"
 
 type Files = MemoryLogFileSystem.MemoryLogFileSystem
@@ -69,16 +71,35 @@ const overReused: Steps = Array.from({ length: 17 }, (_, position) => position +
   return index % 4 === 0 ? [entry, snapshotOf(index), beginAfter(index - 1, 1)] : [entry]
 })
 
+/** Segments with truncated entries are retained. Later one is reused, and the oversized one is deleted. */
+const withRetained: Steps = [
+  append(block(1, 1, 2, 1300)),
+  truncate(2, block(2, 2, 3, 1500)),
+  truncate(4, block(4, 3, 2, 1300)),
+  snapshotOf(4, { term: 3 }),
+  beginAfter(4, 3),
+  truncate(5, block(5, 4, 2, 1300)),
+  append(block(7, 4, 2, 1300)),
+  snapshotOf(7, { term: 4 }),
+  beginAfter(7, 4),
+  append(block(9, 4, 2, 1300)),
+  snapshotOf(9, { term: 4 }),
+  beginAfter(9, 4),
+  append(block(11, 4, 2, 1300))
+]
+
 const isBatch = (step: WriteBatch | Snapshot): step is WriteBatch => "blocks" in step
 
 interface Script {
   readonly name: string
   readonly steps: Steps
+  readonly retainedBytes: number
   readonly batches: ReadonlyArray<WriteBatch>
   readonly snapshots: ReadonlyArray<Snapshot>
 }
 
-const scriptOf = (name: string, steps: Steps): Script => ({
+const scriptOf = (name: string, steps: Steps, retainedBytes = 0): Script => ({
+  retainedBytes,
   name,
   steps,
   batches: steps.filter(isBatch),
@@ -88,7 +109,8 @@ const scriptOf = (name: string, steps: Steps): Script => ({
 const scripts = [
   scriptOf("of batches", ofBatches),
   scriptOf("with snapshots", withSnapshots),
-  scriptOf("over reused segments", overReused)
+  scriptOf("over reused segments", overReused),
+  scriptOf("with retained segments", withRetained, 2 * options.segmentBytes)
 ]
 
 /** The batches and snapshots that were acknowledged or recovered, and must not be lost. */
@@ -103,12 +125,22 @@ const expectAtLeast = (found: Progress, { batches, snapshots }: Progress, name: 
 }
 
 /** What was recovered, which must be a state that the script has passed through. */
-const recoveredIn = Effect.fnUntraced(function* ({ batches, snapshots }: Script, store: LogStore) {
+const recoveredIn = Effect.fnUntraced(function* (
+  { batches, retainedBytes, snapshots }: Script,
+  store: LogStore
+) {
   const { base, snapshot } = store.recovered
   const taken = snapshots.findIndex(({ meta }) => meta.id === snapshot?.id) + 1
   assert.isAtMost(base.index, snapshot?.lastIndex ?? 0, "the log begins after the newest snapshot")
   if (taken > 0) yield* expectSnapshot(store, snapshots[taken - 1]!)
-  return { batches: prefixOf(batches, store), snapshots: taken } satisfies Progress
+  const written = prefixOf(batches, store)
+  if (retainedBytes > 0)
+    yield* Effect.catchTag(
+      expectEntries(store, batches.slice(0, written), base.index),
+      "ContractViolation",
+      Effect.die
+    )
+  return { batches: written, snapshots: taken } satisfies Progress
 })
 
 const takeSnapshot = (store: LogStore, { bytes, meta }: Snapshot) =>
@@ -131,6 +163,7 @@ const run = (script: Script, files: Files, progress: Progress, life: number) =>
         const found = yield* recoveredIn(script, store)
         expectAtLeast(found, progress, "opened again")
         Object.assign(progress, found)
+        retain(store, script.retainedBytes)
         let [written, taken] = [0, 0]
         for (const step of script.steps) {
           if (isBatch(step)) {
@@ -227,6 +260,17 @@ describe.each(scripts)("a power failure at any operation of a run $name", (scrip
       assert.strictEqual(count(".snapshot"), Math.min(1, script.snapshots.length))
       assert.strictEqual(count(".part") + count(".new"), 0)
       if (script.snapshots.length > 0) assert.isAtMost(count(".wal"), 2)
+    })
+  )
+})
+
+describe("the run with retained segments", () => {
+  it.effect("retains two of them, and has reused and deleted others", () =>
+    Effect.gen(function* () {
+      const files = MemoryLogFileSystem.make()
+      yield* run(scripts[3]!, files, nothing(), 1)
+      assert.lengthOf(retainedIn(files), 2)
+      assert.notMatch(files.namesOf(directory).join(), /0000000[12]\.wal/)
     })
   )
 })

@@ -93,7 +93,7 @@ describe("a segment that is no longer needed", () => {
       const operations: Array<string> = []
       const batches = [...thirty, beginAfter(20, 1), append(block(31, 1, 2, 1000))]
       yield* withStore(watched(files, operations), (store) => writeAll(store, batches), options)
-      const last = operations.lastIndexOf("rename .wal .wal.old")
+      const last = operations.findLastIndex((operation) => operation.endsWith(".kept .wal.old"))
       assert.isAbove(last, 0)
       assert.strictEqual(operations[last + 1], "sync names")
     })

@@ -53,6 +53,16 @@ export const temporaryDirectory = Effect.acquireRelease(
   (path) => Effect.sync(() => rmSync(path, { recursive: true, force: true }))
 )
 
+/** Opens the store until the Scope closes. */
+export const openStore = (
+  files: Layer.Layer<LogFileSystem>,
+  options: FileStore.Options = { directory, segmentBytes }
+) =>
+  Effect.provide(
+    RaftStorage.use((storage) => storage.open(owner)),
+    Layer.provide(FileStore.layer(options), files)
+  )
+
 /** Opens the store for as long as `use` runs. */
 export const withStore = <A, E>(
   files: Layer.Layer<LogFileSystem>,

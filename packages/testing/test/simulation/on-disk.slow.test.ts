@@ -24,7 +24,13 @@ it.effect("a correct engine passes, with crashes in each of its calls", () =>
       runs
     })
     assert.isAbove(operations - counters.unknownOutcomes, runs * 30)
-    for (const name of ["snapshotsTaken", "statesCopied", "statesInstalled", "wipedDisks"] as const)
+    for (const name of [
+      "snapshotsTaken",
+      "statesCopied",
+      "statesInstalled",
+      "pagesRead",
+      "wipedDisks"
+    ] as const)
       assert.isAbove(counters[name], 0, name)
     for (const name of ["crashesInApply", "crashesInFlush", "crashesInExport", "crashesInInstall"] as const)
       assert.isAtLeast(counters[name], 3, name)

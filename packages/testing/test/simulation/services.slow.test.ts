@@ -15,7 +15,14 @@ import * as RaftTest from "../../src/RaftTest.ts"
 import { bytes, text } from "../support/Notebook.ts"
 
 type Input = Linearizability.KvInput
-type Mistake = "none" | "applies duplicates" | "reads locally" | "throws" | "never answers" | "cannot start"
+type Mistake =
+  | "none"
+  | "applies duplicates"
+  | "reads locally"
+  | "throws"
+  | "never answers"
+  | "cannot start"
+  | "takes no snapshots"
 const Mistake = Context.Reference<Mistake>("test/Mistake", { defaultValue: () => "none" })
 
 class Store extends Context.Service<
@@ -30,9 +37,15 @@ const layer = Layer.effect(
     const [raft, mistake] = [yield* Raft, yield* Mistake]
     if (mistake === "cannot start" && raft.nodeId === "n3") return yield* Effect.die("no port")
     let value: string | null = null
-    const applied = new Set<string>()
+    let applied = new Set<string>()
     const waiters = new Map<string, Deferred.Deferred<string | null>>()
-    const applyNext = Effect.map(Queue.take(raft.applyCh), (message) => {
+    const applyNext = Effect.gen(function* () {
+      const message = yield* Queue.take(raft.applyCh)
+      if (message._tag === "Snapshot") {
+        const saved = JSON.parse(text(message.snapshot)) as [string | null, Array<string>]
+        value = saved[0]
+        applied = new Set(saved[1])
+      }
       if (message._tag !== "Command") return
       if (mistake === "throws" && message.index > 5) throw new Error("a bug in the store")
       const [id, input] = JSON.parse(text(message.command)) as [string, Input]
@@ -40,6 +53,8 @@ const layer = Layer.effect(
         value = (value ?? "") + input.value
       applied.add(id)
       if (waiters.has(id)) Deferred.doneUnsafe(waiters.get(id)!, Effect.succeed(value))
+      if (message.index % 5 === 0 && mistake !== "takes no snapshots")
+        yield* raft.snapshot(message.index, bytes(JSON.stringify([value, [...applied]])))
     })
     yield* Effect.forkScoped(Effect.forever(applyNext))
     const handle = Effect.fnUntraced(function* (id: string, input: Input) {
@@ -106,6 +121,7 @@ it.effect("a correct service in two groups passes, and both groups have calls, f
       }
     )
     assert.isAbove(operations - counters.unknownOutcomes, 8 * 40)
+    for (const name of ["snapshotsInstalled", "pagesRead"] as const) assert.isAbove(counters[name], 0, name)
     assert.isAtLeast(rounds, 8 * 4)
     for (const pattern of [
       /fault .*=a\b/,
@@ -157,6 +173,7 @@ it.effect.each([
   [{ runs: 1, duration: 1000, compareSnapshots: true }, /had nothing to compare/]
 ] as const)("options with which nothing would be tested are refused: $0", ([wrong, expected]) =>
   RaftTest.simulateService(layer, workloadOf([""]), wrong).pipe(
+    Effect.provideService(Mistake, "takes no snapshots"),
     Effect.catchDefect(Effect.succeed),
     Effect.map((error) => assert.match((error as Error).message, expected))
   )

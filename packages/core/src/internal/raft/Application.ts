@@ -56,7 +56,7 @@ export interface Application<Reply = void> {
    * Wraps each batch of calls to `apply`, for example in a lock. The batch takes its entries from `message`.
    */
   readonly withBatch?: (batch: Batch, message: ApplyMessage) => Batch
-  /** Helps Raft to decide when a snapshot is due. */
+  /** Helps Raft to decide when a snapshot is due, and how much of the log to retain. */
   readonly snapshotHints?: () => SnapshotHints
   /**
    * What a follower gets instead of the stored snapshot, if the snapshot leaves out the application's own

@@ -89,8 +89,8 @@ export interface RaftHandle<Reply, Failure = Reason> {
   readonly checked: ReadonlyLatch
   /** Reads the newest stored snapshot. Only Raft writes snapshots and the log. */
   readonly snapshots: Pick<SnapshotStore, "reader">
-  /** The size of that snapshot. */
-  readonly snapshotBytes: () => number
+  /** The size of that snapshot, plus that of the application's own files. */
+  readonly stateBytes: () => number
   /**
    * The current ids of the store and its cluster, with the fields that the application has saved alongside
    * them.
@@ -216,7 +216,7 @@ export const make = <Reply, Failure>(raft: Raft): RaftHandle<Reply, Failure> => 
     health: node.health,
     checked: node.checked,
     snapshots: node.store.snapshots,
-    snapshotBytes: snapshotter.sizeBytes,
+    stateBytes: snapshotter.stateBytes,
     identity: peers.handshakes.identity,
     calls: {
       propose: calls.propose,

@@ -298,13 +298,11 @@ clusterTest(
   { size: 3, config: { snapshotEveryEntries: 5, snapshotTrailingEntries: 5 } },
   (cluster) =>
     Effect.gen(function* () {
-      const { leader, other } = yield* elect(cluster)
-      // The leader keeps entries before its snapshot as long as a follower is silent.
-      yield* cluster.kill(other)
-      yield* cluster.advance("1 second")
+      const { leader } = yield* elect(cluster)
       const { session } = yield* opened(cluster, leader)
       const request = commandRecord(session, 1, "s")
-      yield* cluster.at(leader).Append({ text: "p" })
+      // A state of this size keeps entries from before its snapshot in memory.
+      yield* cluster.at(leader).Append({ text: "p".repeat(600_000) })
       for (let i = 0; i < 2; i++) yield* cluster.drive(Session.send(cluster.hosted(leader).channel, request))
       yield* cluster.until("there is a snapshot", () => cluster.state(leader).snapshot !== undefined)
       yield* cluster.restart(leader)
@@ -316,7 +314,7 @@ clusterTest(
         .committed({ from: LogIndex.zero })
         .pipe(Stream.runForEach(({ command }) => Effect.sync(() => seen.push(command.text))))
       const { reason } = yield* cluster.drive(Effect.flip(reading))
-      assert.deepStrictEqual(seen, ["p"])
+      assert.deepStrictEqual(seen, ["p".repeat(600_000)])
       assert.deepInclude(reason, { _tag: "Compacted", firstHeld: LogIndex.plus(restored, 1) })
     })
 )

@@ -11,8 +11,6 @@ import * as Build from "../../support/consensus/Build.ts"
 import { follower, followerOf, index, term } from "../../support/consensus/Harness.ts"
 import { at, committed, noWindow } from "../../support/consensus/Snapshots.ts"
 
-const readings = { nowMillis: 0, wallMillis: 0, jitter: 0 }
-
 const megabyte = new Uint8Array(1024 * 1024)
 
 describe("a node's own snapshot (section 7)", () => {
@@ -70,7 +68,7 @@ describe("a node's own snapshot (section 7)", () => {
       const { state } = follower({ term: 1, config })
       const log = RaftLog.fromBlocks(blocks)
       const snapshot = Build.snapshot(at(count, 1))
-      const dropped = Compaction.lastToDrop({ ...state, log }, { previous: undefined, snapshot }, readings)
+      const dropped = Compaction.lastToDrop({ ...state, log }, { _tag: "SnapshotTaken", snapshot })
       return RaftLog.bytesBetween(log, LogIndex.plus(dropped, 1), snapshot.lastIndex) / entryBytes
     }
     const entryBytes = LogEntry.encodedBytes(megabyte.byteLength)

@@ -80,12 +80,14 @@ describe("a new leader (sections 5.3, 8)", () => {
 })
 
 describe("probing (section 5.3, end)", () => {
-  it("the leader sends one probe at a time, and repeats it with each heartbeat until it is answered", () => {
+  it("the leader sends one probe at a time, and repeats it without its entries until it is answered", () => {
     const node = leader({ term: 4 })
     expect(node.replicatesTo("n2")).toHaveLength(1)
     node.proposes("a")
     expect(node.replicatesTo("n2")).toEqual([])
     node.heartbeatDue()
+    expect(appends(node.replicatesTo("n2"))).toEqual([[0, [], 0]])
+    node.receives("n2", Build.accepted({ term: 4, match: 0 }))
     expect(appends(node.replicatesTo("n2"))).toEqual([[0, [4, 4], 0]])
   })
 

@@ -32,11 +32,11 @@ describe("a follower that is far behind", () => {
   )
 
   it.effect.each([
-    ["n1", "chunk", /more was written during the export than the log can keep/],
-    ["n3", "install", /n3 needs another copy of the state/]
+    ["n1", "chunk"],
+    ["n3", "install"]
   ] as const)(
-    "gets a second copy, with a warning, if the log overflows during the first (%#)",
-    ([at, slow, warning]) =>
+    "gets a second copy, with a warning, if more than the cap is written during the first (%#)",
+    ([at, slow]) =>
       Effect.gen(function* () {
         const cluster = yield* withFollowerBehind
         cluster.engine(at).during = (call) => (call === slow ? Effect.sleep("20 seconds") : Effect.void)
@@ -46,20 +46,8 @@ describe("a follower that is far behind", () => {
         yield* advance("2 seconds")
         assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 80)
         yield* advance("30 seconds")
-        assert.match(cluster.logs.join(), warning)
+        assert.match(cluster.logs.join(), /n3 is not catching up: it needs another snapshot/)
         assert.lengthOf(yield* cluster.read("n3"), 152)
-      })
-  )
-
-  it.effect(
-    "makes the leader flush first, so that a power failure does not have it install its own export",
-    () =>
-      Effect.gen(function* () {
-        const cluster = yield* withFollowerBehind
-        const engine = cluster.engine("n1")
-        engine.during = slowChunks
-        yield* Effect.all([cluster.write("n1", 1), cluster.start("n3"), advance(1000)])
-        assert.deepStrictEqual([engine.count("export"), engine.flushed], [1, engine.current])
       })
   )
 
@@ -155,6 +143,21 @@ it.effect("an engine whose calls take long, however many commands they have, get
     )
     assert.isBelow(engine.count("apply"), 35)
   })
+)
+
+it.effect.each([Effect.fail("no size"), Effect.succeed(Number.NaN)])(
+  "an engine whose sizeBytes is faulty keeps running, with one warning (%#)",
+  (sizeBytes) =>
+    Effect.gen(function* () {
+      const cluster = yield* EngineCluster.make(1)
+      Object.assign(cluster.engine("n1").machine, { sizeBytes })
+      yield* Effect.all([cluster.startAll, cluster.write("n1", 50), advance("2 seconds")])
+      assert.lengthOf(
+        cluster.logs.filter((line) => /sizeBytes failed: (no size|expected a number)/.test(line)),
+        1
+      )
+      assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 30)
+    })
 )
 
 describe("an export", () => {

@@ -47,8 +47,7 @@ const snapshotBytes = (): Uint8Array => {
 }
 
 /** A store with one snapshot, which ends at index 4 of term 2. */
-const snapshots: SnapshotStore = {
-  writer: () => Effect.die(new Error("the test does not write here")),
+const snapshots: Pick<SnapshotStore, "reader"> = {
   reader: Effect.sync(() => {
     const bytes = snapshotBytes()
     return {

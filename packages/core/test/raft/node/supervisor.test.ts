@@ -77,7 +77,7 @@ it.effect("a defect in any fiber of a node stops the node with that reason", () 
     assert.deepStrictEqual(new Set(reasons.map(({ _tag }) => _tag)), new Set(["ShuttingDown"]))
     assert.includeMembers(
       [...names],
-      ["actor", "applier", "logWriter", "heartbeat", "requestVotes", "snapshotSender", "clientStreams"]
+      ["actor", "applier", "logWriter", "heartbeat", "requestVotes", "catchUp", "clientStreams"]
     )
     for (const name of sample([...names])) {
       const [first] = (yield* runWithDefectIn(name)).reasons

@@ -33,8 +33,7 @@ const setUp = () => {
   const replicas = new Replicas([Journal.internals.machine])
   const replica = replicas.all[0]!
   const disk = { snapshot: undefined as { meta: SnapshotMeta; bytes: Uint8Array } | undefined, readBytes: 0 }
-  const snapshots: SnapshotStore = {
-    writer: () => Effect.die(new Error("the test does not write here")),
+  const snapshots: Pick<SnapshotStore, "reader"> = {
     reader: Effect.sync(() => {
       const { snapshot } = disk
       if (snapshot === undefined) return undefined

@@ -325,7 +325,7 @@ clusterTestOf(Echo)(
   const sent = new Set<string>()
 
   clusterTest(
-    "a follower that returns after a newer snapshot was taken receives the newer one",
+    "a follower that returns long after its transfer began receives the newest snapshot",
     {
       size: 3,
       ...big,
@@ -346,7 +346,7 @@ clusterTestOf(Echo)(
         const first = cluster.state(leader).snapshot!.lastIndex
         yield* proposeMany(cluster, 30, leader)
         yield* cluster.until("the log begins later", () => baseOf(cluster, leader) > first)
-        yield* cluster.advance("1 second")
+        yield* cluster.advance("31 seconds")
         sent.clear()
         yield* cluster.start(behind)
         yield* catchesUp(cluster, behind, leader)

@@ -29,9 +29,8 @@ const log = RaftLog.fromBlocks([
   LogEntry.encodeBlock(entries, { term: term(1), firstIndex: index(1), timestampMillis: 0 })
 ])
 
-const store: SnapshotStore = {
-  writer: () => Effect.succeed({ offset: () => 0, write: () => Effect.void, commit: Effect.void }),
-  reader: Effect.undefined
+const store: Pick<SnapshotStore, "writer"> = {
+  writer: () => Effect.succeed({ offset: () => 0, write: () => Effect.void, commit: Effect.void })
 }
 
 /** Applies entries to a state of `stateBytes`. Returns the bytes of log before each snapshot. */

@@ -147,7 +147,7 @@ describe("the metrics of a node", () => {
       yield* cluster.start(follower)
       yield* cluster.advance("1 second")
       assert.deepInclude(yield* valuesOf(follower), { raft_snapshots_installed_total: 1 })
-      assert.match(lines.at(-1)!, /^Installed the leader's snapshot up to index \d+, term 1/)
+      assert.match(lines.at(-1)!, /^Installing the leader's snapshot up to index \d+, term 1/)
     }).pipe(
       separately,
       Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))]))

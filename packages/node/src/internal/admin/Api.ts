@@ -40,9 +40,7 @@ export const Member = Schema.Struct({
    * Reported by the leader for a voter that is running with a different directory than the one that holds its
    * vote. It does not count toward any majority.
    */
-  hasWrongStore: Schema.optionalKey(Schema.Literal(true)),
-  /** Reported by the leader for a learner: roughly how many bytes it needs to catch up. */
-  missingBytes: Schema.optionalKey(Schema.Natural)
+  hasWrongStore: Schema.optionalKey(Schema.Literal(true))
 })
 export type Member = typeof Member.Type
 

@@ -18,7 +18,6 @@ export const toMembers = (
   const sets = Membership.votingSets(membership)
   return Membership.allMembers(membership).map(({ address, id }) => {
     const votes = sets.map((set) => set.some((voter) => voter.id === id))
-    const missingBytes = votes.includes(true) ? undefined : node.missingBytesOf(id)
     const storeId = peers.find(({ nodeId }) => nodeId === id)?.storeId ?? null
     const hasWrongStore = sets
       .flat()
@@ -36,8 +35,7 @@ export const toMembers = (
       http: urlOf(node, url, id),
       clients: hasMachines(node) ? (node.clientAddressOf(id) ?? null) : null,
       refusal: refusals.find(({ nodeId }) => nodeId === id)?.reason ?? null,
-      ...(hasWrongStore && { hasWrongStore }),
-      ...(missingBytes !== undefined && { missingBytes })
+      ...(hasWrongStore && { hasWrongStore })
     }
   })
 }

@@ -139,7 +139,7 @@ export const veto = (
     : `the source has only just dropped ${staying}. Wait for the autopilot, which will remove it if the next reads agree`
 }
 
-/** Why the members are not as declared although no step is due; `undefined` if they are. */
+/** Why the members are not as declared, or not caught up, although no step is due; otherwise `undefined`. */
 export const describeObstacle = (status: AnyStatus, declared: Declared): string | undefined => {
   const { health, membership, peers, role } = status
   const voters = membership.voters.map(({ id }) => id)
@@ -156,11 +156,14 @@ export const describeObstacle = (status: AnyStatus, declared: Declared): string 
     if (role === "Leader" && omitted.length > 0)
       return `the source has dropped ${omitted.join(", ")}, but further reads must confirm that before any member is removed`
   }
-  const awaited = membership.learners
-    .filter(({ autoPromote }) => autoPromote === true)
-    .map(
-      ({ id }) =>
-        `${id} to ${peers.some((peer) => peer.nodeId === id && peer.isReachable) ? "catch up" : "connect"}`
-    )
+  const joining = membership.learners.filter(({ autoPromote }) => autoPromote === true).map(({ id }) => id)
+  const behind = peers
+    .filter(({ isReachable, receiving }) => isReachable && receiving !== null)
+    .map(({ nodeId }) => nodeId)
+  const awaited = Array.from(
+    new Set([...joining, ...behind]),
+    (id) =>
+      `${id} to ${peers.some((peer) => peer.nodeId === id && peer.isReachable) ? "catch up" : "connect"}`
+  )
   return role === "Leader" && awaited.length > 0 ? `it is waiting for ${awaited.join(" and ")}` : undefined
 }

@@ -76,6 +76,7 @@ const scanAll = Effect.fnUntraced(function* (directory: ReadableDirectory, names
     segments: segments.map((look) => look.report),
     snapshots: snapshots.map((look) => look.report),
     parts,
+    retainedFiles: names.filter(SegmentHeader.isRetained),
     stateFiles: names.filter(StoreDirectory.isOfState),
     verdict: judge(directory, { names, log, ids, newest: snapshots.at(-1) })
   }
@@ -390,6 +391,11 @@ export const InspectionReport = Schema.Struct({
   /** Ordered from oldest to newest. */
   snapshots: Schema.Array(SnapshotReport),
   parts: Schema.Array(PartReport),
+  /**
+   * The compacted segments that are kept for peers. They are not checked, because the node does not need
+   * them.
+   */
+  retainedFiles: Schema.Array(Schema.String),
   /**
    * The files of an on-disk state. They are not opened, because closing them would release the locks of a
    * node in this process.

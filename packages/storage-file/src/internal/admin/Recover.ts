@@ -17,6 +17,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as FileStore from "../FileStore.ts"
 import { LogFileSystem } from "../fs/LogFileSystem.ts"
+import * as SegmentHeader from "../log/SegmentHeader.ts"
 import * as Continuation from "./Continuation.ts"
 import * as Inspect from "./Inspect.ts"
 
@@ -105,7 +106,21 @@ export const recover = (
     yield* store.saveIdentity({ ...identity, cluster: { id, isCreated: true, membership } })
     yield* write(store, plan)
     return plan
-  }).pipe(Effect.scoped)
+  }).pipe(
+    Effect.scoped,
+    Effect.tap(() => (options.dryRun === true ? Effect.void : removeRetained(options.directory)))
+  )
+
+/** All other members of the new cluster will start empty, so none can use the retained entries. */
+const removeRetained = Effect.fnUntraced(
+  function* (path: string) {
+    const directory = yield* (yield* LogFileSystem).openDirectory(path)
+    yield* directory.lock
+    yield* Effect.forEach((yield* directory.list).filter(SegmentHeader.isRetained), directory.remove)
+  },
+  Effect.scoped,
+  Effect.catch((error) => Effect.logWarning("The retained log segments could not be removed", error))
+)
 
 const refused = (location: string, detail: string) => Effect.fail(new RecoverRefused({ location, detail }))
 

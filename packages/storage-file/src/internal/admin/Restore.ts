@@ -161,7 +161,11 @@ const write = <E, R>(
       segmentBytes = FileStore.defaultSegmentBytes,
       snapshotChunkBytes = FileStore.defaultSnapshotChunkBytes
     } = options
-    const snapshots = yield* Snapshots.open(directory, { owner, chunkBytes: snapshotChunkBytes })
+    const snapshots = yield* Snapshots.open(directory, {
+      makeRoom: Effect.void,
+      owner,
+      chunkBytes: snapshotChunkBytes
+    })
     const writer = yield* snapshots.writer({ meta, purpose: "Receive" })
     yield* Stream.runForEach(contents, writer.write)
     yield* writer.commit

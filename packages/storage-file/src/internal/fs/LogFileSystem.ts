@@ -68,6 +68,10 @@ export interface LogDirectory extends ReadableDirectory {
   /** Replaces an existing file with the new name. On Windows that fails if the existing file is open. */
   readonly rename: (from: string, to: string) => Effect.Effect<void, StorageError>
   readonly remove: (name: string) => Effect.Effect<void, StorageError>
+  /**
+   * The size of the volume, and its free space. They are 0 and `Infinity` if the file system reports none.
+   */
+  readonly space: Effect.Effect<{ readonly volumeBytes: number; readonly freeBytes: number }>
   /** Makes all names durable. */
   readonly sync: Effect.Effect<void, StorageError>
 }

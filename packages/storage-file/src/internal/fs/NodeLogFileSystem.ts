@@ -7,7 +7,7 @@
 import * as Fs from "node:fs"
 import { join, resolve } from "node:path"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
-import { OnBlockingFsync } from "@effect-raft/core/unstable"
+import { freeBytesOf, OnBlockingFsync } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -120,6 +120,11 @@ const toLogDirectory = (directory: string, lock: Lock): LogDirectory => {
       ),
     remove: (name) =>
       changingNames("remove", name, LargeFiles.remove(at(name), ioFailed("remove", at(name)))),
+    // Not every file system has `statfs`. If the disk itself has failed, the next write reports that.
+    space: attempt("statfs", directory, () => {
+      const stats = Fs.statfsSync(directory)
+      return { volumeBytes: stats.blocks * stats.bsize, freeBytes: freeBytesOf(stats) }
+    }).pipe(Effect.orElseSucceed(() => ({ volumeBytes: 0, freeBytes: Infinity }))),
     sync: syncDirectoryInPool(directory)
   }
 }

@@ -52,7 +52,11 @@ export const unfinishedRestoreIn = (path: string, names: Names): NotAStore | und
 export const lostLogIn = (path: string, names: Names): DamagedStore | undefined => {
   if (SegmentHeader.numbersOf(names).length > 0) return undefined
   const witness = names.find(
-    (name) => name === ownerFileName || name === identityFileName || isOfSnapshot(name)
+    (name) =>
+      name === ownerFileName ||
+      name === identityFileName ||
+      isOfSnapshot(name) ||
+      SegmentHeader.isRetained(name)
   )
   if (witness === undefined) return undefined
   const detail = `the file is missing, but ${witness} shows that there was a log`
@@ -72,6 +76,8 @@ const isExpected = (name: string): boolean =>
   isOfFileSystem(name) ||
   name.startsWith("store.") ||
   SegmentHeader.isUnfinishedOrRetired(name) ||
+  SegmentHeader.isRetained(name) ||
+  SnapshotFormat.isSpoolName(name) ||
   isOfSnapshot(name)
 
 /** The names that are not those of a store. A node that has a log ignores such files. */

@@ -1,7 +1,8 @@
 /**
  * The state of an open log, and how a record is written to its current segment.
  *
- * Only the writing fiber changes it, and the background fibers that it starts (`SegmentRotation`).
+ * Only the writing fiber changes it, and the background fibers that it starts (`SegmentRotation`,
+ * `RetainedSegments`).
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -9,13 +10,16 @@ import type { HardState, LogExtent, StorageError, WriteBatch } from "@effect-raf
 import type { LogIndex } from "@effect-raft/core/LogEntry"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
+import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
+import * as Semaphore from "effect/Semaphore"
 import type { LogDirectory, LogFile } from "../fs/LogFileSystem.ts"
 import * as Record from "./Record.ts"
 import type { RecoveredLog } from "./Recovery.ts"
 import * as SectorFormat from "./SectorFormat.ts"
 import type * as SegmentFiles from "./SegmentFiles.ts"
 import * as SegmentHeader from "./SegmentHeader.ts"
+import * as Slices from "./Slices.ts"
 
 export interface OpenLog extends SegmentFiles.SegmentOptions {
   readonly directory: LogDirectory
@@ -41,6 +45,14 @@ export interface OpenLog extends SegmentFiles.SegmentOptions {
   next: Fiber.Fiber<SegmentFiles.NewSegment, StorageError> | undefined
   /** The numbers of retired segments. Their files can be reused. */
   retired: ReadonlyArray<number>
+  readonly slices: Array<Slices.Slice>
+  /** The segments before `closed` that are kept for peers, in order. */
+  readonly retained: Array<SegmentHeader.RetainedSegment>
+  /** Open while there are any, so that a log without them needs no timer. */
+  readonly hasRetained: Latch.Latch
+  retention: () => RaftStorage.Retention
+  /** Held to read or rename a segment, so that no file is reused while it is being read. */
+  readonly names: Semaphore.Semaphore
   isRemoving: boolean
   /** Why nothing more is written. */
   endReason: StorageError | undefined
@@ -66,7 +78,7 @@ export interface OpenLogOptions extends SegmentFiles.SegmentOptions {
 export const make = (
   directory: LogDirectory,
   { owner, retired, scope, segmentBytes }: OpenLogOptions,
-  { closed, maxIndex, nextSequence, position, segment, state }: RecoveredLog
+  { closed, maxIndex, nextSequence, position, segment, slices, state }: RecoveredLog
 ) =>
   Effect.map(directory.open(SegmentHeader.nameOf(segment.number)), (file): OpenLog => ({
     owner,
@@ -88,6 +100,11 @@ export const make = (
     closed,
     next: undefined,
     retired,
+    slices,
+    retained: [],
+    hasRetained: Latch.makeUnsafe(false),
+    retention: () => ({ bytes: 0, maxBytes: undefined }),
+    names: Semaphore.makeUnsafe(1),
     isRemoving: false,
     endReason: undefined
   }))
@@ -105,15 +122,15 @@ export const append = (log: OpenLog, batch: WriteBatch): Effect.Effect<void, Sto
   Effect.suspend(() => {
     const { segmentMarks, nextSequence } = log
     if (log.position > SegmentHeader.headerBytes)
-      return appendRecords(log, [log.encoder.batch(batch, { segmentMarks, sequence: nextSequence })])
+      return appendRecords(log, batch, [log.encoder.batch(batch, { segmentMarks, sequence: nextSequence })])
     const opening = { hardState: log.hardState, log: log.extent }
-    return appendRecords(log, [
+    return appendRecords(log, batch, [
       log.openingEncoder.opening(opening, { segmentMarks, sequence: nextSequence }),
       log.encoder.batch(batch, { segmentMarks, sequence: nextSequence + 1 })
     ])
   })
 
-const appendRecords = (log: OpenLog, records: ReadonlyArray<Record.EncodedRecord>) =>
+const appendRecords = (log: OpenLog, batch: WriteBatch, records: ReadonlyArray<Record.EncodedRecord>) =>
   Effect.andThen(
     writeAt(
       log,
@@ -121,7 +138,9 @@ const appendRecords = (log: OpenLog, records: ReadonlyArray<Record.EncodedRecord
       log.position
     ),
     Effect.map(log.file.sync, () => {
+      const start = log.position
       for (const { totalBytes } of records) log.position += totalBytes
+      Slices.add(log.slices, batch, log.segment, start, log.position)
       log.nextSequence += records.length
     })
   )

@@ -26,6 +26,7 @@ import type * as SegmentFiles from "./SegmentFiles.ts"
 import * as SegmentHeader from "./SegmentHeader.ts"
 import * as SegmentReader from "./SegmentReader.ts"
 import type { Segment } from "./SegmentReader.ts"
+import * as Slices from "./Slices.ts"
 import type * as TornWrite from "./TornWrite.ts"
 
 /** The contents of the log, and where it continues. */
@@ -37,6 +38,7 @@ export interface RecoveredLog {
   readonly maxIndex: LogIndex.LogIndex
   /** The segments before it, in order. */
   readonly closed: ReadonlyArray<SegmentFiles.ClosedSegment>
+  readonly slices: Array<Slices.Slice>
   /** Numbers of segments that are no longer needed. */
   readonly unnecessary: ReadonlyArray<number>
   /** The position of the next record. */
@@ -80,6 +82,7 @@ interface Replay {
   /** The base of the log, as recorded in it. */
   base: EntryId
   readonly closed: Array<SegmentFiles.ClosedSegment>
+  readonly slices: Array<Slices.Slice>
   unsealed: UnsealedSegment | undefined
 }
 
@@ -120,9 +123,9 @@ const recoverFrom = Effect.fnUntraced(function* (
   }
   const last = yield* absorbLast(replay, current)
   yield* expectNothingMissing(directory, replay, gap)
-  const { closed, unsealed } = replay
+  const { closed, slices, unsealed } = replay
   const notes = ahead === undefined ? last.notes : [...last.notes, ...notesOf(directory, ahead)]
-  return { ...last, notes, closed, unnecessary, unsealed, ahead } satisfies RecoveredLog
+  return { ...last, notes, closed, slices, unnecessary, unsealed, ahead } satisfies RecoveredLog
 })
 
 const begin = ({ hardState, log }: Record.Opening): Replay => {
@@ -130,7 +133,7 @@ const begin = ({ hardState, log }: Record.Opening): Replay => {
   state.hardState = hardState
   state.committed = log.committed
   state.base = baseOfExisting(log.lastIndex)
-  return { state, base: log.base, closed: [], unsealed: undefined }
+  return { state, base: log.base, closed: [], slices: [], unsealed: undefined }
 }
 
 /** The entry before the first one in the existing segments. Its term is unknown, and nothing reads it. */
@@ -260,6 +263,7 @@ const absorbRecords = (
         return Effect.fail(SegmentReader.damagedAt(segment, at, batch.message))
       const problem = absorb(replay, batch)
       if (problem !== undefined) return Effect.fail(SegmentReader.damagedAt(segment, at, problem))
+      Slices.add(replay.slices, batch, segment.header, at, at + Record.totalBytes(header.bodyBytes))
       for (const block of batch.blocks)
         maxIndex = Math.max(maxIndex, LogEntry.lastIndex(block)) as LogIndex.LogIndex
     }

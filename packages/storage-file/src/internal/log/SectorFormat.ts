@@ -79,6 +79,15 @@ export const read = Effect.fnUntraced(function* (
   return { records, stamps } satisfies Sectors
 })
 
+/** Reads the records between two positions, or fewer bytes if the file ends before. */
+export const readBetween = (file: ReadableFile, start: number, end: number) => {
+  const first = sectorOf(start)
+  const skipped = start - endOf(first - 1)
+  return Effect.map(file.read(first * sectorBytes, (sectorOf(end - 1) + 1 - first) * sectorBytes), (chunk) =>
+    withoutStamps(chunk, false).subarray(skipped, skipped + end - start)
+  )
+}
+
 /** Copies the stamps of a chunk into `into`; returns whether one of them is `stamp`. */
 const readStamps = (chunk: Uint8Array, into: Uint32Array, stamp: number): boolean => {
   const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.byteLength)

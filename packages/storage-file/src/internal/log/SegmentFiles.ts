@@ -2,8 +2,9 @@
  * Creates and removes the files of segments.
  *
  * A segment is created with its full size and its header under another name, and renamed when it is durable.
- * Then the log can continue in it with a single fsync. A segment is removed when the log begins after all its
- * entries, the oldest first. Some removed segments are kept under another name and reused.
+ * Then the log can continue in it with a single fsync. A segment leaves the log when the log begins after all
+ * its entries, the oldest first. It is then retained for a while, and finally reused or deleted
+ * (`RetainedSegments`).
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { LogIndex } from "@effect-raft/core/LogEntry"
@@ -29,7 +30,7 @@ export interface ClosedSegment extends SegmentHeader.SegmentHeader {
 const pageBytes = 4096
 
 /** The size of a segment with room for records up to `neededEnd`. */
-const fileBytesFor = (segmentBytes: number, neededEnd = 0): number =>
+export const fileBytesFor = (segmentBytes: number, neededEnd = 0): number =>
   Math.ceil(Math.max(segmentBytes, SectorFormat.offsetOf(neededEnd)) / pageBytes) * pageBytes
 
 /** Whether a segment of the usual size has room for records up to `neededEnd`. */
@@ -184,28 +185,6 @@ export const removeAll = Effect.fnUntraced(function* (
     discard: true
   })
   yield* directory.sync
-})
-
-/**
- * Removes the oldest segments. Up to `kept` of them are only renamed, to be reused, and their numbers are
- * returned. The new names are durable before that, because a reused file must never be found under its old
- * name.
- */
-export const retire = Effect.fnUntraced(function* (
-  directory: LogDirectory,
-  segments: ReadonlyArray<ClosedSegment>,
-  { kept, segmentBytes }: { readonly kept: number; readonly segmentBytes: number }
-) {
-  const retired: Array<number> = []
-  for (const { fileBytes, number } of segments) {
-    const name = SegmentHeader.nameOf(number)
-    if (retired.length < kept && fileBytes === fileBytesFor(segmentBytes)) {
-      yield* directory.rename(name, SegmentHeader.retiredNameOf(number))
-      retired.push(number)
-    } else yield* directory.remove(name)
-  }
-  if (segments.length > 0) yield* directory.sync
-  return retired
 })
 
 /**

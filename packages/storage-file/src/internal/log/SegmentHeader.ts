@@ -134,3 +134,25 @@ export const isUnfinishedOrRetired = (name: string): boolean =>
   [unfinishedSuffix, retiredSuffix].some(
     (suffix) => name.endsWith(suffix) && numberOf(name.slice(0, -suffix.length)) !== undefined
   )
+
+/** What the name of a retained segment says. It has no entries if `lastIndex` is before `firstIndex`. */
+export interface RetainedSegment extends Pick<SegmentHeader, "fileBytes" | "number"> {
+  readonly firstIndex: number
+  readonly lastIndex: number
+}
+
+export const retainedNameOf = ({ fileBytes, firstIndex, lastIndex, number }: RetainedSegment): string =>
+  `${nameOf(number)}.${firstIndex}-${lastIndex}.${fileBytes}.kept`
+
+const parseRetained = (name: string): RetainedSegment | undefined => {
+  const [, number = 0, firstIndex = 0, lastIndex = 0, fileBytes = 0] =
+    /^(\d+)\.wal\.(\d+)-(\d+)\.(\d+)\.kept$/.exec(name)?.map(Number) ?? []
+  const segment = { number, firstIndex, lastIndex, fileBytes }
+  return retainedNameOf(segment) === name ? segment : undefined
+}
+
+export const isRetained = (name: string): boolean => parseRetained(name) !== undefined
+
+/** The retained segments among these files, in order. */
+export const retainedIn = (names: ReadonlyArray<string>): ReadonlyArray<RetainedSegment> =>
+  names.flatMap((name) => parseRetained(name) ?? []).sort((a, b) => a.number - b.number)

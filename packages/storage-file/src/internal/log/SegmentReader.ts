@@ -49,15 +49,26 @@ export const read = (directory: ReadableDirectory, owner: StoreOwner, number: nu
   const name = SegmentHeader.nameOf(number)
   const location = join(directory.path, name)
   return useFile(directory, name, (file) =>
-    Effect.gen(function* () {
-      const header = yield* readHeader(file, location)
-      yield* StoreDirectory.expect(directory, owner, header.owner)
-      if (header.number !== number)
-        return yield* damaged(location, 0, `this is segment ${header.number}, renamed`)
-      return yield* readRecords(file, location, header, maxBytes)
-    })
+    Effect.flatMap(readOwnHeader(directory, file, owner, number, location), (header) =>
+      readRecords(file, location, header, maxBytes)
+    )
   )
 }
+
+/** Fails unless the file is the segment of `owner` with this number. */
+export const readOwnHeader = Effect.fnUntraced(function* (
+  directory: ReadableDirectory,
+  file: ReadableFile,
+  owner: StoreOwner,
+  number: number,
+  location: string
+) {
+  const header = yield* readHeader(file, location)
+  yield* StoreDirectory.expect(directory, owner, header.owner)
+  if (header.number !== number)
+    return yield* damaged(location, 0, `this is segment ${header.number}, renamed`)
+  return header
+})
 
 export const readHeader = Effect.fnUntraced(function* (file: ReadableFile, location: string) {
   const start = yield* file.read(0, SegmentHeader.headerBytes)
@@ -77,13 +88,17 @@ export const readRecords = Effect.fnUntraced(function* (
   return { ...sectors, location, header, scan: scan(sectors.records, header) } satisfies Segment
 })
 
-/** Finds the complete records. */
-const scan = (records: Uint8Array, segment: SegmentHeader.SegmentHeader): SegmentScan => {
+/** Finds the complete records, beginning with the one at `start`. */
+export const scan = (
+  records: Uint8Array,
+  segment: SegmentHeader.SegmentHeader,
+  start = SegmentHeader.headerBytes
+): SegmentScan => {
   const view = new DataView(records.buffer, records.byteOffset, records.byteLength)
   const segmentMarks = Record.marksOf(segment)
   const found: Array<FoundRecord> = []
   let opening: FoundRecord | undefined
-  let at = SegmentHeader.headerBytes
+  let at = start
   const firstSequence = Record.readHeader(view, at, segmentMarks)?.sequence ?? 0
   let nextSequence = firstSequence
   while (true) {

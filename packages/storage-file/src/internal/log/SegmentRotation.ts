@@ -20,6 +20,7 @@ import type { LogDirectory, LogFile } from "../fs/LogFileSystem.ts"
 import type { PreviousSegment, OpenLog } from "./OpenLog.ts"
 import * as Record from "./Record.ts"
 import type { UnsealedSegment } from "./Recovery.ts"
+import * as RetainedSegments from "./RetainedSegments.ts"
 import * as SectorFormat from "./SectorFormat.ts"
 import * as SegmentFiles from "./SegmentFiles.ts"
 import * as SegmentHeader from "./SegmentHeader.ts"
@@ -126,7 +127,7 @@ export const sealPrevious = (log: OpenLog): Effect.Effect<void> =>
     )
   })
 
-/** The segment is sealed. It is removed or reused when a snapshot covers it. */
+/** The segment is sealed. It leaves the log when a snapshot covers it. */
 const closePrevious = (log: OpenLog, { maxIndex, segment }: PreviousSegment): Effect.Effect<void> => {
   log.previous = undefined
   log.closed = [...log.closed, { ...segment, maxIndex }]
@@ -165,22 +166,13 @@ export const close = Effect.fnUntraced(function* ({ next, previous }: OpenLog) {
 })
 
 /**
- * The number of segments that are kept for reuse. With default settings, a snapshot frees about this many.
- */
-export const maxRetired = 4
-
-/**
- * Removes the segments before the base of the log in the background, the oldest first, and keeps some for
- * reuse. If this fails, it is repeated after the next snapshot and when the log is opened.
+ * Takes the segments before the base out of the log in the background, the oldest first. If this fails, it is
+ * repeated after the next snapshot and when the log is opened.
  */
 export const removeCovered = (log: OpenLog): Effect.Effect<void> => {
   const removeAll = Effect.gen(function* () {
-    for (let covered = coveredOf(log); covered.length > 0; covered = coveredOf(log)) {
-      const kept = maxRetired - log.retired.length
-      const retired = yield* SegmentFiles.retire(log.directory, covered, { ...log, kept })
-      log.closed = log.closed.slice(covered.length)
-      log.retired = [...log.retired, ...retired]
-    }
+    for (let covered = coveredOf(log); covered.length > 0; covered = coveredOf(log))
+      yield* RetainedSegments.add(log, covered)
   })
   return Effect.suspend(() => {
     if (log.isRemoving) return Effect.void

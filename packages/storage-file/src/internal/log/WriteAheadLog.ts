@@ -21,6 +21,7 @@ import type { LogDirectory, ReadableDirectory } from "../fs/LogFileSystem.ts"
 import * as OpenLog from "./OpenLog.ts"
 import * as Record from "./Record.ts"
 import * as Recovery from "./Recovery.ts"
+import * as RetainedSegments from "./RetainedSegments.ts"
 import * as SectorFormat from "./SectorFormat.ts"
 import * as SegmentFiles from "./SegmentFiles.ts"
 import * as SegmentHeader from "./SegmentHeader.ts"
@@ -36,6 +37,9 @@ export interface WriteAheadLog {
     RaftStorage.RecoveredState,
     "hardState" | "base" | "blocks" | "committed" | "notes"
   >
+  readonly entries: RaftStorage.StoredEntries
+  /** Deletes retained segments if the volume is running low. */
+  readonly makeRoom: Effect.Effect<void>
   readonly write: (batch: WriteBatch) => Effect.Effect<void, StorageError>
 }
 
@@ -55,7 +59,7 @@ export const open = Effect.fnUntraced(function* (directory: LogDirectory, option
   // Only now, because a store that is refused must not be changed.
   if (recovered.ahead !== undefined) yield* removeAhead(directory, recovered.ahead)
   const retired =
-    found.length > 0 ? yield* SegmentFiles.removeLeftovers(directory, SegmentRotation.maxRetired) : []
+    found.length > 0 ? yield* SegmentFiles.removeLeftovers(directory, RetainedSegments.maxRetired) : []
   const scope = yield* Effect.scope
   const log = yield* Effect.acquireRelease(
     Effect.map(OpenLog.make(directory, { ...options, retired, scope }, recovered), (opened): Log =>
@@ -63,12 +67,15 @@ export const open = Effect.fnUntraced(function* (directory: LogDirectory, option
     ),
     close
   )
+  yield* RetainedSegments.open(log)
   yield* makeDurable(log, recovered)
   yield* SegmentFiles.removeAll(directory, recovered.unnecessary)
   yield* SegmentRotation.removeCovered(log)
   const { base, blocks, committed, hardState } = recovered.state
   return {
     recovered: { hardState, base, blocks, committed, notes: recovered.notes },
+    entries: RetainedSegments.toEntries(log),
+    makeRoom: RetainedSegments.makeRoom(log),
     write: (batch) => write(log, batch)
   } satisfies WriteAheadLog
 })

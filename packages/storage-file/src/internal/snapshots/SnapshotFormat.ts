@@ -193,3 +193,8 @@ export const partNameOf = (purpose: SnapshotPurpose): string => `${purpose.toLow
 
 export const isPartName = (name: string): boolean =>
   name === partNameOf("Take") || name === partNameOf("Receive")
+
+/** The name of a temporary copy for a peer. `number` counts the copies since the store was opened. */
+export const spoolNameOf = (number: number): string => `copy-${number}.spool`
+
+export const isSpoolName = (name: string): boolean => /^copy-\d+\.spool$/.test(name)

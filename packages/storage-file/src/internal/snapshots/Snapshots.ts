@@ -15,6 +15,7 @@ import type {
   StoreOwner
 } from "@effect-raft/core/RaftStorage"
 import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
+import { diskReserveBytes } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
 import { type LogDirectory, type ReadableDirectory, useFile } from "../fs/LogFileSystem.ts"
@@ -26,11 +27,16 @@ export interface SnapshotsOptions {
   readonly owner: StoreOwner
   /** Bytes of the contents with one checksum, which are also in memory while it is written. */
   readonly chunkBytes: number
+  /** Frees space if the volume is running low. */
+  readonly makeRoom: Effect.Effect<void>
 }
 
 export interface Snapshots extends SnapshotStore {
   readonly newest: () => SnapshotMeta | undefined
-  /** Removes older snapshots. The name of the newest one must be durable. */
+  /**
+   * Removes older snapshots, and the spool files of an earlier process. The name of the newest one must be
+   * durable.
+   */
   readonly tidy: Effect.Effect<void, StorageError>
 }
 
@@ -42,6 +48,8 @@ interface SnapshotDirectory extends SnapshotsOptions {
   readonly commits: Semaphore.Semaphore
   /** No file is opened while names change, because it could be removed before that. */
   readonly names: Semaphore.Semaphore
+  /** The number of spool files that were begun. */
+  spools: number
   isOpen: boolean
 }
 
@@ -71,6 +79,7 @@ export const open = Effect.fnUntraced(function* (directory: LogDirectory, option
       writing: new Set(),
       commits: Semaphore.makeUnsafe(1),
       names: Semaphore.makeUnsafe(1),
+      spools: 0,
       isOpen: true
     })),
     (store) => Effect.sync(() => void (store.isOpen = false))
@@ -83,7 +92,29 @@ const examine = (directory: ReadableDirectory, name: string) =>
 
 const toSnapshots = (store: SnapshotDirectory): Snapshots => ({
   newest: () => store.newest?.snapshot.header.meta,
-  tidy: store.names.withPermit(removeOlder(store)),
+  tidy: store.names.withPermit(removeOlder(store)).pipe(
+    Effect.andThen(store.directory.list),
+    Effect.flatMap((names) =>
+      Effect.forEach(names.filter(SnapshotFormat.isSpoolName), store.directory.remove, { discard: true })
+    )
+  ),
+  spool: Effect.fnUntraced(function* (meta, fill) {
+    const { chunkBytes, directory, owner } = store
+    const name = SnapshotFormat.spoolNameOf(++store.spools)
+    yield* expectOpen(store)
+    yield* Effect.addFinalizer(() => removeUnfinished(store, name))
+    const part = yield* Effect.acquireRelease(
+      SnapshotFile.begin(directory, name, { chunkBytes, meta, owner }),
+      ({ file }) => file.close
+    )
+    yield* fill((bytes) => Effect.andThen(expectOpen(store), append(store, part, bytes, diskReserveBytes)))
+    const sizeBytes = yield* SnapshotFile.finish(part)
+    return SnapshotFile.toReader(part.file, {
+      location: join(directory.path, name),
+      header: part.header,
+      sizeBytes
+    })
+  }),
   writer: ({ meta, purpose, resume = false }) =>
     expectOpen(store).pipe(
       Effect.andThen(Effect.acquireRelease(claim(store, purpose), () => letGo(store, purpose))),
@@ -145,11 +176,37 @@ const openPart = Effect.fnUntraced(function* (
   return yield* SnapshotFile.begin(directory, name, partOptions)
 })
 
-const removePart = ({ directory }: SnapshotDirectory, purpose: SnapshotPurpose): Effect.Effect<void> =>
+const removePart = (store: SnapshotDirectory, purpose: SnapshotPurpose) =>
+  removeUnfinished(store, SnapshotFormat.partNameOf(purpose))
+
+const removeUnfinished = ({ directory }: SnapshotDirectory, name: string): Effect.Effect<void> =>
   Effect.gen(function* () {
-    const name = SnapshotFormat.partNameOf(purpose)
     if ((yield* directory.list).includes(name)) yield* directory.remove(name)
   }).pipe(Effect.catch((error) => Effect.logWarning("An unfinished snapshot could not be removed", error)))
+
+/** The free space is checked each time a snapshot has grown by this much. */
+const spaceCheckBytes = 4 * 1024 * 1024
+
+/**
+ * Appends to a part. Retained segments give way to it, and it fails rather than take the last `reserveBytes`.
+ */
+const append = Effect.fnUntraced(function* (
+  store: SnapshotDirectory,
+  part: SnapshotFile.SnapshotPart,
+  bytes: Uint8Array,
+  reserveBytes: number
+) {
+  if ((SnapshotFile.sizeBytes(part) % spaceCheckBytes) + bytes.byteLength >= spaceCheckBytes) {
+    yield* store.makeRoom
+    const { freeBytes } = yield* store.directory.space
+    if (reserveBytes > 0 && freeBytes - bytes.byteLength < reserveBytes)
+      return yield* ioFailed(
+        store,
+        `the disk is too full for a copy of the state, because ${reserveBytes} bytes are reserved for the log; free up space, or enlarge the volume`
+      )
+  }
+  yield* SnapshotFile.write(part, bytes)
+})
 
 const toWriter = (
   store: SnapshotDirectory,
@@ -180,7 +237,8 @@ const toWriter = (
 
   return {
     offset: () => SnapshotFile.sizeBytes(part),
-    write: (bytes) => lastIfItFails(SnapshotFile.write(part, bytes)),
+    // The node's own snapshot may use the reserve, because the log can't shrink without it.
+    write: (bytes) => lastIfItFails(append(store, part, bytes, purpose === "Take" ? 0 : diskReserveBytes)),
     commit: lastIfItFails(
       Effect.andThen(
         store.commits.withPermit(commit(store, purpose, part)),

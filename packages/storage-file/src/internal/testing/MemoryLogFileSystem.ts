@@ -269,6 +269,7 @@ const toLogDirectory = (machine: Machine, path: string): LogDirectory => {
         inodeOf(directory, name)
         directory.names.delete(name)
       }),
+    space: Effect.succeed({ volumeBytes: 0, freeBytes: Infinity }),
     sync: rename("sync", "", () => {
       directory.durableNames = new Map(directory.names)
     })

@@ -171,7 +171,7 @@ export const expectNewest = Effect.fnUntraced(function* (store: LogStore, expect
   return yield* expectContents(reader, expected.bytes)
 })
 
-const expectMeta = (found: SnapshotMeta | undefined, expected: SnapshotMeta | undefined) =>
+export const expectMeta = (found: SnapshotMeta | undefined, expected: SnapshotMeta | undefined) =>
   Equal.equals(found, expected)
     ? Effect.void
     : violated(`the snapshot is ${JSON.stringify(found)}, not ${JSON.stringify(expected)}`)

@@ -43,6 +43,17 @@ export const afterAll = (model: StorageModel, batches: ReadonlyArray<WriteBatch>
   return { hardState, base, entries, committed }
 }
 
+/** All entries since the last gap, including the compacted ones. A leader's snapshot can leave a gap. */
+export const toHistory = (batches: ReadonlyArray<WriteBatch>): ReadonlyArray<LogEntry.LogEntry> => {
+  const entries: Array<LogEntry.LogEntry> = []
+  for (const { base = empty.base, blocks, truncateFrom = Infinity } of batches) {
+    while ((entries.at(-1)?.index ?? 0) >= truncateFrom) entries.pop()
+    if (base.index > (entries.at(-1)?.index ?? 0)) entries.length = 0
+    entries.push(...blocks.flatMap(LogEntry.entries))
+  }
+  return entries
+}
+
 /** The model of a recovered state. */
 export const ofRecovered = (
   recovered: Pick<RecoveredState, "hardState" | "base" | "blocks" | "committed">
@@ -81,7 +92,10 @@ export const difference = (expected: StorageModel, found: StorageModel): string 
 
 const showBase = ({ index, term }: EntryId): string => `index ${index} of term ${term}`
 
-const entryDifference = (expected: LogEntry.LogEntry, found: LogEntry.LogEntry): string | undefined => {
+export const entryDifference = (
+  expected: LogEntry.LogEntry,
+  found: LogEntry.LogEntry
+): string | undefined => {
   if (found.index !== expected.index) return `it is at index ${found.index}`
   if (found.term !== expected.term) return `term is ${found.term}, not ${expected.term}`
   if (found.kind !== expected.kind) return `kind is ${found.kind}, not ${expected.kind}`

@@ -11,7 +11,7 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
-import { applyBatch, emptyState, MemoryStorage } from "@effect-raft/core/unstable"
+import { emptyState, MemoryEntries, MemoryStorage } from "@effect-raft/core/unstable"
 import type { RecoveredState, StoreOwner, WriteBatch } from "@effect-raft/core/RaftStorage"
 import type { StoredIdentity } from "@effect-raft/core/Identity"
 import type { Fate, FaultyDisk } from "./FaultyDisk.ts"
@@ -34,6 +34,7 @@ interface InFlight {
 interface Disk {
   readonly location: string
   state: RaftStorage.StoredState
+  entries: MemoryEntries.MemoryEntries
   shelf: MemoryStorage.StoredBytes
   identity: StoredIdentity | undefined
   session: Session | undefined
@@ -46,9 +47,10 @@ interface Disk {
   acknowledged: number
 }
 
-const newDisk = (location: string): Disk => ({
+const newDisk = (location: string, state = emptyState()): Disk => ({
   location,
-  state: emptyState(),
+  state,
+  entries: MemoryEntries.make(state),
   shelf: MemoryStorage.emptyStore(),
   identity: undefined,
   session: undefined,
@@ -95,6 +97,7 @@ export const make = (): MemoryDisk["Service"] => {
       change(owner, (disk) => {
         crash(disk, "Lost")
         disk.state = emptyState()
+        disk.entries = MemoryEntries.make(disk.state)
         disk.shelf = MemoryStorage.emptyStore()
         disk.identity = undefined
       }),
@@ -156,7 +159,9 @@ const unlock = (disk: Disk) => (session: Session) =>
 
 const endSession = (disk: Disk, session: Session, detail: string): void => {
   session.ended ??= writeFailed(disk, detail)
-  if (disk.session === session) disk.session = undefined
+  if (disk.session !== session) return
+  disk.session = undefined
+  disk.entries.release()
 }
 
 const crash = (disk: Disk, fate: Fate): void => {
@@ -186,6 +191,7 @@ const toLogStore =
   (disk: Disk) =>
   (session: Session): RaftStorage.LogStore => ({
     recovered: contents(disk),
+    entries: disk.entries,
     write: (batch) =>
       Effect.suspend(() => {
         if (session.ended !== undefined) return fail(session.ended)
@@ -193,7 +199,7 @@ const toLogStore =
         if (problem !== undefined) return Effect.die(new Error(`Batch refused: ${problem}`))
         return persist(disk, session, {
           kind: "Batch",
-          change: () => applyBatch(disk.state, batch)
+          change: () => disk.entries.apply(batch)
         })
       }),
     saveIdentity: (identity) =>

@@ -27,6 +27,8 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   snapshotsTaken: number
   /** Snapshots received from a leader that replaced a follower's log. */
   snapshotsInstalled: number
+  /** Pages of compacted entries that a leader read from its disk for a follower. */
+  pagesRead: number
   /** Snapshots of a service that were compared with an earlier one for the same index. */
   snapshotsCompared: number
   /** Reads confirmed by a lease. */
@@ -111,6 +113,7 @@ export const zero = (): Counters => ({
   unknownOutcomes: 0,
   snapshotsTaken: 0,
   snapshotsInstalled: 0,
+  pagesRead: 0,
   snapshotsCompared: 0,
   heldBack: 0,
   leaseReads: 0,
@@ -191,7 +194,10 @@ export const makeTracer =
         }
         if (role === "Leader" && before.membership._tag === "Joint" && after.membership._tag === "Simple")
           counters.jointChanges += 1
-        for (const event of events) if (event._tag === "SnapshotTaken") counters.snapshotsTaken += 1
+        for (const event of events) {
+          if (event._tag === "SnapshotTaken") counters.snapshotsTaken += 1
+          if (event._tag === "PageRead") counters.pagesRead += 1
+        }
         if (after.role._tag === "Leader") counters.committed += after.commitIndex - before.commitIndex
         for (const action of actions) count(counters, action, before)
       }

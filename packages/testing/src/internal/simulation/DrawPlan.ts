@@ -86,7 +86,7 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
       heldReplies: isRough ? rng.oneOf([0, 0, 0.1, 0.5]) : 0,
       inOrder: rng.happens(0.3)
     },
-    config: drawConfig(rng),
+    config: { ...drawConfig(rng), ...drawRetention(seed) },
     driftPerMille: nodes.map(() => rng.oneOf([0, 0, 0, -20, 20, 100])),
     diskMillis: drawDisks(rng, nodes),
     stateOnDisk: drawStateOnDisk(seed, bounds),
@@ -109,6 +109,21 @@ const drawConfig = (rng: Rng): Plan["config"] => ({
   snapshotTrailingEntries: rng.oneOf([0, 0, 3, 20]),
   snapshotChunkBytes: rng.oneOf([100, 1_000, 65_536])
 })
+
+/**
+ * A low `snapshotTrailingEntries` forces snapshots. In the other runs only the window in memory is small, so
+ * followers catch up from the leader's disk, unless a low cap has deleted their entries.
+ */
+export const drawRetention = (seed: string): Partial<Plan["config"]> => {
+  const rng = makeRng(`${seed}/retention`)
+  return {
+    ...(rng.happens(0.4) && {
+      snapshotTrailingEntries: 1_000_000,
+      snapshotTrailingBytes: rng.oneOf([0, 0, 500])
+    }),
+    ...(rng.happens(0.25) && { maxRetainedBytes: rng.oneOf([1, 1_000, 10_000]) })
+  }
+}
 
 /**
  * In half of the runs fibers are preempted after a few steps, so that a switch can happen between any two

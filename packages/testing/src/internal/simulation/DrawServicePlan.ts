@@ -96,7 +96,8 @@ export const withEngineFaults = (
   const config = {
     ...plan.config,
     snapshotEveryEntries: rng.oneOf([4, 8, 20]),
-    snapshotTrailingEntries: rng.oneOf([0, 0, 3])
+    snapshotTrailingEntries: rng.oneOf([0, 0, 3]),
+    ...DrawPlan.drawRetention(plan.seed)
   }
   if (kind === "none") return { ...plan, config }
   const faults = [...plan.faults]

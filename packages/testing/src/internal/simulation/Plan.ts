@@ -196,6 +196,8 @@ export const Plan = Schema.Struct({
     maxInflightEntries: Schema.Int,
     snapshotEveryEntries: Schema.Int,
     snapshotTrailingEntries: Schema.Int,
+    snapshotTrailingBytes: Schema.optionalKey(Schema.Int),
+    maxRetainedBytes: Schema.optionalKey(Schema.Int),
     snapshotChunkBytes: Schema.Int,
     /** If true, clients read by lease. */
     leaseReads: Schema.optionalKey(Schema.Boolean),

@@ -90,7 +90,6 @@ const withFiles = (
       onTurn: snapshots.onTurn
     },
     backup: snapshots.backup,
-    sizeBytes: () => inner.sizeBytes() + files.sizeBytes(),
     makeSlowQueries: (readApplied) => SlowQueries.make(node, snapshots, readApplied)
   }
 }

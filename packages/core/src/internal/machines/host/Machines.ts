@@ -36,8 +36,6 @@ export interface Machines {
   readonly gate: Gate
   /** The applied state, or a later one, for a backup. */
   readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
-  /** The size of the newest snapshot, with the current size of a state on disk. */
-  readonly sizeBytes: () => number
   readonly timerLoopOf: (replica: Replica) => Scheduler.TimerLoop
   readonly makeSlowQueries: (readApplied: ReadingNode<SpecificReason>["readApplied"]) => FinishSlowQuery
   /** Forks the fibers that need a running Raft node. */
@@ -116,7 +114,6 @@ export const make = Effect.fnUntraced(function* (
       const taken = replicas.snapshot()
       return Snapshotter.toStream({ meta: describeSnapshot(node, taken), chunks: taken.chunks })
     }),
-    sizeBytes: node.snapshotBytes,
     timerLoopOf: () => Scheduler.fireInMemory,
     // Only files can finish a query beside the event loop, so no other state throws `SlowQuery`.
     makeSlowQueries: () => Effect.die,

@@ -8,6 +8,8 @@ import type { NodeId, StoreId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { MembershipChange } from "../model/Membership.ts"
+import type { Term } from "../model/Term.ts"
+import type { RaftLog } from "./RaftLog.ts"
 
 /** A peer's message arrived. */
 export interface Received {
@@ -109,8 +111,8 @@ export interface PeersFound {
 export interface SnapshotTaken {
   readonly _tag: "SnapshotTaken"
   readonly snapshot: SnapshotMeta
-  /** The snapshot's size, excluding the application's own files. Default: 0. */
-  readonly sizeBytes?: number
+  /** The state's size, including the application's own files. Default: 0. */
+  readonly stateBytes?: number
 }
 
 /** A snapshot from a leader is complete and durable. */
@@ -118,6 +120,14 @@ export interface SnapshotReceived {
   readonly _tag: "SnapshotReceived"
   readonly from: NodeId
   readonly snapshot: SnapshotMeta
+}
+
+/** The leader of `term` has read entries from its disk, for a peer that is far behind (see CatchUp). */
+export interface PageRead {
+  readonly _tag: "PageRead"
+  readonly term: Term
+  readonly peer: NodeId
+  readonly page: RaftLog
 }
 
 export type Event =
@@ -137,3 +147,4 @@ export type Event =
   | PeersFound
   | SnapshotTaken
   | SnapshotReceived
+  | PageRead

@@ -78,8 +78,8 @@ export const onAppendEntries = (
   const appended = appendNewEntries(following, message.blocks, context.emit)
   // Entries that a snapshot covers were committed, so the leader's log contains them (Leader Completeness).
   const verifiedIndex = LogIndex.max(lastIndexOf(message), following.log.base.index)
-  // A repeated probe doubles as the leader's heartbeat, even if it now carries more entries, so the reply
-  // must not wait for the disk.
+  // An append that repeats entries doubles as the leader's heartbeat, even if it carries new ones too, so the
+  // reply must not wait for the disk.
   const isRepeated = following.role._tag === "Follower" && message.prevLogIndex < following.role.verifiedIndex
   const isNew = appended !== following && !isRepeated
   acknowledge(appended, from, { round: message.round, verifiedIndex, isNew }, context)
@@ -131,10 +131,16 @@ const toRejection = (state: NodeState, message: AppendEntries): AppendEntriesRej
   if (prevLogIndex < state.log.base.index) return undefined
   const term = RaftLog.termAt(state.log, prevLogIndex)
   if (term === message.prevLogTerm) return undefined
+  // Committed entries match. A leader that has compacted the conflicting term could not tell, and would send
+  // them again.
+  const firstUncommitted = LogIndex.plus(state.commitIndex, 1)
   const where =
     term === undefined
       ? { conflictTerm: Term.zero, conflictIndex: LogIndex.plus(state.log.lastIndex, 1) }
-      : { conflictTerm: term, conflictIndex: RaftLog.firstIndexOfTermAt(state.log, prevLogIndex) }
+      : {
+          conflictTerm: term,
+          conflictIndex: LogIndex.max(firstUncommitted, RaftLog.firstIndexOfTermAt(state.log, prevLogIndex))
+        }
   return { _tag: "AppendEntriesRejected", term: state.currentTerm, prevLogIndex, round, ...where }
 }
 

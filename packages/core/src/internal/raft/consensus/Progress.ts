@@ -8,6 +8,7 @@
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
+import type { RaftLog } from "./RaftLog.ts"
 
 export interface Progress {
   readonly mode: "Probe" | "Replicate"
@@ -32,9 +33,9 @@ export interface Progress {
    */
   readonly nextIndex: LogIndex.LogIndex
   /**
-   * The leader's `heartbeatCount` when the last probe was sent; -1 if the next probe may be sent immediately.
+   * The current probe was sent. Heartbeats repeat it without its entries, which may still be on their way.
    */
-  readonly probedHeartbeat: number
+  readonly isProbeSent: boolean
   /** The newest round that was sent to the peer; -1 if none was. */
   readonly sentRound: number
   /** The commit index that was last sent to the peer. */
@@ -59,6 +60,17 @@ export interface Progress {
   readonly confirmedRound: number
   /** The last snapshot sent to the peer, if any, and the progress of that transfer. */
   readonly snapshotTransfer: SnapshotTransfer | undefined
+  /**
+   * A part of the log that is no longer in memory, and was read from the disk for this peer (see CatchUp).
+   */
+  readonly page: RaftLog | undefined
+  /**
+   * The sizes of sent entries that the log no longer has. They are in flight until `matchIndex` reaches them.
+   */
+  readonly compactedInflights: ReadonlyArray<{
+    readonly lastIndex: LogIndex.LogIndex
+    readonly bytes: number
+  }>
 }
 
 /** The progress of a snapshot that is being sent to a peer. */
@@ -81,7 +93,8 @@ export const initial = (options: {
   isFull: false,
   wallOffsetMillis: undefined,
   clockSkewSeconds: 0,
-  probedHeartbeat: -1,
+  isProbeSent: false,
+  compactedInflights: [],
   sentRound: -1,
   sentCommitIndex: LogIndex.zero,
   mayHaveLostLog: false,
@@ -90,7 +103,8 @@ export const initial = (options: {
   isLost: false,
   confirmedMillis: Number.NEGATIVE_INFINITY,
   confirmedRound: 0,
-  snapshotTransfer: undefined
+  snapshotTransfer: undefined,
+  page: undefined
 })
 
 /** The peer replied; the content does not matter. */
@@ -137,7 +151,7 @@ export const lost = (progress: Progress): Progress => {
   // If the peer has not acknowledged anything yet, the search continues where it was.
   const isSearching = progress.mode === "Probe" && progress.matchIndex === LogIndex.zero
   const nextIndex = isSearching ? progress.nextIndex : LogIndex.plus(progress.matchIndex, 1)
-  return { ...probeFrom(progress, nextIndex), mayHaveLostLog: true, isLost: true }
+  return { ...probeFrom(progress, nextIndex), mayHaveLostLog: true, isLost: true, page: undefined }
 }
 
 /**
@@ -148,7 +162,8 @@ export const probeFrom = (progress: Progress, nextIndex: LogIndex.LogIndex): Pro
   ...progress,
   mode: "Probe",
   nextIndex: LogIndex.max(nextIndex, LogIndex.plus(progress.matchIndex, 1)),
-  probedHeartbeat: -1
+  isProbeSent: false,
+  compactedInflights: []
 })
 
 /** Whether the peer rejects an entry that it had acknowledged: it has an older copy of its store. */

@@ -108,8 +108,9 @@ const hasCaughtUp = (state: LeaderState, learner: NodeId, context: Readings): bo
   if (progress === undefined || progress.mode === "Probe" || !isResponding(state, progress, context))
     return false
   if (progress.appliedIndex === LogIndex.zero || progress.isFull) return false
-  if (progress.matchIndex < LogIndex.max(state.log.base.index, latestIndex(state))) return false
+  if (progress.matchIndex < latestIndex(state)) return false
   if (isKeepingUp(state, progress, context)) return true
+  if (progress.matchIndex < state.log.base.index) return false
   const missing = LogIndex.plus(progress.matchIndex, 1)
   return RaftLog.bytesBetween(state.log, missing, state.commitIndex) <= state.config.maxPromotionLagBytes
 }

@@ -2,8 +2,8 @@
  * Snapshots and log compaction (paper, section 7).
  *
  * After a node has made a snapshot durable, it removes most of the log that the snapshot covers. A leader
- * that no longer has the entries that a peer needs sends its snapshot instead. A follower replaces its log
- * with the snapshot, but never replaces committed entries.
+ * that no longer has the entries that a peer needs sends its snapshot instead (see CatchUp). A follower
+ * replaces its log with the snapshot, but never replaces committed entries.
  *
  * The rules do not send the chunks of a snapshot. One fiber per peer reads and sends them (see
  * `SnapshotSender`), and uses {@link transferProgressOf} to follow the peer's progress.
@@ -14,6 +14,7 @@ import type { NodeId } from "../model/NodeId.ts"
 import type { InstallSnapshot, InstallSnapshotReply } from "../model/RaftMessage.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { Emit } from "./Action.ts"
+import * as CatchUp from "./CatchUp.ts"
 import * as Compaction from "./Compaction.ts"
 import * as Configurations from "./Configurations.ts"
 import * as Election from "./Election.ts"
@@ -47,11 +48,8 @@ const emptyIfReplaced = (state: NodeState, emit: Emit): NodeState => {
 }
 
 /** A snapshot taken by this node is durable, so the log can be compacted (see Compaction). */
-export const onSnapshotTaken = (
-  state: NodeState,
-  { sizeBytes, snapshot }: SnapshotTaken,
-  context: StepContext
-): NodeState => {
+export const onSnapshotTaken = (state: NodeState, taken: SnapshotTaken, context: StepContext): NodeState => {
+  const { snapshot } = taken
   if (snapshot.lastIndex <= (state.snapshot?.lastIndex ?? LogIndex.zero)) return state
   if (snapshot.lastIndex > state.commitIndex) {
     throw new Error(
@@ -59,13 +57,13 @@ export const onSnapshotTaken = (
     )
   }
   const known: NodeState = { ...state, snapshot }
-  const index = Compaction.lastToDrop(known, { previous: state.snapshot, snapshot, sizeBytes }, context)
+  const index = Compaction.lastToDrop(known, taken)
   return index <= known.log.base.index ? known : compact(known, index, context.emit)
 }
 
 const compact = (state: NodeState, index: LogIndex.LogIndex, emit: Emit): NodeState => {
   const log = RaftLog.compactTo(state.log, index)
-  const based = StableStorage.setLogBase(state, log, undefined, emit)
+  const based = StableStorage.setLogBase(CatchUp.beforeCompaction(state, index), log, undefined, emit)
   return { ...based, configurations: Configurations.compactTo(based.configurations, index) }
 }
 
@@ -193,26 +191,19 @@ export const transferProgressOf = (
   peer: NodeId,
   snapshot: SnapshotMeta
 ): TransferProgress | undefined => {
-  const progress = state.role._tag === "Leader" ? state.role.progress.get(peer) : undefined
+  const progress = CatchUp.progressOf(state, peer)
   if (progress === undefined || progress.nextIndex > snapshot.lastIndex) return undefined
-  const { contactMillis, isLost, snapshotTransfer } = progress
+  const { confirmedRound, isLost, snapshotTransfer } = progress
   const offset = snapshotTransfer?.snapshotId === snapshot.id ? snapshotTransfer.offset : 0
-  return { offset, contactMillis, isLost }
+  return { offset, confirmedRound, isLost }
 }
-
-/**
- * The log no longer contains the entries after `snapshot`, so a follower that installs it would need a newer
- * one.
- */
-export const isOutdated = ({ log }: NodeState, snapshot: SnapshotMeta): boolean =>
-  snapshot.lastIndex < log.base.index
 
 /** What a leader knows about a peer that is receiving a snapshot. */
 export interface TransferProgress {
   /** The next byte that the peer needs. */
   readonly offset: number
-  /** When the peer last replied to any message. */
-  readonly contactMillis: number
+  /** The highest round that the peer has answered. */
+  readonly confirmedRound: number
   /** The connection broke, and the peer has not replied since. */
   readonly isLost: boolean
 }

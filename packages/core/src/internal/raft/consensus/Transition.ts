@@ -7,6 +7,7 @@
 import type { NodeId } from "../model/NodeId.ts"
 import type { RaftMessage } from "../model/RaftMessage.ts"
 import type { Emit } from "./Action.ts"
+import * as CatchUp from "./CatchUp.ts"
 import * as ClockSkew from "./ClockSkew.ts"
 import * as ClusterCreation from "./ClusterCreation.ts"
 import * as Contradiction from "./Contradiction.ts"
@@ -77,6 +78,8 @@ const onEvent = (state: NodeState, event: Event, context: StepContext): NodeStat
       return onPeerLost(state, event.peer, context)
     case "PeersFound":
       return Replication.onPeersFound(FirstElection.onPeersFound(state, event.peers, context))
+    case "PageRead":
+      return CatchUp.onPageRead(state, event)
     case "SnapshotTaken":
       return Snapshotting.onSnapshotTaken(state, event, context)
     case "SnapshotReceived":

@@ -3,16 +3,17 @@
  * and only record how far the engine has flushed. So compaction copies nothing.
  *
  * A follower that needs compacted entries gets an export. A transfer must know the size in advance and be
- * able to rewind to any offset, and a stream allows neither. So both ends keep the export in their snapshot
- * store as an ordinary snapshot, until a mark replaces it.
+ * able to rewind to any offset, and a stream allows neither. So the leader writes the export into a spool
+ * file. The follower stores it as an ordinary snapshot, until a mark replaces it.
  */
+import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import * as Compaction from "../consensus/Compaction.ts"
+import { messageOf } from "../../util/ErrorText.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { SnapshotReader, SnapshotWriter, StorageError } from "../ports/RaftStorage.ts"
@@ -22,17 +23,15 @@ import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Engine } from "./Engine.ts"
 import { toIoFailed } from "./Position.ts"
 
-/** Writes a stream of chunks of any size, then commits. */
-export const writeAll = <E, R>(writer: SnapshotWriter, bytes: Stream.Stream<Uint8Array, E, R>) =>
+/** Writes a stream of chunks of any size. */
+export const writeAll = <E, R>(write: SnapshotWriter["write"], bytes: Stream.Stream<Uint8Array, E, R>) =>
   Stream.runForEach(bytes, (chunk) =>
     chunk instanceof Uint8Array
-      ? Effect.forEach(
-          offsetsIn(chunk.byteLength),
-          (at) => writer.write(chunk.subarray(at, at + chunkBytes)),
-          { discard: true }
-        )
+      ? Effect.forEach(offsetsIn(chunk.byteLength), (at) => write(chunk.subarray(at, at + chunkBytes)), {
+          discard: true
+        })
       : Effect.fail(toIoFailed("export", `expected a stream of Uint8Array, but got a ${typeof chunk}`))
-  ).pipe(Effect.andThen(writer.commit))
+  )
 
 const offsetsIn = (sizeBytes: number): ReadonlyArray<number> =>
   Array.from({ length: Math.ceil(sizeBytes / chunkBytes) }, (_, at) => at * chunkBytes)
@@ -43,23 +42,45 @@ const readAll = ({ read, sizeBytes }: SnapshotReader): Stream.Stream<Uint8Array,
     Effect.map(read(offset, chunkBytes), (bytes) => new Uint8Array(bytes))
   )
 
+/** An engine that does not report its size is assumed to have at least this much. */
+const assumedBytes = 64 * 1024 * 1024
+
 export const make = ({ applier, node }: Raft, engine: Engine) => {
-  const { config, supervisor } = node
+  const { supervisor } = node
   const { snapshots } = node.store
   /** The store has only one writer for a node's own snapshots. */
   const writing = Semaphore.makeUnsafe(1)
 
-  /**
-   * The state's real size is unknown, so a mark claims the size that retains the most log for lagging
-   * followers.
-   */
+  /** The engine's size, or else that of its last copy. Each mark stores it for the next start. */
+  let onDiskBytes = node.state().snapshot?.onDiskBytes ?? 0
+  let isSizeUnknown = engine.sizeBytes === undefined
+  const measure =
+    engine.sizeBytes?.pipe(
+      Effect.map((bytes) => {
+        if (typeof bytes !== "number" || !(bytes >= 0 && bytes <= Number.MAX_SAFE_INTEGER))
+          throw new Error(`expected a number of bytes, but got the ${typeof bytes} ${String(bytes)}`)
+        onDiskBytes = Math.ceil(bytes)
+        isSizeUnknown = false
+      }),
+      Effect.catchCause((cause) => {
+        if (isSizeUnknown || Cause.hasInterruptsOnly(cause)) return Effect.void
+        isSizeUnknown = true
+        return Effect.logWarning(
+          `The state machine's sizeBytes failed: ${messageOf(Cause.squash(cause))}. Until it works again, this node may retain too little log for peers that are behind`
+        )
+      })
+    ) ?? Effect.void
+
   const toMark = ({ isExport: _, ...meta }: SnapshotMeta): SnapshotMeta => ({
     ...meta,
     id: `${node.owner.nodeId}-${meta.lastIndex}-mark`,
-    onDiskBytes: config.snapshotTrailingBytes
+    onDiskBytes
   })
   const openMark = (meta: SnapshotMeta) =>
-    Effect.andThen(engine.flush, snapshots.writer({ meta: toMark(meta), purpose: "Take" }))
+    engine.flush.pipe(
+      Effect.andThen(measure),
+      Effect.andThen(() => snapshots.writer({ meta: toMark(meta), purpose: "Take" }))
+    )
   const writeMark = (meta: SnapshotMeta) =>
     Effect.scoped(Effect.flatMap(openMark(meta), ({ commit }) => commit))
 
@@ -82,37 +103,26 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
     return { ...meta, isExport: true }
   }
 
-  /**
-   * No mark is written during an export, so the log grows. Once it exceeds its limit, the peer would need
-   * another copy anyway.
-   */
-  const overtaken = Effect.sleep(config.electionTimeoutMillis).pipe(
-    Effect.repeat({ while: () => Compaction.mayHoldLog(node.state()) }),
-    Effect.andThen(
-      Effect.fail(toIoFailed("export", "more was written during the export than the log can keep"))
-    )
-  )
-
-  /** Writes an export into the store. If that fails, a mark takes the place of the unfinished part. */
   const spool = Effect.gen(function* () {
     const exporting = yield* Scope.fork(yield* Effect.scope)
     const { bytes, description: meta } = yield* Scope.provide(engine.export(describeState), exporting)
-    // Without this flush, a power failure could leave the engine behind the stored copy, and the node would
-    // install its own export.
-    yield* engine.flush
-    return yield* Effect.flatMap(snapshots.writer({ meta, purpose: "Take" }), (writer) =>
-      Effect.raceFirst(writeAll(writer, bytes), overtaken)
-    ).pipe(
-      Scope.use(exporting),
-      Effect.catchDefect((defect) => Effect.fail(toIoFailed("export", defect))),
-      Effect.andThen(snapshots.reader),
-      // The reader keeps the file open, so its space is freed when the transfer ends.
-      Effect.tap(removeCopy(meta)),
-      Effect.tapError(() => removeCopy(meta))
+    const reader = yield* snapshots.spool(meta, (write) =>
+      writeAll(write, bytes).pipe(
+        Scope.use(exporting),
+        Effect.catchDefect((defect) => Effect.fail(toIoFailed("export", defect)))
+      )
     )
+    onDiskBytes = reader.sizeBytes
+    return reader
   })
 
   return {
+    /** For `Application.snapshotHints`. */
+    hints: (): Snapshotter.SnapshotHints => ({
+      onDiskBytes: isSizeUnknown ? Math.max(onDiskBytes, assumedBytes) : onDiskBytes,
+      isSizeUnknown
+    }),
+
     /** For `Application.snapshot`. */
     mark: (meta: SnapshotMeta): Snapshotter.CapturedSnapshot => ({
       meta: toMark(meta),
@@ -127,6 +137,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
     install: Effect.fnUntraced(function* (reader: SnapshotReader) {
       const { meta } = reader
       if (meta.onDiskBytes !== undefined) return
+      onDiskBytes = reader.sizeBytes
       if (engine.index() < meta.lastIndex) yield* engine.install(meta.lastIndex, readAll(reader))
       yield* writing.withPermit(removeCopy(meta))
     }),
@@ -140,8 +151,8 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
       const scope = yield* Effect.acquireRelease(Scope.fork(supervisor.scope), (own) =>
         Effect.sync(() => supervisor.runFork(Scope.close(own, Exit.void)))
       )
-      const spooling = yield* Effect.forkIn(writing.withPermit(Scope.provide(spool, scope)), scope)
-      return (yield* Fiber.join(spooling))!
+      const spooling = yield* Effect.forkIn(Scope.provide(spool, scope), scope)
+      return yield* Fiber.join(spooling)
     })
   }
 }

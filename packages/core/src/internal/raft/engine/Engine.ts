@@ -1,7 +1,7 @@
 /**
  * Enforces the guarantees that the `OnDiskStateMachine` port gives its implementer: one call at a time, and
- * no reads or exports while an install is replacing the data. Any failed call other than an export stops the
- * node.
+ * no reads or exports while an install is replacing the data. Any failed call other than `export` and
+ * `sizeBytes` stops the node.
  */
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
@@ -109,6 +109,9 @@ export const make = Effect.fnUntraced(function* (
       oneAtATime(() => applyUpTo(lastIndex, commands)),
 
     flush: detached(oneAtATime(() => flushNow)),
+
+    /** `undefined` if the engine does not report its size. A failure does not stop the node. */
+    sizeBytes: machine.sizeBytes && detached(oneAtATime(() => machine.sizeBytes!)),
 
     /**
      * Called only by the applier. The position is stored after a flush, so that it cannot reach the disk

@@ -101,6 +101,7 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
         })
     }),
     snapshot: copies.mark,
+    snapshotHints: copies.hints,
     copyForPeer: copies.copyForPeer,
     onTurn: (turn) => {
       turned.openUnsafe()

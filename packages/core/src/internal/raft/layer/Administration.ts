@@ -11,12 +11,11 @@ import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { MembershipRejected, type TransferFailed } from "../errors/AdminErrors.ts"
 import { type RaftError, type ReasonGroup, toRaftError } from "../errors/RaftError.ts"
-import * as RaftLog from "../consensus/RaftLog.ts"
 import type { InvalidArgument } from "../errors/CallErrors.ts"
 import type { Reason } from "../errors/Reason.ts"
 import type { NodeStopped } from "../errors/Stops.ts"
 import type { NotLeader, OutcomeUnknown, Overloaded } from "../errors/Unavailable.ts"
-import * as LogIndex from "../model/LogIndex.ts"
+import type * as LogIndex from "../model/LogIndex.ts"
 import type { Membership, MembershipChange } from "../model/Membership.ts"
 import type { AnnouncedStatus, NodeStatus } from "../model/NodeStatus.ts"
 import * as Node from "../node/Node.ts"
@@ -47,9 +46,6 @@ export interface Administration<Status = NodeStatus, Stopped extends Reason = No
 
   /** The `attributes` that a peer sent when it connected, or this node's own. Empty if they are not known. */
   readonly attributesOf: (nodeId: string) => Readonly<Record<string, string>>
-
-  /** Roughly how many bytes of snapshot and log a peer is still missing. Only the leader knows this. */
-  readonly missingBytesOf: (nodeId: string) => number | undefined
 
   /** The current status. */
   readonly status: Effect.Effect<Status>
@@ -108,8 +104,8 @@ const pickLogging = Context.pick(
 )
 
 export const make = <Stopped extends Reason = NodeStopped>(
-  { autopilot, calls, node, peers }: Raft,
-  { appliedIndex, snapshotBytes }: { appliedIndex: () => LogIndex.LogIndex; snapshotBytes: () => number },
+  { autopilot, calls, lag, node, peers }: Raft,
+  { appliedIndex }: { appliedIndex: () => LogIndex.LogIndex },
   attributes: Readonly<Record<string, string>>,
   context: Context.Context<never>
 ): Administration<NodeStatus, Stopped> => {
@@ -124,7 +120,10 @@ export const make = <Stopped extends Reason = NodeStopped>(
     creationObstacle: peers.handshakes.creationObstacle(),
     missingBootstrapMembers: peers.handshakes.missingBootstrapMembers(),
     refusals: peers.handshakes.refusals(),
-    peers: announced.role === "Leader" ? peers.reachability.describePeers() : [],
+    peers:
+      announced.role === "Leader"
+        ? peers.reachability.describePeers().map((peer) => ({ ...peer, ...lag.describe(peer.nodeId) }))
+        : [],
     commitIndex: state().commitIndex,
     appliedIndex: appliedIndex(),
     lastIndex: state().log.lastIndex,
@@ -140,15 +139,6 @@ export const make = <Stopped extends Reason = NodeStopped>(
       maxCommandBytes: config.maxCommandBytes
     },
     attributesOf: (nodeId) => (nodeId === owner.nodeId ? attributes : peers.endpoint.attributesOf(nodeId)),
-    missingBytesOf: (nodeId) => {
-      const { log, role } = state()
-      const progress = role._tag === "Leader" ? role.progress.get(nodeId) : undefined
-      if (progress === undefined) return undefined
-      const { matchIndex, snapshotTransfer } = progress
-      const ofSnapshot =
-        matchIndex < log.base.index ? Math.max(0, snapshotBytes() - (snapshotTransfer?.offset ?? 0)) : 0
-      return ofSnapshot + RaftLog.bytesBetween(log, LogIndex.plus(matchIndex, 1), log.lastIndex)
-    },
     status: Effect.sync(() => toStatus(Node.statusOf(state(), stopped() !== undefined))),
     statusChanges: SubscriptionRef.changes(node.status).pipe(
       Stream.takeUntil(({ role }) => role === "Shutdown"),

@@ -18,9 +18,11 @@ import type {
 import * as RaftStorage from "../ports/RaftStorage.ts"
 import type { StoredIdentity } from "../model/ClusterIdentity.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
+import * as MemoryEntries from "./MemoryEntries.ts"
 
 interface Store {
   readonly state: RaftStorage.StoredState
+  readonly entries: MemoryEntries.MemoryEntries
   readonly snapshots: StoredBytes
   identity: StoredIdentity | undefined
   isOpen: boolean
@@ -34,8 +36,10 @@ export const make = (): RaftStorage.RaftStorage["Service"] => {
     const key = locationOf(owner)
     const known = stores.get(key)
     if (known !== undefined) return known
+    const state = RaftStorage.emptyState()
     const store: Store = {
-      state: RaftStorage.emptyState(),
+      state,
+      entries: MemoryEntries.make(state),
       snapshots: emptyStore(),
       identity: undefined,
       isOpen: false
@@ -63,6 +67,7 @@ const lock = (store: Store, owner: StoreOwner) =>
 const unlock = (store: Store) =>
   Effect.sync(() => {
     store.isOpen = false
+    store.entries.release()
   })
 
 const toLogStore = (store: Store): RaftStorage.LogStore => {
@@ -81,17 +86,18 @@ const toLogStore = (store: Store): RaftStorage.LogStore => {
       notes: []
     },
     write: (batch) => persist(() => applyBatch(store, batch)),
+    entries: store.entries,
     saveIdentity: (identity) => persist(() => void (store.identity = identity)),
     snapshots: open(store.snapshots, { expectOpen, persist })
   }
 }
 
-const applyBatch = ({ snapshots, state }: Store, batch: RaftStorage.WriteBatch): void => {
+const applyBatch = ({ entries, snapshots, state }: Store, batch: RaftStorage.WriteBatch): void => {
   const problem =
     RaftStorage.validateBatch(RaftStorage.extentOf(state), batch) ??
     RaftStorage.validateBase(batch, snapshots.newest?.meta)
   if (problem !== undefined) throw new Error(`Batch refused: ${problem}`)
-  RaftStorage.applyBatch(state, batch)
+  entries.apply(batch)
 }
 
 const fail = (reason: RaftStorage.StorageError["reason"]) =>
@@ -158,6 +164,12 @@ export const open = (snapshots: StoredBytes, disk: Disk): SnapshotStore => {
       const part: Part = resume && left?.meta.id === meta.id ? left : { meta, chunks: [], sizeBytes: 0 }
       snapshots.parts.set(purpose, part)
       return toWriter(snapshots, disk, purpose, part)
+    }),
+    spool: Effect.fnUntraced(function* (meta, fill) {
+      yield* disk.expectOpen
+      const chunks: Array<Uint8Array> = []
+      yield* fill((chunk) => Effect.map(disk.expectOpen, () => void chunks.push(new Uint8Array(chunk))))
+      return toReader({ meta, bytes: Bytes.concat(chunks) })
     }),
     reader: Effect.map(disk.expectOpen, () => snapshots.newest && toReader(snapshots.newest))
   }

@@ -281,7 +281,12 @@ export const slice = (block: EntryBlock, from: LogIndex.LogIndex, to: LogIndex.L
   }
 }
 
-/** The blocks without the entries before `first`. No entries are copied. */
+/**
+ * The blocks without the entries before `first`. No entries are copied.
+ *
+ * @since 0.1.0
+ * @category functions
+ */
 export const dropBefore = (blocks: ReadonlyArray<EntryBlock>, first: LogIndex.LogIndex): Array<EntryBlock> =>
   blocks
     .filter((block) => lastIndex(block) >= first)

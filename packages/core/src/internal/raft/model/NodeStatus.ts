@@ -145,7 +145,13 @@ const PeerStatuses = Schema.Array(
      * has answered.
      */
     matchIndex: LogIndex,
-    appliedIndex: LogIndex
+    appliedIndex: LogIndex,
+    /** What a peer that is far behind is being sent; `null` if the peer is keeping up, or is away. */
+    receiving: Schema.NullOr(Schema.Literals(["Entries", "Snapshot"])),
+    /**
+     * Roughly how many bytes it is missing: the rest of a snapshot, if it needs one, and all later entries.
+     */
+    missingBytes: Schema.Natural
   })
 )
 export type PeerStatuses = typeof PeerStatuses.Type

@@ -163,7 +163,7 @@ export const AppendEntriesRejected = Schema.TaggedStruct("AppendEntriesRejected"
   prevLogIndex: LogIndex,
   /** Term of the follower's entry at that index; 0 if its log is shorter. */
   conflictTerm: Term,
-  /** First index of `conflictTerm` in the follower's log, or the index after its last entry. */
+  /** First uncommitted index of `conflictTerm` in the follower's log, or the index after its last entry. */
   conflictIndex: LogIndex,
   round: Schema.Natural
 })

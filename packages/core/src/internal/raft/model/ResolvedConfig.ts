@@ -29,7 +29,8 @@ export const raftSettings = {
   heartbeatIntervalMillis: setting(OptionSchema.Millis, 100),
   maxUncommittedBytes: setting(OptionSchema.Bytes, 64 * 1024 * 1024),
   maxCommandBytes: sentBytes(1024 * 1024),
-  snapshotTrailingEntries: natural(10_000),
+  snapshotTrailingEntries: natural(Number.MAX_SAFE_INTEGER),
+  maxRetainedBytes: Schema.optional(OptionSchema.Bytes),
   requestTimeoutMillis: setting(OptionSchema.Millis, 3000)
 }
 
@@ -89,12 +90,7 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
      */
     snapshotAtLeastBytes: positive(2 * 1024 * 1024),
     /**
-     * The maximum size of the entries kept after compaction. The node keeps as many bytes as the state takes
-     * up, but at least 512 KiB and a quarter of what the snapshot covers. A leader keeps up to the full
-     * amount for a follower that still needs the entries. So the log is at most as large as this value plus
-     * `snapshotEveryBytes`, except while the leader is sending a snapshot: then it also keeps the entries
-     * since the previous snapshot, or this many bytes if snapshots are more frequent. For an on-disk state,
-     * four times this value is kept during a transfer.
+     * The maximum size of the entries that stay in memory after a snapshot has covered them (see Compaction).
      */
     snapshotTrailingBytes: natural(16 * 1024 * 1024),
     /** The size of one chunk of a snapshot that is sent to a follower. */

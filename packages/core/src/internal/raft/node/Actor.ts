@@ -26,7 +26,7 @@ export const run = Effect.fnUntraced(function* (
   application: Omit<Application, "apply">
 ) {
   const outbox = new Outbox(peers.send)
-  const roles = yield* RoleFibers.make(node, peers.send, snapshots.copyForPeer)
+  const roles = yield* RoleFibers.make(node, peers.send, snapshots)
   let { snapshotIndex } = node.recovered
   while (true) {
     const batch = yield* Queue.takeAll(node.mailbox.queue)

@@ -13,30 +13,22 @@ import * as Election from "../consensus/Election.ts"
 import type { Event } from "../consensus/Event.ts"
 import { type Follower, type NodeState, otherVoters, replicationTargets } from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import * as SnapshotSender from "../snapshots/SnapshotSender.ts"
+import * as CatchUps from "../snapshots/CatchUps.ts"
 import type { Node } from "./Node.ts"
 
 /** Starts the fibers of the node's current role. They end with the Scope. */
 export const make = Effect.fnUntraced(function* (
   { mailbox, nowMillis, state: currentState, store, supervisor: { fork } }: Node,
   send: RoleContext["send"],
-  makeCopy?: SnapshotSender.SendingNode["makeCopy"]
+  { copyForPeer, lag }: Pick<CatchUps.LeadingNode, "copyForPeer" | "lag">
 ) {
   const parent = yield* Effect.scope
-  const node = {
-    state: currentState,
-    nowMillis,
-    send,
-    post: mailbox.post,
-    openSnapshot: store.snapshots.reader,
-    makeCopy,
-    fork
-  }
+  const node = { state: currentState, nowMillis, send, post: mailbox.post, store, lag, copyForPeer, fork }
   const readsWait = Latch.makeUnsafe(false)
 
   const enter = Effect.fnUntraced(function* (state: NodeState) {
     if (state.role._tag === "Leader") {
-      const senders = yield* SnapshotSender.makeAll(node)
+      const senders = yield* CatchUps.make(node)
       yield* senders.reconcile(replicationTargets(state))
       yield* fork("heartbeat", heartbeat(node))
       return senders
@@ -50,29 +42,29 @@ export const make = Effect.fnUntraced(function* (
   let openedFor = currentState()
   let previous = openedFor
   let scope = yield* Scope.fork(parent)
-  let snapshotSenders = yield* Scope.provide(enter(openedFor), scope)
+  let catchUps = yield* Scope.provide(enter(openedFor), scope)
 
   const replace = Effect.fnUntraced(function* (state: NodeState) {
     openedFor = state
     yield* Scope.close(scope, Exit.void)
     scope = yield* Scope.fork(parent)
-    snapshotSenders = yield* Scope.provide(enter(state), scope)
+    catchUps = yield* Scope.provide(enter(state), scope)
   })
 
   return {
     /**
      * Call this after every turn. Replaces the Scope if `state` has a different role or term, starts or stops
-     * a leader's snapshot senders when its peers change, and wakes the fibers that have work.
+     * a leader's catch-up fibers when its peers change, and wakes the fibers that have work.
      */
     reconcile: (state: NodeState): Effect.Effect<void> => {
       const hadSamePeers = hasSamePeers(previous, state)
       previous = state
       if (hasReads(state)) readsWait.openUnsafe()
       if (!sharesScope(openedFor, state)) return replace(state)
-      snapshotSenders?.onTurn()
-      return snapshotSenders === undefined || hadSamePeers
+      catchUps?.onTurn()
+      return catchUps === undefined || hadSamePeers
         ? Effect.void
-        : snapshotSenders.reconcile(replicationTargets(state))
+        : catchUps.reconcile(replicationTargets(state))
     }
   }
 })
@@ -164,7 +156,7 @@ const heartbeat = (node: RoleContext): Effect.Effect<never> =>
   )
 
 /** The parts of a node that its role fibers can access. */
-interface RoleContext extends Pick<SnapshotSender.SendingNode, "nowMillis" | "send" | "state"> {
+interface RoleContext extends Pick<CatchUps.LeadingNode, "nowMillis" | "send" | "state"> {
   readonly post: (event: Event) => void
 }
 

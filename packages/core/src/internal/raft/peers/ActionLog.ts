@@ -87,7 +87,7 @@ export const make = Effect.fnUntraced(function* (nowMillis: () => number) {
       case "RestoreMachine": {
         const { lastIndex, lastTerm } = action.snapshot
         return onInstalled(
-          `Installed the leader's snapshot up to index ${lastIndex}, term ${lastTerm}, in term ${currentTerm}`
+          `Installing the leader's snapshot up to index ${lastIndex}, term ${lastTerm}, in term ${currentTerm}`
         )
       }
       case "MessageDropped":

@@ -50,7 +50,7 @@ export const make = (state: () => NodeState, isConnected: (peer: NodeId) => bool
     return peerLost.await.pipe(Effect.andThen(Effect.yieldNow), Effect.andThen(unavailable))
   })
 
-  const describePeers = (): PeerStatuses => {
+  const describePeers = (): ReadonlyArray<Omit<PeerStatuses[number], "missingBytes" | "receiving">> => {
     const { config, role, stores } = state()
     if (role._tag !== "Leader") return []
     // Measured from the last heartbeat, because contact times are not corrected for a process pause until the

@@ -81,5 +81,12 @@ export class OnDiskStateMachine extends Context.Service<
      * install.
      */
     readonly install: (bytes: Stream.Stream<Uint8Array, StorageError>) => Effect.Effect<void, unknown>
+
+    /**
+     * The approximate size of an export, in bytes. Raft asks after each `flush`, so this must be quick. The
+     * node retains about twice as much log on disk, so that a node that was away gets only what it has
+     * missed. Without this member, Raft assumes the size of the last export or install, and at least 64 MiB.
+     */
+    readonly sizeBytes?: Effect.Effect<number, unknown> | undefined
   }
 >()("@effect-raft/core/OnDiskStateMachine") {}

@@ -125,6 +125,52 @@ export interface LogStore {
    */
   readonly saveIdentity: (identity: StoredIdentity) => Effect.Effect<void, StorageError>
   readonly snapshots: SnapshotStore
+  readonly entries: StoredEntries
+}
+
+/**
+ * The entries in a store: those of the log, and compacted ones that it has _retained_. A leader reads them
+ * for a peer that is far behind, while `write` runs.
+ *
+ * Retained entries need not be durable, because a snapshot can replace them. But they must never be wrong: an
+ * entry that a batch has truncated must not be returned. Only batches whose `write` has succeeded need to be
+ * visible.
+ *
+ * @since 0.1.0
+ * @category models
+ */
+export interface StoredEntries {
+  /**
+   * The approximate size of the entries from index `from` to the end of the log; `undefined` unless the store
+   * has that entry and all later ones, so also after the end of the log.
+   */
+  readonly bytesFrom: (from: LogIndex.LogIndex) => number | undefined
+  /**
+   * Consecutive blocks that begin at index `from`: at least one entry, and ideally a few MiB
+   * (`LogEntry.dropBefore` cuts a block). Empty if `bytesFrom` is `undefined`. After a failure, such as
+   * `DamagedStore`, the peer gets a snapshot, and the log must still be writable.
+   */
+  readonly read: (from: LogIndex.LogIndex) => Effect.Effect<ReadonlyArray<EntryBlock>, StorageError>
+  /**
+   * Tells the store how much to retain. The answer changes, so the store calls `wanted` whenever it is about
+   * to delete entries. It need not poll. Until this is called, a store retains as much as it had when it was
+   * opened.
+   */
+  readonly retain: (wanted: () => Retention) => void
+}
+
+/**
+ * How many bytes of compacted entries a store should retain. It deletes the oldest first, and retains less if
+ * it is short of space.
+ *
+ * @since 0.1.0
+ * @category models
+ */
+export interface Retention {
+  /** The store may round this up, for example to whole files. `Infinity` while a peer is catching up. */
+  readonly bytes: number
+  /** The cap, from the setting `maxRetainedBytes`. If it is `undefined`, the store must choose one. */
+  readonly maxBytes: number | undefined
 }
 
 /**
@@ -158,6 +204,16 @@ export interface SnapshotStore {
    * The newest complete snapshot. Its checksum is verified while it is read. `undefined` if there is none.
    */
   readonly reader: Effect.Effect<SnapshotReader | undefined, StorageError, Scope.Scope>
+  /**
+   * Stores the bytes that `fill` writes, as a temporary copy for a peer. The copy never becomes the newest
+   * snapshot, and is removed when the Scope closes, or by the next `open`. Several copies with different
+   * `meta.id` may exist at once, beside open writers. `write` should fail with `IoFailed` before the log runs
+   * out of space; the file storage leaves 64 MiB. After a failure, the caller closes the Scope.
+   */
+  readonly spool: (
+    meta: SnapshotMeta,
+    fill: (write: SnapshotWriter["write"]) => Effect.Effect<void, StorageError>
+  ) => Effect.Effect<SnapshotReader, StorageError, Scope.Scope>
 }
 
 /**
@@ -346,7 +402,7 @@ export class RaftStorage extends Context.Service<
 >()("@effect-raft/core/RaftStorage") {}
 
 /**
- * The contents of a store: the result of all its batches. {@link applyBatch} modifies it.
+ * The contents of a store: the result of all its batches.
  *
  * @since 0.1.0
  * @category models
@@ -515,7 +571,7 @@ export const validateBase = (
  */
 export const applyBatch = (state: StoredState, batch: WriteBatch): void => {
   if (batch.hardState !== undefined) state.hardState = batch.hardState
-  if (batch.truncateFrom !== undefined) truncate(state.blocks, batch.truncateFrom)
+  if (batch.truncateFrom !== undefined) truncateBlocks(state.blocks, batch.truncateFrom)
   if (batch.base !== undefined && batch.base.index > state.base.index) beginAfter(state, batch.base)
   for (const block of batch.blocks) state.blocks.push(block)
   state.committed = committedAfter(state, batch)
@@ -529,7 +585,8 @@ const beginAfter = (state: StoredState, base: EntryId): void => {
   for (const block of kept) state.blocks.push(block)
 }
 
-const truncate = (blocks: Array<EntryBlock>, from: LogIndex.LogIndex): void => {
+/** Removes the entries from index `from` on, in place. */
+export const truncateBlocks = (blocks: Array<EntryBlock>, from: LogIndex.LogIndex): void => {
   while (blocks.length > 0 && blocks[blocks.length - 1]!.firstIndex >= from) blocks.pop()
   const last = blocks.pop()
   if (last === undefined) return

@@ -36,15 +36,8 @@ export const schema = OptionSchema.struct<RaftNode.Options>()({
 /** The validated options, as `Wiring` needs them. */
 export type Checked = Omit<MachineRecovery.Options, "machines">
 
-/**
- * A snapshot of a state on disk is only an fsync, but a follower that the log no longer reaches needs a whole
- * copy.
- */
-const defaultsOnDisk = {
-  snapshotEveryBytes: 8 * 1024 * 1024,
-  snapshotTrailingEntries: 250_000,
-  snapshotTrailingBytes: 32 * 1024 * 1024
-}
+/** A snapshot of a database is only an fsync, so it can be frequent. */
+const databaseDefaults = { snapshotEveryBytes: 8 * 1024 * 1024 }
 
 /** Validates the list of a node's state machines. */
 export const checkMachines = Effect.fnUntraced(function* (machines: ReadonlyArray<Machine>) {
@@ -80,7 +73,7 @@ export const check = Effect.fnUntraced(function* (
 ): Effect.fn.Return<Checked, InvalidOptions> {
   const { acceptHistory, release } = options
   const checked = yield* NodeOptions.check(options, (config) =>
-    MachineConfig.makeEffect({ ...(isOnDisk && defaultsOnDisk), ...config })
+    MachineConfig.makeEffect({ ...(isOnDisk && databaseDefaults), ...config })
   )
   return { ...checked, acceptHistory, release }
 })

@@ -97,7 +97,7 @@ const start = Effect.fnUntraced(function* (
   )
   const metrics = {
     appliedIndex: applier.appliedIndex,
-    snapshotBytes: machines.sizeBytes,
+    snapshotBytes: node.stateBytes,
     queued: calls.queued,
     isServing: () => isServing(node.health.current())
   }
@@ -147,7 +147,7 @@ const start = Effect.fnUntraced(function* (
     forward: calls.forward,
     migrationGate: machines.gate,
     archive: machines.archive,
-    estimateStateBytes: machines.sizeBytes,
+    estimateStateBytes: node.stateBytes,
     tookEffect: machines.applier.tookEffect,
     quotaOf: (replica) => quotas.find((quota) => quota.replicas.includes(replica)),
     schedulerOf: (replica) => schedulers.get(replica)!,
