@@ -29,7 +29,7 @@ export class TableDriver {
   /** Bytes of every answer of the machine. */
   private readonly replyBytes: number
 
-  constructor(replyBytes = 1) {
+  constructor(replyBytes = 2) {
     this.replyBytes = replyBytes
   }
 
@@ -73,7 +73,8 @@ export class TableDriver {
     const verdict = this.table.findAnswer(record, meta)
     if (verdict !== undefined) return verdict
     this.applied += 1
-    return this.table.recordReply(record, meta, new Uint8Array(this.replyBytes).fill(this.applied))
+    // A first byte of 0 makes it a success.
+    return this.table.recordReply(record, meta, new Uint8Array(this.replyBytes).fill(this.applied, 1))
   }
 
   /** A plain command is applied. */

@@ -126,7 +126,7 @@ const describeEdit = (error: RaftNode.StartError): string | undefined => {
     case "HistoryChanged":
       if (error.v8 !== undefined)
         return `V8 has changed from ${error.v8.other} to ${error.v8.own}, and the log now gives ${error.machine} a different state`
-      return `a handler of ${error.machine} was edited, or is not deterministic: the log now gives a different state`
+      return `a handler of ${error.machine} was edited, or is not deterministic, or the release of effect-raft has changed: the log now gives a different state`
     case "MigrationChanged":
       return `${error.migration} of ${error.machine} was edited after it was applied`
     case "BinaryTooOld":

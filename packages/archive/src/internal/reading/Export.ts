@@ -288,7 +288,7 @@ const replay = Effect.fnUntraced(
           reason: "ReplayFailed",
           detail:
             `The replay from index ${backup.lastIndex} failed at index ${index}: ${detail}. ` +
-            "Use the code and the version of Node that the cluster was running at the time"
+            "Use the code, the release of effect-raft and the version of Node that the cluster was running at the time"
         })
     })
 )

@@ -7,7 +7,8 @@ const Status = Schema.TaggedUnion({
   Pending: {},
   Claimed: { consumer: Schema.String, claim: Schema.Natural, maxAttempts: Schema.Natural },
   Completed: { atMillis: Schema.Finite },
-  Failed: { atMillis: Schema.Finite, detail: Schema.String }
+  /** `detail` is what the consumer has reported, or `null` if the consumer has died. */
+  Failed: { atMillis: Schema.Finite, detail: Schema.NullOr(Schema.String) }
 })
 
 export const QueueElement = Schema.TaggedStruct("QueueElement", {

@@ -157,8 +157,9 @@ export class Queues {
     let bytes = 0
     for (const { attempts, element, id, queue: its, status } of this.elements.values()) {
       if (its !== queue || status._tag !== "Failed") continue
-      found.push({ id, element, attempts, failedMillis: status.atMillis, detail: status.detail })
-      bytes += overheadBytes + element.length + status.detail.length
+      const detail = status.detail ?? "The process died during the last attempt"
+      found.push({ id, element, attempts, failedMillis: status.atMillis, detail })
+      bytes += overheadBytes + element.length + detail.length
       if (bytes >= maxAnswerBytes) break
     }
     return found
@@ -270,7 +271,7 @@ const isOver = ({ status }: QueueElement): boolean => status._tag === "Completed
 const exhausted = (atMillis: number): QueueElement["status"] => ({
   _tag: "Failed",
   atMillis,
-  detail: "The process died during the last attempt"
+  detail: null
 })
 
 const bytesOf = ({ element, id, queue, status }: QueueElement): number =>
@@ -278,4 +279,4 @@ const bytesOf = ({ element, id, queue, status }: QueueElement): number =>
   queue.length +
   id.length +
   element.length +
-  (status._tag === "Failed" ? status.detail.length : 0)
+  (status._tag === "Failed" ? (status.detail?.length ?? 0) : 0)

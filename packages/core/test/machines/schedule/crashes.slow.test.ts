@@ -3,9 +3,12 @@ import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import { crashError, deposedError } from "../../../src/internal/machines/schedule/ScheduleRules.ts"
+import { describeLastError } from "../../../src/internal/machines/schedule/LastError.ts"
 import { PermanentFailure } from "../../../src/StateMachine.ts"
 import { makeJobs, Tasks, withLog, type Work } from "../../support/Tasks.ts"
+
+const crashError = describeLastError({ code: "Crashed" })
+const deposedError = describeLastError({ code: "Deposed" })
 
 const start = Effect.fnUntraced(function* (names: ReadonlyArray<string>, work: Work) {
   const { layer, runs } = makeJobs(work)

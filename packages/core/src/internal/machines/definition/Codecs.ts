@@ -12,6 +12,7 @@ import { memoize } from "effect/Function"
 import * as Predicate from "effect/Predicate"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
 import * as AST from "effect/SchemaAST"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import { withoutStack } from "../../util/ErrorText.ts"
@@ -110,11 +111,26 @@ const unknownError = "the node's release declares an error that this client does
 
 const denial = BinaryCodec.fromSchema(AccessDenied)
 const quotaExceeded = BinaryCodec.fromSchema(QuotaExceeded)
-const keyError = BinaryCodec.fromSchema(Schema.Union([IdempotencyKeyReused, Overloaded, CommandFailed]))
+
+/** A `CommandFailed` without its text, because the table of idempotency keys stores it. */
+const NoReply = Schema.TaggedStruct("NoReply", Struct.omit(CommandFailed.fields, ["_tag", "detail"]))
+
+const KeyError = Schema.Union([IdempotencyKeyReused, Overloaded, NoReply])
+const keyError = BinaryCodec.fromSchema(KeyError)
 
 /** An error with which the table of idempotency keys replies in the place of a handler, after the byte 4. */
-export const encodeKeyError = (reason: IdempotencyKeyReused | Overloaded | CommandFailed): Uint8Array =>
+export const encodeKeyError = (reason: typeof KeyError.Type): Uint8Array =>
   Uint8Array.of(4, ...keyError.encode(reason))
+
+const decodeKeyError = (bytes: Uint8Array) => {
+  const reason = keyError.decode(bytes)
+  if (reason._tag !== "NoReply") return reason
+  const detail =
+    reason.isReplyDropped === true
+      ? "its reply was too large to be kept for a retry"
+      : "see the node's log for the reason"
+  return new CommandFailed({ ...Struct.omit(reason, ["_tag"]), detail })
+}
 
 /**
  * A byte that says whether the success (0), the error (1), an `AccessDenied` (2) or a `QuotaExceeded` (3)
@@ -144,7 +160,7 @@ export const ofExit = (schemas: AnySchemas, format: Format): BinaryCodec.BinaryC
     decode: (bytes) => {
       if (bytes[0] === 2) return { isError: true, value: fromReason(denial.decode(bytes.subarray(1))) }
       if (bytes[0] === 3) return { isError: true, value: fromReason(quotaExceeded.decode(bytes.subarray(1))) }
-      if (bytes[0] === 4) return { isError: true, value: fromReason(keyError.decode(bytes.subarray(1))) }
+      if (bytes[0] === 4) return { isError: true, value: fromReason(decodeKeyError(bytes.subarray(1))) }
       const body = mayReturnViews ? bytes.slice(1) : bytes.subarray(1)
       if (bytes[0] !== 1) return { isError: false, value: success.decode(body) }
       if (error === noValue) throw new Error(unknownError)
@@ -257,6 +273,20 @@ export const makeAnswerCopier = (
 
 /** Whether a reply says that its command took effect, which needs no Schema. */
 export const isSuccess = (reply: Uint8Array): boolean => reply[0] === 0
+
+/** The part of a reply that a digest covers: how the command has ended, but none of its words. */
+export const outcomeOf = (reply: Uint8Array): Uint8Array => reply.subarray(0, 1)
+
+/** Sessions and idempotency keys always keep a reply of up to this size. */
+export const smallReplyBytes = 1024
+const smallErrorChargeBytes = 256
+
+/**
+ * The size with which a kept reply counts against limits. All small errors count the same, or a release that
+ * rewords one would reach a limit at a different command than its peers.
+ */
+export const chargeOf = (reply: Uint8Array): number =>
+  isSuccess(reply) || reply.byteLength > smallReplyBytes ? reply.byteLength : smallErrorChargeBytes
 
 /** Whether a reply is an `AccessDenied` or a `QuotaExceeded`, after which the same call may succeed. */
 export const isRefusal = (reply: Uint8Array): boolean => reply[0] === 2 || reply[0] === 3

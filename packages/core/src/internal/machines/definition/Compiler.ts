@@ -14,6 +14,7 @@ import { machineIdOf } from "../model/StateDigest.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 import * as Variants from "./Variants.ts"
 import { lastHandler } from "../model/Handler.ts"
+import { formatWords } from "../model/FormatWords.ts"
 import * as Signature from "../model/Signature.ts"
 import * as Authorization from "./Authorization.ts"
 import * as Codecs from "./Codecs.ts"
@@ -256,7 +257,7 @@ const admitOverQuota = (definition: AnyDefinition, command: string, meta: Handle
  * Each release of a state on disk may have different Schemas. It only must not be taken for a state in
  * memory.
  */
-const diskSignature: Signature.Signature = { state: "a state on disk" }
+const diskSignature: Signature.Signature = { state: formatWords.database }
 
 /** Queries and streams are not replicated, so they may change within a version. */
 const toSignature = ({ commands, jobs = {}, state }: AnyDefinition): Signature.Signature =>
@@ -267,7 +268,7 @@ const toSignature = ({ commands, jobs = {}, state }: AnyDefinition): Signature.S
     ...Object.entries(jobs).map(([tag, schemas]) => Variants.toSignature(`jobs.${tag}`, schemas))
   ].reduce(
     (signature, method) => Object.assign(signature, method),
-    isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? "Structure" }
+    isSchema(state) ? SchemaSignature.of({ state }) : { state: state.signature ?? formatWords.structure }
   )
 
 /**

@@ -8,6 +8,7 @@
  */
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
+import { formatWords } from "../model/FormatWords.ts"
 import * as Signature from "../model/Signature.ts"
 import { isBareAnswer, payloadOf } from "./Codecs.ts"
 import type { AnySchemas, MethodKind, Variant, Variants } from "./Machine.ts"
@@ -62,10 +63,10 @@ export const toSignature = (path: string, schemas: AnySchemas): Signature.Signat
 
 const describeCodecs = ({ codecs = {} }: AnySchemas): string =>
   [
-    "a method",
+    formatWords.method,
     ...Object.keys(codecs)
       .toSorted()
-      .map((part) => `with a ${part} codec`)
+      .map((part) => `${formatWords.beforeCodec} ${part} ${formatWords.afterCodec}`)
   ].join(" ")
 
 /**
@@ -173,10 +174,10 @@ const parentOf = (path: string): string | undefined => /^(.*)\.[^.[(]*$/.exec(pa
  */
 const isOptionalField = (signature: Signature.Signature, path: string): boolean => {
   const parent = parentOf(path)
-  const encodedType = signature[path]!.split("encoded as ").at(-1)!
+  const encodedType = signature[path]!.split(`${formatWords.encodedAs} `).at(-1)!
   return (
     parent !== undefined &&
-    encodedType.startsWith("optional") &&
+    encodedType.startsWith(formatWords.optional) &&
     !Object.keys(signature).some((other) => other.startsWith(`${parent}[key`))
   )
 }
@@ -196,7 +197,7 @@ export const hasCompatibleSuccess = (earlier: AnySchemas, later: AnySchemas): bo
   return (
     findRowChange(before, after) === undefined &&
     Object.entries(before).every(
-      ([path, type]) => (after[path] ?? (type.startsWith("optional") ? type : "")) === type
+      ([path, type]) => (after[path] ?? (type.startsWith(formatWords.optional) ? type : "")) === type
     )
   )
 }

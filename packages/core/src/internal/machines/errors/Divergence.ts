@@ -10,14 +10,17 @@ import { V8Difference } from "../model/V8Version.ts"
  * Why two databases differ. No handler runs when their entries are applied, so neither a handler nor V8 can
  * be the cause.
  */
-export const databaseCause = "one of them is damaged, or the nodes have different versions of SQLite"
+export const databaseCause =
+  "one of them is damaged, or the nodes have different versions of SQLite or releases of effect-raft"
+
+const releaseCause = "A changed release of effect-raft or of Effect can also be the cause"
 
 /** Why two states differ, as the end of a sentence. */
 export const describeCause = (v8: V8Difference | undefined): string =>
   v8 === undefined
-    ? "a handler was edited, or is not deterministic"
+    ? `a handler was edited, or is not deterministic. ${releaseCause}`
     : `this node runs on V8 ${v8.own}, but the other state was computed on V8 ${v8.other}. ` +
-      "Results of **, Math and Intl can differ between them, even if no handler was edited"
+      `Results of **, Math and Intl can differ between them, even if no handler was edited. ${releaseCause}`
 
 /** Every step concerns only the node that has stopped, because the quorum may now need all the others. */
 const majoritySteps = [
@@ -52,9 +55,9 @@ export class StateDiverged extends Stop<StateDiverged>()("StateDiverged", {
     const finding = `At index ${this.index} the database of ${this.machine} on this node differs from the one on ${this.others.join(", ")}`
     if (this.database?.isOutvoted === true)
       return withSteps(
-        `${finding} (a majority), so it is damaged or was written differently by its version of SQLite`,
+        `${finding} (a majority), so it is damaged or was written differently by its version of SQLite or its release of effect-raft`,
         "Leave the other nodes running",
-        "Check this node's disk, and give it their version of Node.js. If one of them has just been copied from the other, the damage may be theirs: keep this node's files",
+        "Check this node's disk, and give it their versions of Node.js and effect-raft. If one of them has just been copied from the other, the damage may be theirs: keep this node's files",
         ...replaceNodeSteps('with "effect-raft member add"'),
         'Search the logs of the other nodes for "check its rows": those commands may have had a different effect than their callers were told'
       )
@@ -62,7 +65,7 @@ export class StateDiverged extends Stop<StateDiverged>()("StateDiverged", {
       return withSteps(
         `${finding}, and no majority has confirmed either: ${databaseCause}`,
         "Leave the running nodes as they are, and keep all directories",
-        "Start all nodes that are down at the same time, this one too, with the version of Node.js of the running ones",
+        "Start all nodes that are down at the same time, this one too, with the versions of Node.js and effect-raft of the running ones",
         "The node that differs from the majority will then stop. Follow the instructions in its message"
       )
     return withSteps(

@@ -1,7 +1,7 @@
 /**
  * Applies the commands of a replica: asks for the verdict, runs the command, and keeps its reply for a retry.
  */
-import { CommandFailed, EngineMismatch, messageOf } from "../../../RaftError.ts"
+import { CommandFailed, EngineMismatch } from "../../../RaftError.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { StateBackend } from "../definition/StateBackend.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
@@ -82,7 +82,8 @@ export const make = (replica: CommandTarget, backend: StateBackend, planner: Pla
       result = new CommandFailed({
         index: meta.index,
         isApplied,
-        detail: messageOf(cause),
+        // In a database this text comes from the log, and a failed timer stores it. So nothing may be added.
+        detail: cause.message,
         ...(cause.isOverLimit && { isOverLimit: true })
       })
       LocalCause.attach(result, thrown)

@@ -29,10 +29,9 @@ export const snapshot = ({ keys, schedule, sessions }: Tables, state: Iterable<U
   }
 }
 
+/** Leaves out the contents of replies, which a release may reword (docs/decisions/start-check.md). */
 export const digest = ({ keys, schedule, sessions }: Tables): StateDigest.Steps =>
-  StateDigest.ofChunks(
-    concat([sessions.toSection() ?? new Uint8Array()], keys.snapshot().chunks, schedule.snapshot().chunks)
-  )
+  StateDigest.ofChunks(concat([sessions.outcomes()], keys.outcomes(), schedule.snapshot().chunks))
 
 /**
  * Passes the bytes after the tables on to `state`. `onReplaced` is called before the watchers of keys are

@@ -22,8 +22,9 @@ import type { NewEntry } from "../../raft/model/LogEntry.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import type { DueQueue } from "./DueQueue.ts"
 import type { Item } from "./Item.ts"
+import { describeLastError, type LastError, toLastError } from "./LastError.ts"
 import { type ScheduleEntry, toProposal } from "./ScheduleEntry.ts"
-import { countCrash, crashError, deposedError, toLastError } from "./ScheduleRules.ts"
+import { countCrash } from "./ScheduleRules.ts"
 import type { ScheduleTable } from "./ScheduleTable.ts"
 
 export interface AttemptingNode extends Proposals.ForwardingNode<Reply> {
@@ -98,7 +99,7 @@ export const mustRunAlone = (item: Item, term: number): boolean =>
 export const needsRecord = (item: Item, { sinceMillis }: Leadership, isAmongFirst: boolean): boolean =>
   item.startedTerm !== undefined ||
   item.crashes > 0 ||
-  item.lastError === deposedError ||
+  (typeof item.lastError === "object" && item.lastError.code === "Deposed") ||
   (isAmongFirst && item.dueMillis < sinceMillis)
 
 export const describe = ({ id, kind, name }: Item): string =>
@@ -158,14 +159,15 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
   }
 
   /** Ends the item's attempt in `term` as its last one. */
-  const fail = Effect.fnUntraced(function* (item: Item, term: number, message: string, cause?: unknown) {
+  const fail = Effect.fnUntraced(function* (item: Item, term: number, reason: LastError, cause?: unknown) {
     const attempt = item.attempts + 1
-    const error = toLastError(message)
-    const command = Result.try(() => encodeOnFailure(item, error))
+    const error = toLastError(reason)
+    const message = describeLastError(error)
+    const command = Result.try(() => encodeOnFailure(item, message))
     const note = Result.isFailure(command) ? `. Its onFailure cannot run: ${messageOf(command.failure)}` : ""
     // The next leader may have begun another attempt, and then a late report does not fail the item.
     const unless = node.state().role._tag === "Leader" ? "" : ", unless the next leader is already running it"
-    const text = `${describe(item)} is marked as failed after attempt ${attempt}${unless}: ${error}${note}`
+    const text = `${describe(item)} is marked as failed after attempt ${attempt}${unless}: ${message}${note}`
     yield* warn(`failed ${item.name}`, text, cause)
     const { dueMillis, id } = item
     yield* report({ _tag: "Failed", id, dueMillis, term, attempt, error, ...Result.getOrUndefined(command) })
@@ -195,7 +197,7 @@ export const make = (node: AttemptingNode, { machine, schedule: table, version }
     // A late report of the last attempt could not fail the job, because the next one had begun.
     const isExhausted = item.startedTerm !== undefined && item.crashes === 0 && item.attempts >= maxAttempts
     if (crashes > crashesBeforeAlone || isExhausted)
-      return yield* fail(item, item.startedTerm ?? term, crashError)
+      return yield* fail(item, item.startedTerm ?? term, { code: "Crashed" })
     yield* proposeAsLeader(term, { _tag: "AttemptStarted", id: item.id })
     // Not rate-limited, because this may be the last line of the process. Only a change of the leader causes
     // it.

@@ -10,6 +10,7 @@
  */
 import * as Bytes from "effect/Bytes"
 import * as Predicate from "effect/Predicate"
+import { isLastError, type LastError } from "./LastError.ts"
 
 /** What items are counted and found by. */
 export interface Group {
@@ -32,7 +33,7 @@ export interface Item extends Group {
   readonly crashes: number
   /** The term of an attempt that was recorded and has not finished. */
   readonly startedTerm: number | undefined
-  readonly lastError: string | undefined
+  readonly lastError: LastError | undefined
   /** The expression and the time zone of a cron. */
   readonly cron: string | undefined
   /** The encoded command or job. */
@@ -60,7 +61,13 @@ export const makeItem = (
 
 /** The size with which an item counts against limits. It is about that of its record. */
 export const sizeOf = ({ cron = "", id, key = "", lastError = "", name, payload }: Item): number =>
-  40 + id.length + name.length + key.length + lastError.length + cron.length + payload.byteLength
+  40 +
+  id.length +
+  name.length +
+  key.length +
+  (typeof lastError === "string" ? lastError : lastError.code).length +
+  cron.length +
+  payload.byteLength
 
 /** JSON writes `null` for a missing field that others follow. */
 type Fields = readonly [
@@ -72,7 +79,7 @@ type Fields = readonly [
   crashes: number,
   key?: string | null,
   startedTerm?: number | null,
-  lastError?: string | null,
+  lastError?: LastError | null,
   cron?: string | null
 ]
 
@@ -118,7 +125,8 @@ export const decodeItem = (record: Uint8Array): Item => {
     decoder.decode(record.subarray(headBytes, payloadStart))
   ) as Fields
   const isValid =
-    [id, name, key ?? "", lastError ?? "", cron ?? ""].every(Predicate.isString) &&
+    [id, name, key ?? "", cron ?? ""].every(Predicate.isString) &&
+    (Predicate.isNullish(lastError) || isLastError(lastError)) &&
     [bits, dueMillis, attempts, crashes, startedTerm ?? 0].every(Number.isFinite) &&
     validId.test(id)
   if (!isValid) throw new RangeError("a field of a scheduled item is invalid")

@@ -21,7 +21,7 @@ import * as Spans from "../../raft/model/Spans.ts"
 import * as Attempts from "./Attempts.ts"
 import * as DueQueue from "./DueQueue.ts"
 import type { Item } from "./Item.ts"
-import { deposedError, toLastError } from "./ScheduleRules.ts"
+import { describeLastError, type LastError, toLastError } from "./LastError.ts"
 
 /**
  * Fail a job's handler with this error to stop retries: the job gets no more attempts, and `message` becomes
@@ -115,17 +115,22 @@ export const make = Effect.fnUntraced(function* (
     )
   }
 
-  const reportFailure = Effect.fnUntraced(function* (run: Run, item: Item, cause: Cause.Cause<unknown>) {
+  const reportFailure = Effect.fnUntraced(function* (
+    run: Run,
+    item: Item,
+    cause: Cause.Cause<unknown>,
+    code?: LastError
+  ) {
     const { term } = run.leadership
     const attempt = item.attempts + 1
     const thrown = Cause.squash(cause)
-    const error = toLastError(describeError(thrown))
+    const error = code ?? toLastError(describeError(thrown))
     const defect = Cause.hasDies(cause) ? thrown : undefined
     if (thrown instanceof PermanentFailure || attempt >= run.job.maxAttempts)
       return yield* attempts.fail(item, term, error, defect)
     const backoffMillis = JobPolicy.toBackoffMillis(run.job, attempt, yield* Random.next)
     const text = `attempt ${attempt} of ${Attempts.describe(item)} failed; retrying in ${backoffMillis / 1000} s`
-    yield* attempts.warn(`attempt ${item.name}`, `${text}: ${error}`, defect)
+    yield* attempts.warn(`attempt ${item.name}`, `${text}: ${describeLastError(error)}`, defect)
     const { dueMillis, id } = item
     yield* attempts.report({ _tag: "AttemptFailed", id, dueMillis, term, attempt, error, backoffMillis })
   })
@@ -163,7 +168,7 @@ export const make = Effect.fnUntraced(function* (
     // The job may have caused the election by blocking the event loop, so the attempt counts. Without a
     // report it would be a crash.
     if (reason === "LeadershipLost" && run.isRecorded && node.stopped() === undefined)
-      yield* reportFailure(run, item, Cause.fail(deposedError))
+      yield* reportFailure(run, item, Cause.empty, { code: "Deposed" })
     if (reason === "TimedOut")
       yield* reportFailure(run, item, Cause.fail(`it timed out after ${timeoutMillis / 1000} s`))
     yield* Effect.timeoutOption(Fiber.await(fiber), interruptionMillis)

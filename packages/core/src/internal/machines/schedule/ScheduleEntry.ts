@@ -10,11 +10,10 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { MachineId } from "../../raft/model/MachineId.ts"
 import { Kind } from "../model/EntryKinds.ts"
-
-export const maxErrorLength = 500
+import { LastError } from "./LastError.ts"
 
 const id = Schema.String
-const error = Schema.String.check(Schema.isMaxLength(maxErrorLength))
+const error = LastError
 /**
  * Names an attempt, so that a report that is late or repeated has no effect. A `Retry` restarts the count,
  * but changes `dueMillis`.

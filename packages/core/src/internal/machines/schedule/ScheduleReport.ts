@@ -5,6 +5,7 @@ import type { ScheduledItem, ScheduledItemDetails, ScheduleStatus } from "../mod
 import type { Section } from "../model/SnapshotMeta.ts"
 import type { Item } from "./Item.ts"
 import { compare } from "./ItemStore.ts"
+import { describeLastError } from "./LastError.ts"
 import { matches, type ScheduleTable } from "./ScheduleTable.ts"
 import type { ScheduledReplica } from "./Attempts.ts"
 
@@ -22,7 +23,7 @@ const describe = ({ machine, schedule: table }: Source, item: Item): ScheduledIt
   dueMillis: item.dueMillis,
   cancellable: item.isCancellable,
   attempts: item.attempts,
-  lastError: item.lastError ?? null
+  lastError: item.lastError === undefined ? null : describeLastError(item.lastError)
 })
 
 /** Items are due by the log's time, which may differ from the wall clock. */

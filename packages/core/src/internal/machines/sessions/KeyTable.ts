@@ -9,8 +9,8 @@
  */
 import type { Caller } from "../../../Caller.ts"
 import type { KeptKey, KeyStore } from "../model/KeyStore.ts"
-import { CommandFailed, IdempotencyKeyReused, Overloaded } from "../../../RaftError.ts"
-import { encodeKeyError, isRefusal, isSuccess } from "../definition/Codecs.ts"
+import { type CommandFailed, IdempotencyKeyReused, Overloaded } from "../../../RaftError.ts"
+import { encodeKeyError, isRefusal, isSuccess, smallReplyBytes } from "../definition/Codecs.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { type IdempotencyKey, type KeyedCall, toCall, toId } from "../model/IdempotencyKey.ts"
 import type { Section } from "../model/SnapshotMeta.ts"
@@ -42,9 +42,6 @@ export const onDisk: typeof inMemory = {
   tableBytes: 2048 * mebibyte,
   lightCallerBytes: 128 * kibibyte
 }
-
-/** A larger reply is kept only if it fits into its caller's allowance and the lower half of the table. */
-const smallReplyBytes = 1024
 
 export class KeyTable {
   /** A function, because a snapshot may replace the keys. */
@@ -138,6 +135,11 @@ export class KeyTable {
     this.nextExpiryMillis = nextExpiryMillis
   }
 
+  /** What a digest covers. Keys in rows are left out, because their replies come from the log. */
+  outcomes(): Iterable<Uint8Array> {
+    return this.memory.outcomes()
+  }
+
   /** Later changes do not affect the result. */
   snapshot(): { readonly totals: Section["keys"]; readonly chunks: Iterable<Uint8Array> } {
     if (this.bytes === 0) return { totals: undefined, chunks: [] }
@@ -167,6 +169,7 @@ export class KeyTable {
     listeners.clear()
   }
 
+  /** A reply that is not small must fit into its caller's allowance and the lower half of the table. */
   private fitsAllowance(kept: KeptKey): boolean {
     if (kept.reply.byteLength <= smallReplyBytes) return true
     const store = this.store()
@@ -181,23 +184,14 @@ export class KeyTable {
 const refuse = (limit: number) =>
   encodeKeyError(new Overloaded({ kind: "CallerQuota", bound: "idempotencyKeys", limit }))
 
-/**
- * Without the failure's own message, which may differ between nodes. These texts are replicated, so they must
- * not change.
- */
 const encodeMissingReply = (index: LogClock["index"], answer: Uint8Array | CommandFailed): Uint8Array =>
   encodeKeyError(
     answer instanceof Uint8Array
-      ? new CommandFailed({
-          index,
-          isApplied: isSuccess(answer),
-          isReplyDropped: true,
-          detail: "its reply was too large to be kept for a retry"
-        })
-      : new CommandFailed({
+      ? { _tag: "NoReply", index, isApplied: isSuccess(answer), isReplyDropped: true }
+      : {
+          _tag: "NoReply",
           index,
           isApplied: answer.isApplied,
-          ...(answer.isOverLimit && { isOverLimit: true }),
-          detail: "see the node's log for the reason"
-        })
+          ...(answer.isOverLimit && { isOverLimit: true })
+        }
   )

@@ -2,6 +2,8 @@
  * The idempotency keys of a machine in memory. They are kept encoded, so that a snapshot only has to copy
  * their list.
  */
+import * as Iterable from "effect/Iterable"
+import { chargeOf, outcomeOf } from "../definition/Codecs.ts"
 import { toId } from "../model/IdempotencyKey.ts"
 import type { KeptKey, KeyStore, Removal } from "../model/KeyStore.ts"
 import { Reader, Writer } from "../../raft/wire/MessageBytes.ts"
@@ -75,11 +77,20 @@ export class MemoryKeys implements KeyStore {
   }
 
   sizeOf({ key, owner, reply }: KeptKey): number {
-    return overheadBytes + owner.length + key.length + reply.byteLength
+    return overheadBytes + owner.length + key.length + chargeOf(reply)
   }
 
   usedBytes(owner: string): number {
     return this.usage.get(owner) ?? 0
+  }
+
+  /** The records, each with only the outcome of its reply. Later changes do not affect the result. */
+  outcomes(): Iterable<Uint8Array> {
+    const keys = Iterable.map(Array.from(this.records.values()), decode)
+    return concatRecords(
+      Iterable.map(keys, (kept) => encode({ ...kept, reply: outcomeOf(kept.reply) })),
+      chunkBytes
+    )
   }
 
   /** Later changes do not affect the result. */

@@ -11,6 +11,7 @@
  * them by {@link maxTableBytes}. At a limit, the request fails; other sessions are never removed for it.
  */
 import * as Schema from "effect/Schema"
+import { chargeOf, outcomeOf, smallReplyBytes } from "../definition/Codecs.ts"
 import { type ApplyMeta, hasLeaseEnded, type LeaseTime } from "../model/ApplyMeta.ts"
 import type { EntryId } from "../../raft/model/LogEntry.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
@@ -45,7 +46,7 @@ const SavedSession = Schema.Struct({
   acknowledgedBelow: Schema.mutableKey(Schema.Natural),
   /** By the client's number for the command. */
   replies: Schema.ReadonlyMap(Schema.Natural, KeptReply),
-  /** The total length of `replies`. */
+  /** The sum of `chargeOf` for `replies`. */
   replyBytes: Schema.mutableKey(Schema.Natural)
 })
 
@@ -69,7 +70,6 @@ const sweepEveryMillis = 1_000
  * command applied.
  */
 export const maxTableBytes = 64 * 1024 * 1024
-const smallReplyBytes = 1024
 const keptReplyOverheadBytes = 128
 
 const bytesOf = ({ replies, replyBytes }: OpenSession): number =>
@@ -167,7 +167,7 @@ export class SessionTable {
       return { _tag: "Failed", reason: reply, isRepeated: false }
     }
     const isKept = reply.byteLength <= smallReplyBytes || this.bytes + reply.byteLength <= maxTableBytes / 2
-    const keptBytes = isKept ? reply.byteLength : 0
+    const keptBytes = isKept ? chargeOf(reply) : 0
     session.replies.set(sequence, { index, term, answer: isKept ? reply : { isApplied: true } })
     session.replyBytes += keptBytes
     this.bytes += keptBytes + keptReplyOverheadBytes
@@ -217,6 +217,23 @@ export class SessionTable {
     }
   }
 
+  /** What a digest covers: the sessions, which of their commands have run, and how those have ended. */
+  outcomes(): Uint8Array {
+    const rows = Array.from(
+      this.sessions.values(),
+      ({ acknowledgedBelow, id, lastActiveMillis, limits, owner, replies }) => [
+        [id.index, id.term, owner, lastActiveMillis, acknowledgedBelow],
+        [limits.timeoutMillis, limits.maxReplies, limits.maxReplyBytes],
+        Array.from(replies, ([sequence, { answer, index }]) => [
+          sequence,
+          index,
+          answer instanceof Uint8Array ? outcomeOf(answer)[0] : answer.isApplied
+        ])
+      ]
+    )
+    return new TextEncoder().encode(JSON.stringify(rows))
+  }
+
   /** Encodes the table for a snapshot; `undefined` if there are no sessions. */
   toSection(): Uint8Array | undefined {
     if (this.sessions.size === 0) return undefined
@@ -248,7 +265,7 @@ const acknowledge = (session: OpenSession, sequence: number): void => {
     const reply = replies.get(candidate)
     if (reply === undefined || candidate >= sequence) continue
     replies.delete(candidate)
-    if (reply.answer instanceof Uint8Array) session.replyBytes -= reply.answer.byteLength
+    if (reply.answer instanceof Uint8Array) session.replyBytes -= chargeOf(reply.answer)
   }
 }
 

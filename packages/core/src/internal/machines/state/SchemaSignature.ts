@@ -5,6 +5,7 @@
  */
 import * as Predicate from "effect/Predicate"
 import type * as SchemaAST from "effect/SchemaAST"
+import { formatWords } from "../model/FormatWords.ts"
 import type { Signature } from "../model/Signature.ts"
 import { fieldIdOf } from "./StateShape.ts"
 
@@ -28,17 +29,17 @@ export const of = (
     const fieldId = fieldIdOf(ast)
     add(
       path,
-      ast.context?.isOptional === true && "optional",
-      fieldId !== undefined && `fieldId(${fieldId})`,
+      ast.context?.isOptional === true && formatWords.optional,
+      fieldId !== undefined && `${formatWords.fieldId}(${fieldId})`,
       ast._tag !== "Suspend" && nameOf(ast, nameClass),
       ...checksOf(ast.checks).toSorted(),
-      ast.encoding && "encoded as"
+      ast.encoding && formatWords.encodedAs
     )
     const encoded = ast.encoding?.at(-1)?.to
     if (encoded !== undefined) visit(encoded, path)
     else if (ast._tag === "Suspend") {
       const target = ast.thunk()
-      if (described.has(target)) return add(path, `the same as ${described.get(target)}`)
+      if (described.has(target)) return add(path, `${formatWords.sameAs} ${described.get(target)}`)
       described.set(target, path)
       visit(target, path)
     }
@@ -61,20 +62,20 @@ const literalOf = (value: unknown): string =>
 const nameOf = (ast: SchemaAST.AST, nameClass?: (ast: SchemaAST.Declaration) => string): string => {
   switch (ast._tag) {
     case "Declaration":
-      return representationOf(ast.annotations) ?? nameClass?.(ast) ?? "Class"
+      return representationOf(ast.annotations) ?? nameClass?.(ast) ?? formatWords.class
     case "Literal":
       return literalOf(ast.literal)
     case "Enum":
-      return `Enum(${ast.enums
+      return `${formatWords.enum}(${ast.enums
         .map(([, value]) => literalOf(value))
         .toSorted()
         .join(", ")})`
     case "Objects":
-      return "Struct"
+      return formatWords.struct
     case "Arrays":
-      return "Array"
+      return formatWords.array
     case "Union":
-      return ast.options?.mode === "oneOf" ? "Union oneOf" : "Union"
+      return ast.options?.mode === "oneOf" ? formatWords.oneOf : formatWords.union
     default:
       return ast._tag
   }
@@ -128,7 +129,9 @@ const keyOf = (member: SchemaAST.AST): string => {
 
 const checksOf = (checks: ReadonlyArray<SchemaAST.Check<unknown>> = []): ReadonlyArray<string> =>
   checks.flatMap((check) =>
-    check._tag === "FilterGroup" ? checksOf(check.checks) : [representationOf(check.annotations) ?? "filter"]
+    check._tag === "FilterGroup"
+      ? checksOf(check.checks)
+      : [representationOf(check.annotations) ?? formatWords.filter]
   )
 
 /**
