@@ -15,6 +15,8 @@ export class Database extends Context.Service<
     readonly clear: Effect.Effect<void>
     /** All rows as they are now, however late the stream is read. */
     readonly pin: Effect.Effect<Stream.Stream<Row>, never, Scope.Scope>
+    /** Roughly the size of all rows, before compression. */
+    readonly sizeBytes: Effect.Effect<number>
   }
 >()("message-log/Database") {}
 
@@ -51,7 +53,9 @@ export const layerLevel = (directory: string) =>
                 (rows) => [rows, rows.length === 0 ? Option.none() : Option.some(0)]
               )
             )
-        )
+        ),
+        // LevelDB measures its compressed files, in which text takes about half its size.
+        sizeBytes: Effect.promise(() => db.approximateSize("", "~").then((bytes) => 2 * bytes))
       })
     })
   )

@@ -77,7 +77,8 @@ export const layer = Layer.effect(
       apply,
       flush: db.flush,
       export: Effect.map(db.pin, toLines),
-      install
+      install,
+      sizeBytes: db.sizeBytes
     })
   })
 )

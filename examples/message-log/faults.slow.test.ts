@@ -22,7 +22,8 @@ const layerSimulated = Layer.effect(
     ),
     pin: Effect.map(Effect.orDie(disk.snapshot), ({ scan }) =>
       Stream.map(Stream.orDie(scan()), ([key, value]): Row => [key, Partition.toText(value)])
-    )
+    ),
+    sizeBytes: Effect.succeed(0)
   }))
 )
 

@@ -1,4 +1,5 @@
 /** The partition on a real LevelDB. The nodes run in this process, on virtual time. */
+import { randomBytes } from "node:crypto"
 import { mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
@@ -25,6 +26,21 @@ for (const { name, run } of OnDiskStateMachineContract.cases({
 })) {
   it.effect(name, () => run)
 }
+
+it.effect("the reported size is close to that of an export, although LevelDB compresses the messages", () =>
+  Effect.gen(function* () {
+    const machine = yield* OnDiskRaft.OnDiskStateMachine
+    // LevelDB does not count the last few megabytes, which are still in its memory.
+    for (let sequence = 1; sequence <= 32; sequence++) {
+      const body = randomBytes(256 * 1024)
+        .toString("hex")
+        .padEnd(1024 * 1024)
+      yield* machine.apply([Partition.toBytes({ ...message(sequence), body })], "position")
+    }
+    const exported = Buffer.concat(yield* Stream.runCollect(yield* machine.export))
+    assert.closeTo((yield* machine.sizeBytes!) / exported.byteLength, 1, 0.4)
+  }).pipe(Effect.scoped, Effect.provide(engineIn("size")))
+)
 
 const makeCluster = Effect.fnUntraced(function* (directory: string) {
   const engine = Layer.unwrap(RaftTest.Disk.useSync(({ name }) => engineIn(directory, name)))
