@@ -61,7 +61,7 @@ const errorOf = (bytes: number) => new Uint8Array(bytes).fill(1)
 it("the length of an ordinary error does not decide when a caller's keys are full", () => {
   const fill = (reply: Uint8Array) => {
     const keys = new KeyTable()
-    const call = (count: number) => ({ owner: "ann", key: String(count), digest: 0 })
+    const call = (count: number) => ({ owner: "ann", key: String(count), digest: 0, isAnonymous: false })
     let count = 0
     while (keys.findReply(call(count)) === undefined) keys.recordReply(call(count++), at, reply)
     return count
