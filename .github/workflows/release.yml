@@ -54,12 +54,7 @@ jobs:
         with:
           name: packed
       - name: Publish each package that npm does not have yet
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
         run: |
-          registry="$(npm config get registry)"
-          # Without a token, npm uses trusted publishing.
-          [ -z "$NPM_TOKEN" ] || npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
           mapfile -t archives <order.txt
           for archive in "${archives[@]}"; do
             package="$(tar -xzOf "$archive" package/package.json | jq -r '.name + "@" + .version')"

@@ -13,6 +13,7 @@ import { execFileSync, spawnSync } from "node:child_process"
 import * as fs from "node:fs"
 import * as os from "node:os"
 import * as path from "node:path"
+import { relativeLinks } from "../check/markdown/relativeLinks.ts"
 import { relink } from "../check/markdown/relink.ts"
 import { webAddress } from "../check/markdown/webAddress.ts"
 
@@ -50,21 +51,24 @@ const isOfLibrary = (file: string): boolean => /^packages\/(?!cli\b)/.test(file)
 
 /**
  * Copies a file of the documentation. For the README of a package, `docsRoot` says where the root of the
- * documentation is. Links between libraries stay as they are, because those are installed side by side.
+ * documentation is. Unless that is on the web, links between libraries stay as they are, because those are
+ * installed side by side.
  */
 const copy = (file: string, to: string, docsRoot?: string): void => {
   fs.mkdirSync(path.dirname(to), { recursive: true })
   if (!file.endsWith(".md")) return fs.copyFileSync(path.join(root, file), to)
+  const isOnline = docsRoot?.startsWith("http") === true
   const text = relink(fs.readFileSync(path.join(root, file), "utf8"), (link) => {
     const target = path.posix.join(path.posix.dirname(file), link).replace(/\/$/, "")
     if (!isPacked(target)) return undefined
-    const isInPlace = docsRoot === undefined || (isOfLibrary(file) && isOfLibrary(target))
+    const isInPlace = docsRoot === undefined || (!isOnline && isOfLibrary(file) && isOfLibrary(target))
     const moved = isInPlace ? link : docsRoot + target
     // On the web, the README keeps its name.
-    return target === "README.md" && !docsRoot?.startsWith("http")
-      ? moved.replace(/README\.md$/, toPackedPath)
-      : moved
+    return target === "README.md" && !isOnline ? moved.replace(/README\.md$/, toPackedPath) : moved
   })
+  const [relative] = isOnline ? relativeLinks(text) : []
+  if (relative !== undefined)
+    throw new Error(`${file}: the link to ${relative} must be absolute on npm's website`)
   fs.writeFileSync(to, text)
 }
 
