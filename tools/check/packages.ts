@@ -1,7 +1,8 @@
 /**
  * Packs each library and lints its tarball with publint, and checks that it exports exactly the files
- * directly in `src`, and that it accepts only the tested minor release of Effect. It needs the output of `tsc
- * -b`. The package of the command has only a bundle, which `packed.e2e.test.ts` runs.
+ * directly in `src`, that our other libraries are its peers, and that it accepts only the tested minor
+ * release of Effect. It needs the output of `tsc -b`. The package of the command has only a bundle, which
+ * `packed.e2e.test.ts` runs.
  */
 import { globSync, readFileSync } from "node:fs"
 import * as path from "node:path"
@@ -55,6 +56,11 @@ const dependencyProblems = (directory: string): ReadonlyArray<string> => {
     ...Array.from(peers)
       .filter((name) => isEffect(name) && (name in dependencies || peerDependencies[name] !== `~${version}`))
       .map((name) => `${name} must be a peer with the range ~${version}, and not a dependency`),
+    // A dependency may be installed twice, and one copy does not recognize the classes of the other.
+    ...Array.from(peers)
+      .filter((name) => name.startsWith("@effect-raft/"))
+      .filter((name) => name in dependencies || peerDependencies[name] !== "workspace:*")
+      .map((name) => `${name} must be a peer with the range workspace:*, and not a dependency`),
     ...find("README.md", /^npm install .*/gm)
       .flatMap((line) => line.split(" "))
       .filter((word) => isEffect(word) && !word.endsWith(`@~${version}`))
@@ -79,6 +85,11 @@ const exportProblems = (directory: string): ReadonlyArray<string> => {
   ]
 }
 
+/** The command bundles the libraries as devDependencies, which changesets leaves out of its changelog. */
+const changesetProblems = globSync(".changeset/*.md", { cwd: root })
+  .filter((file) => !/^["']@effect-raft\/cli["']:/m.test(readFileSync(path.join(root, file), "utf8")))
+  .map((file) => `${file}: add "@effect-raft/cli", so that the command's changelog lists the change too`)
+
 /** The figures that we try to keep small. A value and a type of the same name count once. */
 const describeSize = (): string => {
   const read = (pattern: string) =>
@@ -93,7 +104,7 @@ const describeSize = (): string => {
 }
 
 const manifests = globSync("packages/!(cli)/package.json", { cwd: root }).toSorted()
-const problems = (await Promise.all(manifests.map(lint))).flat()
+const problems = (await Promise.all(manifests.map(lint))).flat().concat(changesetProblems)
 for (const line of problems) console.log(line)
 console.log(`${manifests.length} packages, ${problems.length} problems`)
 console.log(describeSize())

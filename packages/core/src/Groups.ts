@@ -19,6 +19,7 @@ import { RaftClientTransport } from "./RaftClientTransport.ts"
 import type * as RaftConfig from "./RaftConfig.ts"
 import type * as StateMachine from "./StateMachine.ts"
 import * as RemoteChannel from "./internal/service/client/RemoteChannel.ts"
+import { checkSameCore } from "./internal/service/layers/MachineLayers.ts"
 import * as OptionSchema from "./internal/util/OptionSchema.ts"
 
 const utf8 = new TextEncoder()
@@ -178,18 +179,20 @@ export const Service =
 
     const statics: Pick<Class<Self, Name, Methods>, "layerClient" | "layerMemory"> = {
       layerClient: (options) =>
-        Effect.flatMap(OptionSchema.decode(clientSchema, options), () =>
-          build((index) =>
-            machine.layerClient({
-              ...options,
-              groupId: idOf(index, count),
-              endpoints: options.endpoints(index)
-            })
-          ).pipe(
-            Effect.updateService(RaftClientTransport, (transport) =>
-              GroupCountCheck.around(transport, GroupId.make(idOf(0, count)), options.endpoints(0))
+        Effect.flatMap(
+          Effect.andThen(checkSameCore([machine]), OptionSchema.decode(clientSchema, options)),
+          () =>
+            build((index) =>
+              machine.layerClient({
+                ...options,
+                groupId: idOf(index, count),
+                endpoints: options.endpoints(index)
+              })
+            ).pipe(
+              Effect.updateService(RaftClientTransport, (transport) =>
+                GroupCountCheck.around(transport, GroupId.make(idOf(0, count)), options.endpoints(0))
+              )
             )
-          )
         ).pipe(Effect.map(groupsOf), Layer.effect(Key)),
       layerMemory: build(() => machine.layerMemory).pipe(Effect.map(groupsOf), Layer.effect(Key))
     }

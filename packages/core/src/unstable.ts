@@ -71,7 +71,7 @@ export type { StateBackend } from "./internal/machines/definition/StateBackend.t
 export * as Versions from "./internal/machines/definition/Versions.ts"
 export * as LocalNode from "./internal/service/layers/LocalNode.ts"
 export * as NodeServices from "./internal/service/layers/NodeServices.ts"
-export { type AnyClass, connect, toContext } from "./internal/service/layers/MachineLayers.ts"
+export { type AnyClass, checkSameCore, connect, toContext } from "./internal/service/layers/MachineLayers.ts"
 export { parameters } from "./internal/service/layers/Parameters.ts"
 export * as RaftOptions from "./internal/service/layers/RaftOptions.ts"
 export * as NodeOptions from "./internal/raft/layer/NodeOptions.ts"

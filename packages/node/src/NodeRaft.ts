@@ -12,7 +12,7 @@ import type { ClientOptions as MachineClientOptions, InvalidOptions } from "@eff
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { MemoryTransport, OptionSchema } from "@effect-raft/core/unstable"
+import { checkSameCore, MemoryTransport, OptionSchema } from "@effect-raft/core/unstable"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
 import type * as Config from "effect/Config"
@@ -378,18 +378,21 @@ export const layerClient: {
   given: ClientOptions
 ) =>
   Layer.unwrap(
-    Effect.map(OptionSchema.decode(OptionTypes.client, given), () => {
-      const { insecure, tls, user, ...options } = given
-      const authorization = user && toAuthorization(user)
-      return Layer.provide(
-        Predicate.hasProperty(target, "layerClient")
-          ? target.layerClient(options)
-          : StateMachine.layerClient(target, options),
-        tls === undefined
-          ? TcpClientTransport.layer({ insecure, authorization })
-          : TcpClientTransport.layerTls({ tls, authorization })
-      )
-    })
+    Effect.map(
+      Effect.andThen(checkSameCore([target]), OptionSchema.decode(OptionTypes.client, given)),
+      () => {
+        const { insecure, tls, user, ...options } = given
+        const authorization = user && toAuthorization(user)
+        return Layer.provide(
+          Predicate.hasProperty(target, "layerClient")
+            ? target.layerClient(options)
+            : StateMachine.layerClient(target, options),
+          tls === undefined
+            ? TcpClientTransport.layer({ insecure, authorization })
+            : TcpClientTransport.layerTls({ tls, authorization })
+        )
+      }
+    )
   )
 
 const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>): Redacted.Redacted => {

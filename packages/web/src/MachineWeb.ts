@@ -13,6 +13,7 @@ import { RaftNode } from "@effect-raft/core/RaftNode"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
 import {
   type AnyClass,
+  checkSameCore,
   OptionSchema,
   startTimeSlices,
   subscriberSliceMillis
@@ -187,6 +188,7 @@ export const layerGroup = <
   | HttpApiEndpoint.MiddlewareServices<EndpointsIn<Groups, Id>>
 > => {
   const build = Effect.fnUntraced(function* (group: HttpApiBuilder.Handlers.FromGroup<HttpApiGroup.Top>) {
+    yield* checkSameCore([machine])
     const mistake = WebCalls.findMistake(machine.internals.machine, contract)
     if (mistake !== undefined) return yield* new InvalidOptions({ option: "contract", detail: mistake })
     const { limits, maxConnectionAgeMillis, origins } = yield* OptionSchema.decode(schema, options)

@@ -7,7 +7,14 @@ import type * as Scope from "effect/Scope"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftNode, StartError } from "@effect-raft/core/RaftNode"
 import type { Any, Class, CommandOf, StateOf } from "@effect-raft/core/StateMachine"
-import { type AnyClass, LocalNode, type Machine, NodeServices, toContext } from "@effect-raft/core/unstable"
+import {
+  type AnyClass,
+  checkSameCore,
+  LocalNode,
+  type Machine,
+  NodeServices,
+  toContext
+} from "@effect-raft/core/unstable"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import type { StateDisk } from "../disk/StateDisk.ts"
 import * as StatesOnDisk from "../disk/StatesOnDisk.ts"
@@ -70,6 +77,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
   versionOf: (nodeId: NodeId) => Version | ReadonlyArray<Version> = () => machines
 ): Effect.Effect<Cluster<State, Command, Methods>, StartError, Scope.Scope> =>
   Effect.gen(function* () {
+    yield* checkSameCore(toList(machines))
     const listed = toList<Any>(machines).map(({ internals }) => internals)
     const { disk: logs = MemoryDisk.make(), states } = options
     const disk = states === undefined ? logs : StatesOnDisk.disks(logs, states)
@@ -86,7 +94,11 @@ export const make = <Self, Name extends string, State, Command, Methods>(
         return states === undefined ? running : StatesOnDisk.machines(running, states)
       }
       return {
-        start: (nodeOptions, nodeId) => LocalNode.start(machinesOf(nodeId), nodeOptions),
+        start: (nodeOptions, nodeId) =>
+          Effect.andThen(
+            checkSameCore(toList(versionOf(nodeId))),
+            LocalNode.start(machinesOf(nodeId), nodeOptions)
+          ),
         servicesOf: (node, { nodeId }) =>
           toContext(toList(versionOf(nodeId)) as ReadonlyArray<AnyClass>, node, {}),
         makeTracer: options.isDeterministic === false ? undefined : compare,
