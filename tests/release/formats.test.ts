@@ -12,6 +12,8 @@ import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as CopyFormat from "@effect-raft/sqlite/internal/files/CopyFormat"
+import * as KeyTable from "@effect-raft/core/internal/machines/sessions/KeyTable"
+import * as Database from "@effect-raft/sqlite/internal/sql/Database"
 import { addChecksum } from "@effect-raft/storage-file/internal/fs/StoreDirectory"
 import * as Preamble from "@effect-raft/transport-tcp/internal/frames/Preamble"
 import { assert, describe, expect, it } from "@effect/vitest"
@@ -31,6 +33,8 @@ import * as ShopRecording from "./formats/ShopRecording.ts"
 import * as Store from "./formats/Store.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as KvCalls from "./formats/KvCalls.ts"
+import * as ReplicatedRules from "./formats/ReplicatedRules.ts"
+import { constantOf } from "../../tools/docs/reference/Source.ts"
 import { includesSlow } from "../../tools/vitest/Scale.ts"
 
 const releases = path.join(import.meta.dirname, "formats")
@@ -223,6 +227,23 @@ for (const version of versions) {
       )
   })
 }
+
+describe("the rules that every node applies", () => {
+  it("have the constants of 0.1.0", () => {
+    for (const [file, pinned] of Object.entries(ReplicatedRules.constants))
+      for (const [name, value] of Object.entries(pinned))
+        expect(constantOf(file, name), `${name} in ${file}`).toBe(value)
+    expect({ inMemory: KeyTable.inMemory, inDatabase: KeyTable.onDisk }).toEqual(
+      ReplicatedRules.keyAllowances
+    )
+  })
+
+  it("accept and refuse the same migrations as 0.1.0", () => {
+    const { accepted, first, refused } = ReplicatedRules.migrations
+    for (const script of accepted) Database.inMemory([first, script])
+    for (const script of refused) expect(() => Database.inMemory([first, script]), script).toThrow()
+  })
+})
 
 describe("a newer format", () => {
   const refusal = "has format version 2, but this binary reads only version 1. Use "

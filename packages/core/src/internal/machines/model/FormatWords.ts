@@ -22,5 +22,9 @@ export const formatWords = {
   database: "a state on disk",
   method: "a method",
   beforeCodec: "with a",
-  afterCodec: "codec"
+  afterCodec: "codec",
+  // These go into the digest of a call, by which a retry with the same idempotency key is recognized.
+  bytes: "bytes",
+  pattern: "pattern",
+  redacted: "redacted"
 } as const

@@ -5,6 +5,7 @@
 import * as Hex from "effect/encoding/Hex"
 import * as Redacted from "effect/Redacted"
 import type { Caller } from "../../../Caller.ts"
+import { formatWords } from "./FormatWords.ts"
 import * as StateDigest from "./StateDigest.ts"
 
 const encoder = new TextEncoder()
@@ -42,9 +43,9 @@ export const digestCall = (machine: string, method: string, input: object = {}):
  */
 const toCanonical = (value: unknown): unknown => {
   if (typeof value !== "object" || value === null) return `${typeof value} ${String(value)}`
-  if (value instanceof Uint8Array) return `bytes ${Hex.encode(value)}`
-  if (value instanceof RegExp) return `pattern ${String(value)}`
-  if (Redacted.isRedacted(value)) return "redacted"
+  if (value instanceof Uint8Array) return `${formatWords.bytes} ${Hex.encode(value)}`
+  if (value instanceof RegExp) return `${formatWords.pattern} ${String(value)}`
+  if (Redacted.isRedacted(value)) return formatWords.redacted
   if (Array.isArray(value) || value instanceof Map || value instanceof Set)
     return Array.from(value as Iterable<unknown>, toCanonical)
   const { toJSON } = value as { readonly toJSON?: () => unknown }

@@ -1,0 +1,117 @@
+/**
+ * Numbers and rules that decide what an entry does, and that no recording reaches. They are formats: if one
+ * changes, two releases compute different states from the same log. **Don't update a value here to make the
+ * test pass.** docs/compatibility.md explains how to change a rule behind a gate.
+ */
+const [kibibyte, mebibyte] = [1024, 1024 * 1024]
+
+/** By the file in `packages` that defines them. */
+export const constants: Readonly<Record<string, Readonly<Record<string, number>>>> = {
+  "core/src/Caller.ts": { maxIdBytes: 272 },
+  "core/src/internal/machines/database/DiskBackend.ts": { scrubMillis: 2_000 },
+  "core/src/internal/machines/database/MigrationHistory.ts": { maxFailures: 8 },
+  "core/src/internal/machines/definition/Codecs.ts": { smallReplyBytes: 1024, smallErrorChargeBytes: 256 },
+  "core/src/internal/machines/definition/PayloadLimits.ts": {
+    maxDepth: 100,
+    maxDigits: 1_000,
+    maxRepeatedCharacters: 16 * mebibyte
+  },
+  "core/src/internal/machines/model/ApplyMeta.ts": { leaseGraceMillis: 2_000 },
+  "core/src/internal/machines/schedule/LastError.ts": { maxErrorLength: 500 },
+  "core/src/internal/machines/schedule/Planner.ts": {
+    maxItemBytes: 64 * kibibyte,
+    maxTableBytes: 8 * mebibyte,
+    maxKeyLength: 1024,
+    maxDelayMillis: 1000 * 366 * 86_400_000
+  },
+  "core/src/internal/machines/schedule/ScheduleRules.ts": {
+    maxFailedBytes: 4 * mebibyte,
+    maxExpiredPerEntry: 256,
+    timerRetryMillis: 1_000
+  },
+  "core/src/internal/machines/sessions/KeyTable.ts": {
+    retentionMillis: 600_000,
+    expiryStepMillis: 1_000,
+    maxExpiredPerEntry: 256
+  },
+  "core/src/internal/machines/sessions/MemoryKeys.ts": { overheadBytes: 128 },
+  "core/src/internal/machines/sessions/SessionTable.ts": {
+    sweepEveryMillis: 1_000,
+    maxTableBytes: 64 * mebibyte,
+    keptReplyOverheadBytes: 128
+  },
+  "kv/src/internal/auth/AuthState.ts": {
+    maxBytes: 512 * kibibyte,
+    maxNameBytes: 255,
+    saltBytes: 16,
+    hashBytes: 32,
+    secretBytes: 32
+  },
+  "kv/src/internal/machine/LeaseCommand.ts": { minDelayMillis: 20 },
+  "kv/src/internal/machine/RangeRequest.ts": {
+    maxPageEntries: 10_000,
+    maxPageBytes: 4 * mebibyte,
+    maxResultBytes: 12 * mebibyte,
+    maxScannedKeys: 20_000
+  },
+  "kv/src/internal/machine/TxnCommand.ts": {
+    maxOperations: 128,
+    maxTotal: 1024,
+    maxDepth: 8,
+    maxRemovedKeys: 20_000
+  },
+  "kv/src/internal/store/Deletions.ts": { maxPrefixes: 512, maxPrefixBytes: 96 },
+  "kv/src/internal/store/KvKey.ts": { maxKeyBytes: 4096 },
+  "kv/src/internal/store/KvStore.ts": { maxQuotaBytes: 2048 * mebibyte, restoreGap: 1_000_000 },
+  "kv/src/internal/store/Leases.ts": {
+    minTtlMillis: 1000,
+    maxTtlMillis: 9e12,
+    maxLeases: 100_000,
+    maxLeaseKeys: 20_000
+  },
+  "sqlite/src/internal/sql/Catalog.ts": { maxColumns: 1_000 },
+  "sqlite/src/internal/sql/Checksum.ts": { maxShortChars: 48 },
+  "sqlite/src/internal/sql/Digest.ts": { sliceRows: 2_000, sliceBytes: 512 * kibibyte },
+  "sqlite/src/internal/sql/Functions.ts": { maxValueBytes: 256 * mebibyte },
+  "sqlite/src/internal/sql/KeyRows.ts": { maxExpiredBytes: 4 * mebibyte },
+  "sqlite/src/internal/sql/Recursion.ts": { maxRows: 1_000_000 }
+}
+
+export const keyAllowances = {
+  inMemory: { callerBytes: mebibyte, tableBytes: 64 * mebibyte, lightCallerBytes: 4 * kibibyte },
+  inDatabase: { callerBytes: 32 * mebibyte, tableBytes: 2048 * mebibyte, lightCallerBytes: 128 * kibibyte }
+}
+
+/** Every node runs a migration itself, so all must accept and refuse the same scripts. */
+export const migrations = {
+  first: "CREATE TABLE t (id INTEGER PRIMARY KEY, v TEXT); INSERT INTO t VALUES (1, 'a')",
+  accepted: [
+    "BEGIN; PRAGMA foreign_keys = OFF; ALTER TABLE t ADD w INT; PRAGMA foreign_key_check; COMMIT",
+    "CREATE UNIQUE INDEX i ON t (lower(v)) WHERE id > 0; REINDEX i; DROP INDEX i",
+    "CREATE VIEW w AS SELECT v FROM t; CREATE TRIGGER g AFTER DELETE ON t BEGIN SELECT 1; END",
+    "CREATE TABLE u (id INTEGER PRIMARY KEY AUTOINCREMENT, at TEXT DEFAULT (datetime('now')), n AS (id + 1))",
+    "CREATE VIRTUAL TABLE f USING fts5(v, content = t); CREATE VIRTUAL TABLE r USING rtree(id, x, y)",
+    "UPDATE t SET v = hex(randomblob(4)) || random() || current_timestamp; ALTER TABLE t RENAME TO u",
+    "WITH RECURSIVE n(i) AS (SELECT 2 UNION ALL SELECT i + 1 FROM n WHERE i < 9) REPLACE INTO t SELECT i, '' FROM n"
+  ],
+  refused: [
+    "PRAGMA user_version = 1",
+    "ATTACH ':memory:' AS other",
+    "VACUUM",
+    "ANALYZE",
+    "SAVEPOINT s",
+    "INSERT OR ROLLBACK INTO t VALUES (2, 'b')",
+    "CREATE TEMP TABLE u (a)",
+    "CREATE TABLE raft_u (a)",
+    "ALTER TABLE t RENAME TO raft_t",
+    "CREATE VIRTUAL TABLE f USING fts4(v)",
+    "CREATE TABLE u AS SELECT name FROM sqlite_schema",
+    "CREATE TABLE u AS SELECT name FROM pragma_table_list",
+    "CREATE TABLE u (a DEFAULT (unknown_function()))",
+    "CREATE TABLE u (a REFERENCES t (id)); INSERT INTO u VALUES (2)",
+    "INSERT INTO t VALUES (9223372036854775807, 'b')",
+    ...["last_insert_rowid", "changes", "total_changes", "sqlite_version"].map(
+      (name) => `UPDATE t SET v = ${name}()`
+    )
+  ]
+}
