@@ -43,7 +43,9 @@ class Messages extends SqlMachine.Service<Messages>()("test/Messages", {
   commands: {
     Add: {
       payload: { body: Schema.String },
-      apply: (sql, { body }) => void sql.run`INSERT INTO messages (body) VALUES (${body})`
+      apply: (sql, { body }) => {
+        sql.run`INSERT INTO messages (body) VALUES (${body})`
+      }
     }
   }
 }) {}

@@ -40,7 +40,7 @@ for (const [name, kind] of Object.entries(kinds))
   Command.scenario(`${name} asks to retain about twice its size, also after a restart and a rebuild`, () =>
     Effect.gen(function* () {
       const [root, transport] = [yield* Command.temporaryDirectory, yield* MemoryTransport.make]
-      const start = Effect.fnUntraced(function* (nodeId: string, disk = {}) {
+      const start = Effect.fnUntraced(function* (nodeId: string, disk: { position?: string } = {}) {
         const scope = yield* Scope.fork(yield* Effect.scope)
         const seen = { leastBytes: Infinity, baseIndex: 0 }
         let wanted: (() => Retention) | undefined

@@ -70,7 +70,7 @@ it("the length of an ordinary error does not decide when a caller's keys are ful
   assert.isBelow(fill(errorOf(1025)), fill(errorOf(1024)))
 })
 
-it("it neither decides when a session is full, nor changes the session's digest", () => {
+it("an error's length neither decides when a session is full, nor changes its digest", () => {
   const fill = (reply: Uint8Array) => {
     const sessions = new SessionTable()
     const limits = { timeoutMillis: 1000, maxReplies: 1000, maxReplyBytes: 2048 }
