@@ -263,7 +263,7 @@ describe("a newer format", () => {
   scenario("of an archive's segments is refused", () =>
     Effect.gen(function* () {
       const archive = yield* copyToTemporary(path.join(releases, "0.1.0/shop/archive"))
-      for (const name of fs.globSync("*/segments/*", { cwd: archive })) {
+      for (const name of fs.globSync("*/segments/*/*/*", { cwd: archive })) {
         const bytes = fs.readFileSync(path.join(archive, name))
         bytes.writeUInt32LE(2, 8)
         fs.writeFileSync(path.join(archive, name), bytes)

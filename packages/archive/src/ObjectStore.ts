@@ -69,11 +69,11 @@ export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValid
  *
  * ```ts
  * import { ObjectStore } from "@effect-raft/archive"
- * import { Effect } from "effect"
+ * import { Effect, Stream } from "effect"
  *
  * const objects = Effect.gen(function* () {
  *   const store = yield* ObjectStore.open("s3://backups/shop?region=eu-central-1")
- *   return yield* store.list("")
+ *   return yield* store.list("").pipe(Stream.take(10), Stream.runCollect)
  * }).pipe(Effect.scoped)
  * ```
  *

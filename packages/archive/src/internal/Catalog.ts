@@ -19,6 +19,12 @@ export interface History {
   readonly segments: ReadonlyArray<SegmentObject>
 }
 
+/** A history with its markers and all its backups, but perhaps only some of its segments. */
+export interface Outline extends History {
+  readonly isSpent: boolean
+  readonly isForked: boolean
+}
+
 /** The state after each of these entries can be restored. Between two ranges is a gap. */
 export type Range = Pick<Keys.SegmentName, "firstIndex" | "firstMillis" | "lastIndex" | "lastMillis">
 
@@ -36,6 +42,15 @@ export const toHistories = (objects: ReadonlyArray<Listed>): ReadonlyArray<Histo
     else history.backups.push({ key, sizeBytes, ...parsed.name })
   }
   return Array.from(histories, ([name, history]) => ({ name, ...history }))
+}
+
+export const toOutlines = (objects: ReadonlyArray<Listed>): ReadonlyArray<Outline> => {
+  const keys = new Set(objects.map(({ key }) => key))
+  return toHistories(objects).map((history) => ({
+    ...history,
+    isSpent: keys.has(Keys.toContinuedKey(history.name)),
+    isForked: keys.has(Keys.toForkKey(history.name))
+  }))
 }
 
 /** The segments that continue the log after `index`, up to the first gap. */
@@ -64,11 +79,17 @@ export const findRanges = (history: History): ReadonlyArray<Range> => {
 export const findEnd = ({ backups, segments }: History): Keys.BackupName =>
   [...backups, ...segments].reduce((last, each) => (each.lastIndex > last.lastIndex ? each : last))
 
-/** The index at which a history ends in a listing, on any of its branches, or 0. */
-export const findLastIndex = (objects: ReadonlyArray<Listed>, history: string): number => {
-  const found = toHistories(objects).find(({ name }) => name === Keys.withoutBranch(history))
-  return found === undefined ? 0 : findEnd(found).lastIndex
-}
+/** Sorts the history with the newest entry last. */
+export const byEnd = (a: History, b: History): number => findEnd(a).lastMillis - findEnd(b).lastMillis
+
+/** The index at which a history ends, on any of its branches, or 0. */
+export const findLastIndex = (histories: ReadonlyArray<History>, history: string): number =>
+  Math.max(
+    0,
+    ...histories
+      .filter(({ name }) => Keys.withoutBranch(name) === Keys.withoutBranch(history))
+      .map((branch) => findEnd(branch).lastIndex)
+  )
 
 /** Negative if an entry is before the target, and positive if it is after it. */
 export const compare = (index: number, millis: number, target: Target): number =>

@@ -3,13 +3,15 @@
  * restored:
  *
  * - `HISTORY/backups/INDEX-TIME-HASH.backup`
- * - `HISTORY/segments/FIRST-LAST-FIRST_TIME-LAST_TIME-PREVIOUS_HASH-LAST_HASH_AHEAD.segment`
+ * - `HISTORY/segments/HIGH/MIDDLE/FIRST-LAST-FIRST_TIME-LAST_TIME-PREVIOUS_HASH-LAST_HASH_AHEAD.segment`
  * - `HISTORY/nodes/node-NODE.marker`
  * - `HISTORY/continued.marker`
+ * - `HISTORY/fork.marker`
  *
  * Times are the timestamps of those entries, in whole milliseconds since the epoch. Numbers are padded, so
  * keys sort by index. The hashes chain the objects: each has that of its last entry, and a segment also that
- * of the entry before its first.
+ * of the entry before its first. `HIGH` and `MIDDLE` are the first 8 and the next 4 of the 16 digits of
+ * `FIRST`, so that no directory of a file system gets more than about 10,000 names.
  */
 
 /** An ordinary backup of the state after the entry at `lastIndex`. */
@@ -56,17 +58,23 @@ const join = (...numbers: ReadonlyArray<number>): string =>
 export const toBackupKey = (history: string, { lastHash, lastIndex, lastMillis }: BackupName): string =>
   `${history}/backups/${join(lastIndex, lastMillis)}-${lastHash}.backup`
 
+/** Sorts just before the keys of the segments that begin at `firstIndex`. */
+export const toSegmentPrefix = (history: string, firstIndex: number): string => {
+  const digits = join(firstIndex)
+  return `${history}/segments/${digits.slice(0, 8)}/${digits.slice(8, 12)}/${digits}`
+}
+
 export const toSegmentKey = (history: string, name: SegmentName): string =>
-  `${history}/segments/${join(name.firstIndex, name.lastIndex, name.firstMillis, name.lastMillis)}` +
+  `${toSegmentPrefix(history, name.firstIndex)}-${join(name.lastIndex, name.firstMillis, name.lastMillis)}` +
   `-${name.previousHash}-${name.lastHash}_${name.aheadMillis}.segment`
 
-/** Sorts just before the keys of the segments that begin at `firstIndex`. */
-export const toSegmentPrefix = (history: string, firstIndex: number): string =>
-  `${history}/segments/${join(firstIndex)}`
+/** For the key of a segment, a key that sorts just after all segments of its history, as "0" follows "/". */
+export const skipSegments = (key: string): string | undefined =>
+  /^[^/]+\/segments(?=\/)/.exec(key)?.[0].concat("0")
 
 const backupPattern = /^([^/]+)\/backups\/(\d{16})-(0\d{15})-([\da-f]{16})\.backup$/
 const segmentPattern =
-  /^([^/]+)\/segments\/(\d{16})-(\d{16})-(0\d{15})-(0\d{15})-([\da-f]{16})-([\da-f]{16})_(-?\d{1,15})\.segment$/
+  /^([^/]+)\/segments\/\d{8}\/\d{4}\/(\d{16})-(\d{16})-(0\d{15})-(0\d{15})-([\da-f]{16})-([\da-f]{16})_(-?\d{1,15})\.segment$/
 
 /** Returns `undefined` for any other object. */
 export const parse = (
@@ -106,3 +114,9 @@ export const withoutBranch = (history: string): string => history.replace(/~\d+$
  * ended then, in decimal digits. The retention never deletes it.
  */
 export const toContinuedKey = (history: string): string => `${withoutBranch(history)}/continued.marker`
+
+/**
+ * Records that a leader has found a fork. Readers then list all segments of the history, because a branch may
+ * have none near their target.
+ */
+export const toForkKey = (history: string): string => `${history}/fork.marker`

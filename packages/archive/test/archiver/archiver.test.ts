@@ -8,7 +8,7 @@ import * as Catalog from "../../src/internal/Catalog.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import * as Segment from "../../src/internal/Segment.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, intercept, layer, listHistories, unavailable } from "../support/Archiving.ts"
+import { Chain, intercept, layer, listHistories, unavailable, listAll } from "../support/Archiving.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const silent = Effect.provideService(Logger.CurrentLoggers, new Set<never>())
@@ -176,7 +176,7 @@ describe("the archiver", () => {
       const services = cluster.app(yield* cluster.awaitLeader())
       const write = Effect.delay(Context.get(services, Chain).Add({ value: 1 }), "2 seconds")
       yield* cluster.drive(write.pipe(Effect.provide(layer(store)), Effect.provideContext(services)))
-      expect((yield* Archive.list(store))[0]!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
+      expect((yield* Archive.list(store))[0]!.span!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
     })
   )
 
@@ -192,7 +192,7 @@ describe("the archiver", () => {
       const writer = yield* Effect.forkChild(Effect.forever(Context.get(services, Chain).Add({ value: 1 })))
       yield* cluster.advance("1 second")
       yield* cluster.drive(Scope.close(scope, Exit.void))
-      expect((yield* Archive.list(store))[0]!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
+      expect((yield* Archive.list(store))[0]!.span!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
       expect(yield* cluster.drive(Effect.flip(Fiber.join(writer)))).toMatchObject({
         reason: { _tag: "NodeStopped", cause: { _tag: "ShuttingDown" } }
       })
@@ -262,7 +262,7 @@ describe("the archiver", () => {
         expect(ageMillis).toBeGreaterThanOrEqual(10_000)
         expect(ageMillis).toBeLessThan(16_000)
         expect((yield* history).segments[0]!.lastIndex).toBeGreaterThan(range!.firstIndex)
-        expect(yield* store.list("z-other")).toHaveLength(1)
+        expect(yield* listAll(store, "z-other")).toHaveLength(1)
       })
     )
 
@@ -274,7 +274,7 @@ describe("the archiver", () => {
       Effect.gen(function* () {
         const { cluster, history, leader, store, write } = yield* start()
         yield* Effect.andThen(write(), cluster.advance("20 seconds"))
-        for (const { key } of yield* store.list("")) yield* store.delete(key)
+        for (const { key } of yield* listAll(store)) yield* store.delete(key)
         yield* Effect.andThen(write(writes), cluster.advance(within))
         expect((yield* history).backups).toHaveLength(1)
 

@@ -9,8 +9,9 @@ import { expect, it } from "@effect/vitest"
 import { Effect, Layer, Stream } from "effect"
 import * as TestClock from "effect/testing/TestClock"
 import * as Archive from "../../src/Archive.ts"
+import * as Keys from "../../src/internal/Keys.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, layer, layerDigest, listHistories, logTo } from "../support/Archiving.ts"
+import { Chain, layer, layerDigest, listHistories, logTo, listAll } from "../support/Archiving.ts"
 
 const start = Effect.fnUntraced(function* (settings: Archive.Settings = {}) {
   const store = yield* ObjectStore.makeMemory
@@ -36,7 +37,7 @@ const runClone = Effect.fnUntraced(
   function* (segments: ReadonlyArray<ReadonlyArray<number>>, settings?: Archive.Settings) {
     const { store, write } = yield* start(settings)
     const state = yield* write(segments)
-    const objects = yield* store.list("")
+    const objects = yield* listAll(store)
     const uploadTo = (to: ObjectStore.Service) =>
       Effect.forEach(objects, ({ key }) => to.put(key, store.get(key)))
     return { state, store, uploadTo }
@@ -80,6 +81,27 @@ it.effect.each([
       expect(new Set(states)).toEqual(new Set([state, clone.state]))
       for (const history of names) expect(yield* exportState(store, { history, at: shared })).toEqual(shared)
     })
+)
+
+it.effect("a clone that is many backups ahead is not restored in place of the real cluster", () =>
+  Effect.gen(function* () {
+    const clone = yield* runClone(
+      Array.from({ length: 12 }, () => [9, 9]),
+      { backupAfterSegments: 2 }
+    )
+    const { store, write } = yield* start()
+    yield* clone.uploadTo(store)
+    const state = yield* write([[2], [], [], []])
+    expect((yield* Effect.flip(exportState(store))).message).toContain("several histories")
+    const names = (yield* Archive.summarize(store)).map(({ name }) => name)
+    expect(yield* exportState(store, { history: names[0] })).toEqual(state)
+
+    // Without the leader's marker, only the search for gaps finds the fork. Its names still work.
+    yield* store.delete(Keys.toForkKey(Keys.withoutBranch(names[0]!)))
+    expect(yield* Archive.summarize(store)).toHaveLength(1)
+    expect((yield* Archive.list(store)).map(({ name }) => name)).toEqual(names)
+    expect(yield* exportState(store, { history: names[0] })).toEqual(state)
+  })
 )
 
 it.effect("segments of two logs are not joined when they fit together without an overlap", () =>

@@ -14,7 +14,7 @@ import * as RestoreSetting from "../../src/internal/creation/RestoreSetting.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import { toUnreachable } from "../../src/internal/reading/ArchiveError.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, intercept, layer, listHistories, logTo, unavailable } from "../support/Archiving.ts"
+import { Chain, intercept, layer, listHistories, logTo, unavailable, listAll } from "../support/Archiving.ts"
 
 const owner = { clusterName: ClusterName.make("a"), groupId: GroupId.make("b"), nodeId: NodeId.make("n1") }
 const [first, second] = [`a_b_${"1".repeat(32)}`, `a_b_${"2".repeat(32)}`]
@@ -94,7 +94,7 @@ describe("empty nodes", () => {
       let end: number = length
       const seen = yield* observe({
         ...store,
-        list: (prefix) => Effect.map(store.list(prefix), (all) => all.slice(0, end))
+        list: (prefix) => Stream.take(store.list(prefix), end)
       })
       expect(seen).toMatchObject({ mayCreate: false, log: [expect.stringContaining("but does not list it")] })
       end = Infinity
@@ -108,12 +108,12 @@ describe("empty nodes", () => {
       const store = yield* makeStore()
       let previous: ReadonlyArray<ObjectStore.ObjectInfo> = []
       const put: typeof store.put = (key, content) =>
-        Effect.flatMap(store.list(""), (objects) => {
+        Effect.flatMap(listAll(store), (objects) => {
           previous = objects
           return store.put(key, content)
         })
-      expect((yield* observe({ ...store, put, list: () => Effect.succeed(previous) })).mayCreate).toBe(true)
-      expect(yield* store.list("")).toEqual([])
+      expect((yield* observe({ ...store, put, list: () => Stream.fromArray(previous) })).mayCreate).toBe(true)
+      expect(yield* listAll(store)).toEqual([])
     })
   )
 

@@ -14,7 +14,7 @@ import { makeOn } from "../../src/internal/archiver/Layer.ts"
 import * as Restorer from "../../src/internal/creation/Restorer.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, intercept, listHistories, logTo, unavailable } from "../support/Archiving.ts"
+import { Chain, intercept, listHistories, logTo, unavailable, listAll } from "../support/Archiving.ts"
 
 const until = <E>(condition: Effect.Effect<boolean, E>) =>
   Effect.repeat(condition, { until: (holds) => holds, schedule: Schedule.spaced(10) })
@@ -49,8 +49,8 @@ const setUp = Effect.gen(function* () {
     return yield* Effect.forEach([1, 2], (value) => Effect.andThen(chain.Add({ value }), chain.state()))
   }).pipe(Effect.scoped)
   const history = (yield* listHistories(store))[0]!.name
-  const isSpent = Effect.map(store.list(Keys.toContinuedKey(history)), ({ length }) => length > 0)
-  const { lastIndex } = (yield* Archive.list(store))[0]!
+  const isSpent = Effect.map(listAll(store, Keys.toContinuedKey(history)), ({ length }) => length > 0)
+  const { lastIndex } = (yield* Archive.list(store))[0]!.span!
   return { history, isSpent, lastIndex, log, root, start, states, store }
 })
 

@@ -102,7 +102,7 @@ const recorded = Effect.runSync(Effect.cached(record))
 const setUp = Effect.gen(function* () {
   const { seen, store: original } = yield* recorded
   const store = yield* ObjectStore.makeMemory
-  for (const { key } of yield* original.list("")) yield* store.put(key, original.get(key))
+  for (const { key } of yield* Archiving.listAll(original)) yield* store.put(key, original.get(key))
   const [history] = yield* Archiving.listHistories(store)
   const read = (key: string) => Effect.map(Stream.runCollect(store.get(key)), Bytes.concat)
   const damage = Effect.fnUntraced(function* (key: string) {

@@ -8,6 +8,7 @@ import type { AddressInfo } from "node:net"
 import { expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as ObjectStore from "../../src/ObjectStore.ts"
+import { listAll } from "../support/Archiving.ts"
 
 const page = (body: string) =>
   `<?xml version="1.0"?><ListBucketResult><Name>b</Name>${body}</ListBucketResult>`
@@ -27,7 +28,7 @@ const list = Effect.fnUntraced(function* (...answers: Array<string>) {
   })
   yield* Effect.promise(() => once(server.listen(0, "127.0.0.1"), "listening"))
   const { port } = server.address() as AddressInfo
-  return yield* (yield* ObjectStore.open(`s3://b/shop?endpoint=http://127.0.0.1:${port}`)).list("")
+  return yield* listAll(yield* ObjectStore.open(`s3://b/shop?endpoint=http://127.0.0.1:${port}`))
 })
 
 it.live("an empty listing and one with two pages are accepted", () =>

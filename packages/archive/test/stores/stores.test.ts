@@ -9,6 +9,7 @@ import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import * as ObjectStore from "../../src/ObjectStore.ts"
+import { listAll } from "../support/Archiving.ts"
 import * as StoreContract from "../support/StoreContract.ts"
 
 const openDirectory = Effect.gen(function* () {
@@ -55,6 +56,15 @@ it.effect("a file that would take the disk's reserve is removed, and is stored o
   })
 )
 
+it.effect("a directory is removed with its last object", () =>
+  Effect.gen(function* () {
+    const { directory, store } = yield* openDirectory
+    for (const key of ["a/b/c/1", "a/2"]) yield* store.put(key, Stream.empty)
+    yield* store.delete("a/b/c/1")
+    expect(Fs.readdirSync(`${directory}/a`)).toEqual(["2"])
+  })
+)
+
 it.effect.each([
   ["share/archive", "nothing"],
   ["share/archive", "an empty directory"],
@@ -68,7 +78,7 @@ it.effect.each([
     Fs.renameSync(`${directory}/share`, `${directory}/unmounted`)
     if (left !== "nothing") Fs.mkdirSync(`${directory}/share`)
     const calls = [
-      store.list(""),
+      listAll(store),
       store.put("b", Stream.empty),
       store.delete("a"),
       Stream.runDrain(store.get("a"))
@@ -76,7 +86,7 @@ it.effect.each([
     for (const call of calls) expect(yield* Effect.flip(call)).toMatchObject({ reason: "Unavailable" })
     if (left !== "nothing") Fs.rmdirSync(`${directory}/share`)
     Fs.renameSync(`${directory}/unmounted`, `${directory}/share`)
-    expect(yield* store.list("")).toHaveLength(1)
+    expect(yield* listAll(store)).toHaveLength(1)
   })
 )
 
@@ -85,7 +95,7 @@ it.effect("a store without its parent directory or a valid region opens, but is 
     const { directory } = yield* openDirectory
     for (const url of [`file:${directory}/share/archive`, "s3://bucket?region=no region"]) {
       const store = yield* ObjectStore.open(url)
-      expect((yield* Effect.flip(store.list(""))).message).toMatch(/Mount its share|valid region/)
+      expect((yield* Effect.flip(listAll(store))).message).toMatch(/Mount its share|valid region/)
     }
   })
 )
@@ -107,7 +117,7 @@ it.effect.skipIf(process.platform === "win32")(
         expect((yield* Fiber.join(fiber)).message).toContain("did not answer")
       }
       const writer = Fs.openSync(`${directory}/pipe`, "r+")
-      expect(yield* store.list("")).toHaveLength(1)
+      expect(yield* listAll(store)).toHaveLength(1)
       Fs.closeSync(writer)
     })
 )

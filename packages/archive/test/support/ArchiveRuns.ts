@@ -43,8 +43,7 @@ const makeRecordingStore = () => {
   const toView = (visible: ReadonlySet<string>): ObjectStore.Service => ({
     ...everything,
     get: (key) => everything.get(visible.has(key) ? key : "deleted"),
-    list: (prefix, range) =>
-      Effect.map(everything.list(prefix, range), (objects) => objects.filter(({ key }) => visible.has(key)))
+    list: (prefix, after) => Stream.filter(everything.list(prefix, after), ({ key }) => visible.has(key))
   })
   const counts = { deletions: 0 }
   const record = () => void views.push(toView(new Set(keys)))

@@ -5,6 +5,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
+import * as Stream from "effect/Stream"
 import { hash } from "node:crypto"
 import * as Archiver from "../../src/internal/archiver/Archiver.ts"
 import * as Catalog from "../../src/internal/Catalog.ts"
@@ -51,13 +52,17 @@ export type Around = <A, E>(
   name: string
 ) => Effect.Effect<A, E | ObjectStore.ObjectStoreError>
 
+export const listAll = (store: ObjectStore.Service, prefix = "", after?: string) =>
+  Stream.runCollect(store.list(prefix, after))
+
 /** Passes the archiver's requests through `around`, with a name such as "put KEY". */
 export const intercept = (store: ObjectStore.Service, around: Around): ObjectStore.Service => ({
   ...store,
   put: (key, content) => Effect.suspend(() => around(store.put(key, content), `put ${key}`)),
-  list: (prefix, range) => Effect.suspend(() => around(store.list(prefix, range), `list ${prefix}`)),
+  list: (prefix, after) =>
+    Stream.fromArrayEffect(Effect.suspend(() => around(listAll(store, prefix, after), `list ${prefix}`))),
   delete: (key) => Effect.suspend(() => around(store.delete(key), `delete ${key}`))
 })
 
 export const listHistories = (store: ObjectStore.Service) =>
-  Effect.map(Effect.orDie(store.list("")), Catalog.toHistories)
+  Effect.map(Effect.orDie(listAll(store)), Catalog.toHistories)

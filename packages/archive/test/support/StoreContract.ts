@@ -4,6 +4,7 @@ import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { Service } from "../../src/ObjectStore.ts"
+import { listAll } from "./Archiving.ts"
 
 const toStream = (text: string) => Stream.succeed(Buffer.from(text))
 const read = (store: Service, key: string) =>
@@ -25,27 +26,30 @@ export const cases = Object.entries<(store: Service) => Effect.Effect<void, unkn
   ),
   "an object is invisible while it is written, and after its source has failed": Effect.fnUntraced(
     function* (store) {
-      const failWithListing = Stream.fromEffect(Effect.flatMap(store.list(""), Effect.fail))
+      const failWithListing = Stream.fromEffect(Effect.flatMap(listAll(store), Effect.fail))
       const content = Stream.concat(Stream.fromArray(makeLarge()), failWithListing)
       expect(yield* Effect.flip(store.put("a", content))).toEqual([])
-      expect(yield* store.list("")).toEqual([])
+      expect(yield* listAll(store)).toEqual([])
     }
   ),
-  "a listing has the keys with the prefix and in the range, sorted": Effect.fnUntraced(function* (store) {
+  "a listing has the keys with the prefix after the given key, sorted": Effect.fnUntraced(function* (store) {
     for (const key of ["b", "a/s/30", "a/s/10", "ab/1", "a/s/20"]) yield* store.put(key, toStream(key))
     const toObjects = (...keys: Array<string>) => keys.map((key) => ({ key, sizeBytes: key.length }))
-    expect(yield* store.list("")).toEqual(toObjects("a/s/10", "a/s/20", "a/s/30", "ab/1", "b"))
-    expect(yield* store.list("a/")).toEqual(toObjects("a/s/10", "a/s/20", "a/s/30"))
-    expect(yield* store.list("a/s/1")).toEqual(toObjects("a/s/10"))
-    expect(yield* store.list("a/s/", { after: "a/s/10", before: "a/s/30" })).toEqual(toObjects("a/s/20"))
-    expect(yield* store.list("c/")).toEqual([])
+    expect(yield* listAll(store)).toEqual(toObjects("a/s/10", "a/s/20", "a/s/30", "ab/1", "b"))
+    expect(yield* listAll(store, "a/")).toEqual(toObjects("a/s/10", "a/s/20", "a/s/30"))
+    expect(yield* listAll(store, "a/s/1")).toEqual(toObjects("a/s/10"))
+    expect(yield* listAll(store, "a/s/", "a/s/10")).toEqual(toObjects("a/s/20", "a/s/30"))
+    expect(yield* listAll(store, "", "a/s/2")).toEqual(toObjects("a/s/20", "a/s/30", "ab/1", "b"))
+    expect(yield* listAll(store, "a", "a/s0")).toEqual(toObjects("ab/1"))
+    expect(yield* listAll(store, "a/s/", "a/s/1/missing/1")).toHaveLength(3)
+    expect(yield* listAll(store, "c/")).toEqual([])
   }),
   "a deleted object is not found, and can be deleted again": Effect.fnUntraced(function* (store) {
     yield* store.put("a/b", toStream("x"))
     yield* store.delete("a/b")
     yield* store.delete("a/b")
     expect(yield* Effect.flip(read(store, "a/b"))).toMatchObject({ reason: "NotFound" })
-    expect(yield* store.list("")).toEqual([])
+    expect(yield* listAll(store)).toEqual([])
   }),
   "a key that could leave the store is refused": Effect.fnUntraced(function* (store) {
     for (const key of ["../a", "/a", "a//b", ""])

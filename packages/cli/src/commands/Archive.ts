@@ -112,25 +112,33 @@ const layerPlainLogger = Logger.layer([
   Logger.withConsoleError(Logger.make(({ message }) => `effect-raft: ${String(message)}`))
 ])
 
-const formatHistory = ({
-  backups,
+const formatRange = ({
+  firstIndex,
+  firstMillis,
   lastIndex,
-  name,
-  ranges,
-  segments,
-  sizeBytes
-}: Archive.HistoryInfo): string =>
+  lastMillis
+}: Archive.HistoryInfo["ranges"][number]) =>
+  `  ${formatTime(firstMillis)} to ${formatTime(lastMillis)}, index ${firstIndex} to ${lastIndex}`
+
+const formatSummary = ({ backups, isSpent, name, span }: Archive.HistorySummary): string =>
   [
-    `history: ${name} (backups: ${backups}, segments: ${segments}, ${ByteSize.format(ByteSize.bytes(sizeBytes), { precision: 1 })})`,
-    ...(ranges.length === 0 ? ["  nothing can be restored, because there is no backup"] : []),
-    ...ranges.flatMap((range, at) => {
-      const gapEnd = (ranges[at + 1]?.firstIndex ?? lastIndex + 1) - 1
-      return [
-        `  ${formatTime(range.firstMillis)} to ${formatTime(range.lastMillis)}, index ${range.firstIndex} to ${range.lastIndex}`,
-        ...(gapEnd > range.lastIndex ? [`  gap: index ${range.lastIndex + 1} to ${gapEnd}`] : [])
-      ]
-    })
+    `history: ${name} (backups: ${backups})`,
+    span === null ? "  nothing can be restored, because there is no backup" : formatRange(span),
+    ...(isSpent ? ["  spent: it was restored before, so the setting restore refuses it"] : [])
   ].join("\n")
+
+const formatGaps = ({ name, ranges, segments, sizeBytes, span }: Archive.HistoryInfo): string => {
+  const size = `segments: ${segments}, ${ByteSize.format(ByteSize.bytes(sizeBytes), { precision: 1 })} in all`
+  if (span === null || ranges[0]!.lastIndex === span.lastIndex) return `no gap in ${name} (${size})`
+  const lines = ranges.flatMap((range, at) => {
+    const gapEnd = (ranges[at + 1]?.firstIndex ?? span.lastIndex + 1) - 1
+    return [
+      formatRange(range),
+      ...(gapEnd > range.lastIndex ? [`  gap: index ${range.lastIndex + 1} to ${gapEnd}`] : [])
+    ]
+  })
+  return [`gaps in ${name} (${size}), so only these times can be restored:`, ...lines].join("\n")
+}
 
 const list = Command.make(
   "list",
@@ -138,14 +146,20 @@ const list = Command.make(
   Effect.fnUntraced(
     function* ({ json, url }) {
       const store = yield* ObjectStore.open(url)
-      const histories = yield* Effect.provide(Archive.list(store), layerPlainLogger)
-      if (histories.length === 0) return yield* fail(`There is no archive at ${store.url}. Check the URL`)
-      yield* Console.log(json ? JSON.stringify({ histories }) : histories.map(formatHistory).join("\n"))
+      const summaries = yield* Archive.summarize(store)
+      if (summaries.length === 0) return yield* fail(`There is no archive at ${store.url}. Check the URL`)
+      if (!json) {
+        yield* Console.log(summaries.map(formatSummary).join("\n"))
+        yield* Console.log("searching for gaps, which can take minutes in an old archive; you need not wait")
+      }
+      const histories = yield* Archive.list(store)
+      yield* Console.log(json ? JSON.stringify({ histories }) : histories.map(formatGaps).join("\n"))
     },
     Effect.scoped,
+    Effect.provide(layerPlainLogger),
     Effect.mapError(toFailure)
   )
-).pipe(Command.withDescription("Show the times that can be restored"))
+).pipe(Command.withDescription("Show the times that can be restored, and then search for gaps among them"))
 
 /** The lines are streamed, so the columns cannot be fitted to them. */
 const formatLine = ({

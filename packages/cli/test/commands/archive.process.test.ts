@@ -92,7 +92,14 @@ it.live("the log shows an operator's statement and a gap in plain words", () =>
       Effect.provide(Archive.make({ url }).layer(App.layer(`${root}/n1`)))
     )
     const segments = `${root}/archive/${name}/segments`
-    yield* fs.remove(`${segments}/${(yield* fs.readDirectory(segments)).toSorted()[1]}`)
+    const files = (yield* fs.readDirectory(segments, { recursive: true })).filter((file) =>
+      file.endsWith(".segment")
+    )
+    yield* fs.remove(`${segments}/${files.toSorted()[1]}`)
+    yield* fs.writeFileString(`${root}/archive/${name}/continued.marker`, "1")
+    expect((yield* InProcess.run(["archive", "list", url])).outputLines.join("\n")).toMatch(
+      /^history: .*\n {2}\S+ to .*\n {2}spent: .*\nsearching .*\ngaps in .*\n.*\n {2}gap: index \d+ to/
+    )
 
     const { errorLines, outputLines } = yield* InProcess.run(["archive", "log", url, "--at", "latest"])
     expect(outputLines.join()).toContain("Orders  (sql --write)  by operator ann  rows: 1")

@@ -26,6 +26,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import { append, Journal } from "../../../../tests/support/fixtures/Journal.ts"
 import * as Autopilot from "../../src/Autopilot.ts"
@@ -215,7 +216,7 @@ export const run = (seed: number, options: Simulation.RunOptions = {}) => {
     )
     /** Half of the time the disks come back, as if they had not been mounted. */
     const disaster = Effect.gen(function* () {
-      if ((yield* archive.list("test_")).length === 0) return
+      if ((yield* Stream.runCount(archive.list("test_"))) === 0) return
       const disks = nodeIds.map(cluster.ownerOf)
       const mountAll = (owners: typeof disks) =>
         Effect.forEach(owners, (owner) =>

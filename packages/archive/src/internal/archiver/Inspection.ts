@@ -3,9 +3,11 @@
  */
 import type { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
 import * as Catalog from "../Catalog.ts"
 import * as Forks from "../Forks.ts"
 import * as Keys from "../Keys.ts"
+import * as Listing from "../Listing.ts"
 import { ForkFound } from "./Problems.ts"
 import type { Requests } from "./Requests.ts"
 import type { Tail } from "./Tail.ts"
@@ -19,19 +21,12 @@ export interface Parts {
 
 export const listBackups = ({ history, requests }: Parts) =>
   Effect.map(
-    requests.list(`${history}/backups/`),
+    Stream.runCollect(requests.list(`${history}/backups/`)),
     (objects) => Catalog.toHistories(objects)[0]?.backups ?? []
   )
 
-/** The segments that begin from `from` to `to`. A week has too many to list all of them. */
-export const listSegments = ({ history, requests }: Parts, from: number, to = Number.MAX_SAFE_INTEGER) =>
-  Effect.map(
-    requests.listRange(`${history}/segments/`, {
-      after: Keys.toSegmentPrefix(history, from),
-      before: Keys.toSegmentPrefix(history, to + 1)
-    }),
-    (objects) => Catalog.toHistories(objects)[0]?.segments ?? []
-  )
+const listSegments = ({ history, requests }: Parts, from: number) =>
+  Stream.runCollect(Listing.listSegments(requests, history, { from, to: Infinity }))
 
 const checkForFork = Effect.fnUntraced(function* ({ node, requests, tail }: Parts, listed: Catalog.History) {
   const objects = [...listed.backups, ...listed.segments]
@@ -41,7 +36,9 @@ const checkForFork = Effect.fnUntraced(function* ({ node, requests, tail }: Part
   const { appliedIndex } = yield* node.status
   const foreign = objects.find((object) => object.lastIndex > appliedIndex || tail.contradicts(object))
   const suspects = foreign === undefined ? yield* Forks.find(listed, requests.readSegment) : [foreign]
-  if (suspects !== undefined) return yield* new ForkFound({ keys: suspects.map(({ key }) => key) })
+  if (suspects === undefined) return
+  yield* requests.put(Keys.toForkKey(listed.name), new Uint8Array(1))
+  return yield* new ForkFound({ keys: suspects.map(({ key }) => key) })
 })
 
 /** The backups, the segments that continue the newest one, and the last of these objects. */

@@ -2,14 +2,16 @@
  * The archiver's requests to its store. Each one ends, also if the store hangs.
  */
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import { ObjectStoreError, type Service } from "../../ObjectStore.ts"
 import type { SegmentObject } from "../Catalog.ts"
+import * as Listing from "../Listing.ts"
 import * as Reader from "../reading/Reader.ts"
 
 const requestMillis = 20_000
-/** A listing has many pages, and a backup is sent in large parts. */
+/** A backup is sent in large parts. */
 const longRequestMillis = 120_000
 
 export type Requests = ReturnType<typeof make>
@@ -28,19 +30,23 @@ export const make = (store: Service) => {
     })
   const put = (key: string, bytes: Uint8Array) => within(requestMillis, store.put(key, Stream.succeed(bytes)))
   const remove = (key: string) => within(requestMillis, store.delete(key))
-  const list = (prefix: string) => within(requestMillis, store.list(prefix))
+  /** May take any time while pages keep arriving. */
+  const list: Service["list"] = (prefix, after) =>
+    Stream.transformPull(store.list(prefix, after), (pull) => Effect.succeed(within(requestMillis, pull)))
+  const has = (key: string) => Effect.map(Stream.runHead(list(key)), Option.isSome)
   return {
     within,
     put,
     delete: remove,
     list,
+    has,
     /**
-     * Writes an object, and returns the listing of `prefix`, which must have it. That shows that the write
+     * Writes an object, and returns the outline of `prefix`, which must have it. That shows that the write
      * and the listing are real.
      */
     putAndList: Effect.fnUntraced(function* (key: string, bytes: Uint8Array, prefix: string) {
       yield* put(key, bytes)
-      const objects = yield* store.list(prefix)
+      const objects = yield* Listing.listOutline(store, prefix)
       if (objects.some((object) => object.key === key)) return objects
       const message = `The archive ${store.url} has accepted ${key}, but does not list it. Check its URL, and any proxy in front of it.`
       return yield* new ObjectStoreError({ reason: "Unavailable", message })
@@ -48,11 +54,9 @@ export const make = (store: Service) => {
     /** Tries the kinds of requests that a leader needs. */
     probe: (nodeId: string) => {
       const key = `probe-${nodeId}`
-      return Effect.all([put(key, new Uint8Array(1)), list(key), remove(key)])
+      return Effect.all([put(key, new Uint8Array(1)), has(key), remove(key)])
     },
     readSegment: (object: SegmentObject) => within(requestMillis, Reader.readSegment(store, object)),
-    listRange: (prefix: string, range: Parameters<Service["list"]>[1]) =>
-      within(longRequestMillis, store.list(prefix, range)),
     /** May take any time while the store keeps taking bytes. Returns their number. */
     putStream: Effect.fnUntraced(function* <E>(key: string, content: Stream.Stream<Uint8Array, E>) {
       const progress = yield* Queue.dropping<void>(1)

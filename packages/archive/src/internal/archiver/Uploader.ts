@@ -4,8 +4,8 @@
  * It uploads only applied entries, under keys that name them, and overwrites nothing. So it needs no fencing:
  * a deposed leader or a repeated request adds at most an object that overlaps with another.
  *
- * A leader that finds a fork when its term begins writes nothing, because it is probably the copy. One that
- * finds it later continues with its segments, so that its branch has all writes, but takes no backup and
+ * A leader that finds a fork when its term begins writes only a marker, because it is probably the copy. One
+ * that finds it later continues with its segments, so that its branch has all writes, but takes no backup and
  * deletes nothing.
  */
 import * as Clock from "effect/Clock"
@@ -13,7 +13,10 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import type * as Catalog from "../Catalog.ts"
 import * as Keys from "../Keys.ts"
+import * as Listing from "../Listing.ts"
 import * as Segment from "../Segment.ts"
 import * as Inspection from "./Inspection.ts"
 import type { Problems } from "./Problems.ts"
@@ -209,15 +212,18 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
     const oldestMillis = nowMillis - settings.retentionMillis - retentionIntervalMillis
     const baseIndex = Retention.findBase({ backups: listed }, oldestMillis)?.lastIndex ?? 0
     if (baseIndex <= expiredIndex) return
-    const expired = Retention.findExpired(
-      { name: history, backups: listed, segments: yield* Inspection.listSegments(parts, 0, baseIndex) },
-      oldestMillis
+    const findExpired = (segments: Catalog.History["segments"]) =>
+      Retention.findExpired({ name: history, backups: listed, segments }, oldestMillis)
+    for (const { key } of findExpired([]).backups) yield* requests.delete(key)
+    // Each page is deleted before the next one is listed, so a backlog of any size shrinks from the start.
+    yield* Stream.runForEachArray(
+      Listing.listSegments(requests, history, { from: 0, to: baseIndex }),
+      (page) =>
+        Effect.forEach(findExpired(page).segments, ({ key }) => requests.delete(key), {
+          concurrency: 2,
+          discard: true
+        })
     )
-    for (const { key } of expired.backups) yield* requests.delete(key)
-    yield* Effect.forEach(expired.segments, ({ key }) => requests.delete(key), {
-      concurrency: 2,
-      discard: true
-    })
     expiredIndex = baseIndex
   })
 

@@ -18,6 +18,7 @@ import * as Requests from "../archiver/Requests.ts"
 import * as Catalog from "../Catalog.ts"
 import * as Keys from "../Keys.ts"
 import { type ArchiveError, formatTime } from "../reading/ArchiveError.ts"
+import { toSummary } from "../reading/Histories.ts"
 import * as Reader from "../reading/Reader.ts"
 import type { ObjectStoreError } from "../stores/ObjectStoreError.ts"
 import type { ObjectInfo, Service } from "../stores/Service.ts"
@@ -56,7 +57,7 @@ interface Watch {
   readonly hasGrown: boolean
 }
 
-/** The pause between two attempts. A large archive is slow to list or to replay, and gets a longer one. */
+/** The pause between two attempts. A slow listing or replay gets a longer one. */
 const pause = { minMillis: 3_000, maxMillis: 300_000, timesDuration: 10 }
 /** An obstacle that lasts is logged again after so many attempts. */
 const attemptsPerWarning = 100
@@ -82,8 +83,11 @@ export const make = (store: Service, restore?: Restore, quietMillis = toQuietMil
           yield* Effect.logWarning(
             `${owner.nodeId} has no data but is not creating a cluster, because ${reason}${cause === undefined ? "" : `: ${cause}`}`
           )
+        // The second look at a history is due when it has been quiet for long enough.
+        const isNewWatch = obstacle.watch !== undefined && obstacle.watch !== previous?.watch
         previous = obstacle
-        const { maxMillis, minMillis, timesDuration } = pause
+        const { minMillis, timesDuration } = pause
+        const maxMillis = isNewWatch ? Math.max(minMillis, quietMillis) : pause.maxMillis
         yield* Effect.sleep(
           Math.min(maxMillis, Math.max(minMillis, timesDuration * Duration.toMillis(duration)))
         )
@@ -124,7 +128,8 @@ const findObstacle = Effect.fnUntraced(
     const objects = yield* listGroup(store, owner)
     if (objects.length === 0 && restore === undefined) return undefined
 
-    const histories = yield* Reader.list({ ...store, list: () => Effect.succeed(objects) })
+    const restorable = Catalog.toOutlines(objects).filter(({ backups }) => backups.length > 0)
+    const histories = yield* Reader.readEnds(store, restorable, restore?.history)
     const advice = yield* advise(store, histories, objects)
     if (restore === undefined) return { reason: `the archive has a history of this cluster. ${advice}` }
     const { history } = restore
@@ -137,7 +142,7 @@ const findObstacle = Effect.fnUntraced(
         reason: `restore names ${history}, which the archive does not have for the cluster ${owner.clusterName} and the group ${owner.groupId}. ${advice}`
       }
 
-    const lastIndex = Catalog.findLastIndex(objects, history)
+    const lastIndex = Catalog.findLastIndex(histories, history)
     const isWatched = previous?.history === history
     const watch =
       isWatched && previous.lastIndex === lastIndex
@@ -174,10 +179,7 @@ const isContinued = (history: string, objects: ReadonlyArray<ObjectInfo>): boole
   return objects.some(({ key }) => key === marker)
 }
 
-const describeEarlierRestore = Effect.fnUntraced(function* (
-  store: Service,
-  { lastIndex, name }: Reader.HistoryInfo
-) {
+const describeEarlierRestore = Effect.fnUntraced(function* (store: Service, name: string, lastIndex: number) {
   const text = yield* Stream.mkString(Stream.decodeText(store.get(Keys.toContinuedKey(name))))
   if (!/^\d+$/.test(text)) return "restored before, and may have grown since"
   return lastIndex > Number(text)
@@ -192,23 +194,19 @@ const describeEarlierRestore = Effect.fnUntraced(function* (
  */
 const advise = Effect.fnUntraced(function* (
   store: Service,
-  histories: ReadonlyArray<Reader.HistoryInfo>,
+  histories: ReadonlyArray<Catalog.Outline>,
   objects: ReadonlyArray<ObjectInfo>
 ) {
-  const restorable = histories.filter(({ ranges }) => ranges.length > 0).toReversed()
   const choices: Array<string> = []
   const markers = new Set<string>()
-  for (const history of restorable) {
-    const { name, ranges } = history
-    const times = ranges.map((range) => `${formatTime(range.firstMillis)} to ${formatTime(range.lastMillis)}`)
-    const isSpent = isContinued(name, objects)
-    if (isSpent) markers.add(Keys.toContinuedKey(name))
-    choices.push(
-      `${name} (${times.join(", ")}${isSpent ? `; ${yield* describeEarlierRestore(store, history)}` : ""})`
-    )
-  }
   const others = new Set(objects.map(({ key }) => key.slice(0, key.indexOf("/"))))
-  for (const { name } of restorable) others.delete(Keys.withoutBranch(name))
+  for (const { isSpent, name, span } of histories.map(toSummary).toReversed()) {
+    if (span === null) continue
+    others.delete(Keys.withoutBranch(name))
+    if (isSpent) markers.add(Keys.toContinuedKey(name))
+    const note = isSpent ? `; ${yield* describeEarlierRestore(store, name, span.lastIndex)}` : ""
+    choices.push(`${name} (${formatTime(span.firstMillis)} to ${formatTime(span.lastMillis)}${note})`)
+  }
   return [
     "If the nodes had data, check that their volumes are mounted.",
     choices.length === 0

@@ -16,6 +16,7 @@ import * as Fs from "node:fs/promises"
 import { join } from "node:path"
 import * as Backup from "@effect-raft/core/Backup"
 import * as Membership from "@effect-raft/core/Membership"
+import * as Monotonic from "@effect-raft/core/Monotonic"
 import { messageOf } from "@effect-raft/core/RaftError"
 import { IoFailed, StorageError, type StoreOwner } from "@effect-raft/core/RaftStorage"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
@@ -26,7 +27,7 @@ import * as Problems from "../archiver/Problems.ts"
 import * as Requests from "../archiver/Requests.ts"
 import * as Catalog from "../Catalog.ts"
 import * as Keys from "../Keys.ts"
-import { exportBackup } from "../reading/Export.ts"
+import { exportBackup, type ExportOptions } from "../reading/Export.ts"
 import * as Reader from "../reading/Reader.ts"
 import type { Service } from "../stores/Service.ts"
 import type * as RestoreSetting from "./RestoreSetting.ts"
@@ -40,6 +41,7 @@ export interface Place {
 }
 
 const maxMarkerBackoffMillis = 10_000
+const progressMillis = 5_000
 
 /** If each member restored for itself, each would have a different cluster. */
 export const isRestorer = ({ members = {}, nodeId }: Place): boolean =>
@@ -62,6 +64,17 @@ const makeScratch = (path: string) =>
     Effect.catch(remove(path), ({ message }) => Effect.logWarning(message))
   )
 
+/** Logs each step of an export when it begins, and then every few seconds. */
+const makeProgressLog = (history: string): ExportOptions["onProgress"] => {
+  let last = { label: "", millis: 0 }
+  return Effect.fnUntraced(function* ({ doneBytes, label, totalBytes }) {
+    const millis = yield* Monotonic.currentMillis
+    if (label === last.label && millis - last.millis < progressMillis) return
+    last = { label, millis }
+    yield* Effect.logInfo(`Restoring ${history}: ${label}, ${Math.floor((100 * doneBytes) / totalBytes)} %`)
+  })
+}
+
 export const make = (store: Service, place: Place) => {
   const { directory, machines, members = {}, nodeId } = place
   const restored = join(directory, ".restored")
@@ -71,7 +84,8 @@ export const make = (store: Service, place: Place) => {
     function* ({ at, history }: RestoreSetting.RestoreSetting, owner: StoreOwner, lastIndex: number) {
       const replay = yield* makeScratch(join(directory, ".replay"))
       const restoring = yield* makeScratch(join(directory, ".restoring"))
-      const { bytes } = yield* exportBackup(store, { at, history, machines, directory: replay })
+      const onProgress = makeProgressLog(history)
+      const { bytes } = yield* exportBackup(store, { at, history, machines, directory: replay, onProgress })
       const { contents, header } = yield* Backup.open(bytes)
       // The group "b_c" of the cluster "a" has the same prefix as the group "c" of "a_b".
       if (header.clusterName !== owner.clusterName)
@@ -95,10 +109,10 @@ export const make = (store: Service, place: Place) => {
         )
       )
       // The replay may have taken much longer than the guard has watched the history.
-      const objects = yield* store.list(`${Keys.withoutBranch(history)}/`)
-      if (Catalog.findLastIndex(objects, history) !== lastIndex)
+      const outlines = yield* Reader.readOutlines(store, `${Keys.withoutBranch(history)}/`)
+      if (Catalog.findLastIndex(yield* Reader.readEnds(store, outlines, history), history) !== lastIndex)
         return yield* Reader.invalid(`${history} grew during the restore`)
-      if (objects.some(({ key }) => key === Keys.toContinuedKey(history)))
+      if (outlines.some(({ isSpent }) => isSpent))
         return yield* Reader.invalid(`Another cluster has restored ${history} in the meantime`)
       yield* remove(restored)
       yield* attempt("rename", restoring, () => Fs.rename(restoring, restored))

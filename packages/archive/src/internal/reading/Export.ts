@@ -109,7 +109,7 @@ export const exportBackup = Effect.fnUntraced(function* (
   Digest | Scope.Scope
 > {
   yield* Reader.decodeOptions(schema, options)
-  const { history, target } = yield* Reader.select(store, options)
+  let { history, target } = yield* Reader.select(store, options)
   const bad: Array<BadObject> = []
   while (true) {
     const usable = withoutObjects(history, bad)
@@ -127,6 +127,9 @@ export const exportBackup = Effect.fnUntraced(function* (
     }
     bad.push(result)
     yield* Scope.close(scope, Exit.void)
+    // An earlier backup needs earlier segments.
+    if (result.key === plan.backup.key)
+      ({ history, target } = yield* Reader.select(store, { ...options, at: target }, { bad }))
   }
 })
 

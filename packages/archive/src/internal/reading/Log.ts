@@ -51,7 +51,7 @@ export const log = (
 ): Stream.Stream<LogLine, ArchiveError | ObjectStore.ObjectStoreError> =>
   Effect.gen(function* () {
     const { withinMillis } = yield* Reader.decodeOptions(schema, options)
-    const { history, target } = yield* Reader.select(store, options)
+    const { history, target } = yield* Reader.select(store, options, { withinMillis })
     const read = (object: Catalog.SegmentObject) =>
       Effect.catchTag(Reader.readSegment(store, object), "BadObject", (bad) =>
         toUnreachable(history, { index: object.lastIndex }, [bad])

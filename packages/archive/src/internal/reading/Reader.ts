@@ -1,6 +1,6 @@
 /**
- * What `list`, `log` and `export` share: the choice of a history and a target, the segments, and the
- * machines' code.
+ * What all readers of an archive share: the choice of a history and a target, the segments, and the machines'
+ * code.
  */
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { AnyClass } from "@effect-raft/core/unstable"
@@ -14,8 +14,9 @@ import type * as ObjectStore from "../../ObjectStore.ts"
 import * as Catalog from "../Catalog.ts"
 import * as Forks from "../Forks.ts"
 import * as Keys from "../Keys.ts"
+import * as Listing from "../Listing.ts"
 import * as Segment from "../Segment.ts"
-import { ArchiveError, BadObject } from "./ArchiveError.ts"
+import { ArchiveError, BadObject, withoutObjects } from "./ArchiveError.ts"
 import * as ClockWarning from "./ClockWarning.ts"
 
 /**
@@ -44,65 +45,53 @@ export interface ReadOptions {
   readonly makeDatabase?: ((name: string) => { readonly key: string }) | undefined
 }
 
-/**
- * The objects of one cluster. A restored or recovered cluster has a history of its own. If a cluster with
- * copied disks has written to the same history, each branch of that fork is listed as a separate history:
- * `NAME~1` and `NAME~2`.
- *
- * @since 0.1.0
- * @category models
- */
-export interface HistoryInfo {
-  readonly name: string
-  /** The inclusive ranges that can be exported, oldest first. There is a gap between any two ranges. */
-  readonly ranges: ReadonlyArray<Catalog.Range>
-  /** The last archived entry. If the last range ends earlier, a gap follows it. */
-  readonly lastIndex: number
-  readonly backups: number
-  readonly segments: number
-  readonly sizeBytes: number
-}
+export const readOutlines = (store: ObjectStore.Service, prefix = "") =>
+  Effect.map(Listing.listOutline(store, prefix), Catalog.toOutlines)
 
-const readHistories = Effect.fnUntraced(function* (store: ObjectStore.Service) {
-  const branches = yield* Effect.forEach(Catalog.toHistories(yield* store.list("")), (history) =>
-    Forks.split(history, (object) => readSegment(store, object))
-  )
-  return branches.flat().sort((a, b) => Catalog.findEnd(a).lastMillis - Catalog.findEnd(b).lastMillis)
+const withSegments = (store: ObjectStore.Service, outline: Catalog.Outline, window: Listing.Window) =>
+  Effect.map(Stream.runCollect(Listing.listSegments(store, outline.name, window)), (segments) => ({
+    ...outline,
+    // A history without a backup must not become empty, even if its segments were just deleted.
+    segments: segments.length === 0 ? outline.segments : segments
+  }))
+
+/** The branches of a history, which only a listing of all its segments can tell apart. */
+export const readBranches = Effect.fnUntraced(function* (
+  store: ObjectStore.Service,
+  outline: Catalog.Outline
+) {
+  const history = yield* withSegments(store, outline, Listing.everything)
+  const branches = yield* Forks.split(history, (object) => readSegment(store, object))
+  return branches.map((branch): Catalog.Outline => ({ ...outline, ...branch }))
 })
 
 /**
- * The histories of an archive; the one with the newest entry comes last. Reads only the names, and the few
- * segments that overlap, so it does not check for damage.
- *
- * **Example**
- *
- * ```ts
- * import { Archive, ObjectStore } from "@effect-raft/archive"
- * import { Console, Effect } from "effect"
- *
- * const program = Effect.gen(function* () {
- *   const store = yield* ObjectStore.open("file:/mnt/archive/shop")
- *   for (const history of yield* Archive.list(store)) {
- *     yield* Console.log(history.name, history.ranges)
- *   }
- * }).pipe(Effect.scoped)
- * ```
- *
- * @since 0.1.0
- * @category reading
+ * A history with the segments of a window, or its branches if there is any sign of a fork: a leader's marker,
+ * a contradiction within the window, or a user who has `named` one of the branches.
  */
-export const list = (
-  store: ObjectStore.Service
-): Effect.Effect<ReadonlyArray<HistoryInfo>, ArchiveError | ObjectStore.ObjectStoreError> =>
-  Effect.map(readHistories(store), (histories) =>
-    histories.map((history) => ({
-      name: history.name,
-      ranges: Catalog.findRanges(history),
-      lastIndex: Catalog.findEnd(history).lastIndex,
-      backups: history.backups.length,
-      segments: history.segments.length,
-      sizeBytes: [...history.backups, ...history.segments].reduce((sum, each) => sum + each.sizeBytes, 0)
-    }))
+const readWindow = Effect.fnUntraced(function* (
+  store: ObjectStore.Service,
+  outline: Catalog.Outline,
+  window: Listing.Window,
+  named: string | undefined
+) {
+  if (outline.isForked || named?.startsWith(`${outline.name}~`)) return yield* readBranches(store, outline)
+  const history = yield* withSegments(store, outline, window)
+  const fork = yield* Forks.find(history, (object) => readSegment(store, object))
+  return fork === undefined ? [history] : yield* readBranches(store, outline)
+})
+
+/** The histories with their last segments; the one with the newest entry comes last. */
+export const readEnds = (
+  store: ObjectStore.Service,
+  outlines: ReadonlyArray<Catalog.Outline>,
+  named?: string
+) =>
+  Effect.map(
+    Effect.forEach(outlines, (each) =>
+      readWindow(store, each, Listing.afterNewestBackup(each.backups), named)
+    ),
+    (branches) => branches.flat().sort(Catalog.byEnd)
   )
 
 /** It may have both fields, as the ends of the ranges from `list` do. */
@@ -126,25 +115,42 @@ export const invalid = (detail: string) => new ArchiveError({ reason: "InvalidRe
 export const decodeOptions = <A>(options: Schema.Codec<A, unknown>, given: ReadOptions) =>
   Effect.mapError(OptionSchema.decode(options, given), ({ message }) => invalid(message))
 
-/** Never guesses among histories: a copy for staging covers the same times as its original. */
+/**
+ * Returns a history with the segments around the target. The window reaches back beyond `bad` backups. Never
+ * guesses among histories: a copy for staging covers the same times as its original.
+ */
 export const select = Effect.fnUntraced(function* (
   store: ObjectStore.Service,
-  { at, history: name }: ReadOptions
+  { at, history: name }: ReadOptions,
+  { bad = [], withinMillis }: { readonly bad?: ReadonlyArray<BadObject>; readonly withinMillis?: number } = {}
 ) {
-  const histories = yield* readHistories(store)
-  if (histories.length === 0)
+  const outlines = yield* readOutlines(store)
+  if (outlines.length === 0)
     return yield* new ArchiveError({
       reason: "Empty",
       detail: `There is no archive at ${store.url}. Check the URL`
     })
-  const [history, another] = histories.filter((each) => name === undefined || each.name === name)
-  if (history === undefined || another !== undefined)
+  const named = outlines.filter((each) => name === undefined || each.name === Keys.withoutBranch(name))
+  const outline = named.length === 1 ? named[0] : undefined
+  const toWindow = (each: Catalog.History) =>
+    Listing.around(
+      withoutObjects(each, bad).backups,
+      at === "latest" ? { index: Infinity } : at,
+      withinMillis
+    )
+  const branches = outline ? yield* readWindow(store, outline, toWindow(outline), name) : []
+  const [history, another] = branches.filter((each) => name === undefined || each.name === name)
+  if (history === undefined || another !== undefined) {
+    const others = outlines.filter((each) => each !== outline)
+    const histories = [...branches, ...(yield* readEnds(store, others))].sort(Catalog.byEnd)
     return yield* invalid(
       `The archive has ${name === undefined ? "several histories" : `no history ${name}`}. ` +
         `Set history (--history) to one of the following (the last one has the newest entry): ${histories.map((each) => each.name).join(", ")}`
     )
+  }
   const target: Catalog.Target = at === "latest" ? { index: Catalog.findEnd(history).lastIndex } : at
-  const warning = "millis" in target ? ClockWarning.find(history, target.millis) : undefined
+  const warning =
+    "millis" in target && bad.length === 0 ? ClockWarning.find(history, target.millis) : undefined
   if (warning !== undefined) yield* Effect.logWarning(warning)
   return { history, target }
 })

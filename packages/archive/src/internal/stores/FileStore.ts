@@ -3,7 +3,6 @@
  * a rename, a link never replaces a file.
  */
 import { randomUUID } from "node:crypto"
-import type { Dirent } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import { messageOf } from "@effect-raft/core/RaftError"
@@ -11,13 +10,16 @@ import { diskReserveBytes, freeBytesOf, syncDirectory } from "@effect-raft/core/
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import { constFalse, constTrue } from "effect/Function"
 import * as Option from "effect/Option"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import { notFound, ObjectStoreError, withTimeout } from "./ObjectStoreError.ts"
-import { isInRange, type KeyRange, type ObjectInfo, type Service } from "./Service.ts"
+import type { ObjectInfo, Service } from "./Service.ts"
 
 const readBytes = 256 * 1024
+/** How many files of a listing are measured in one step. */
+const pageFiles = 256
 /** An incomplete file that nobody has written to for so long was left by a crash. */
 const abandonedMillis = 60 * 60 * 1000
 const misconfiguredCodes = new Set(["EACCES", "EPERM", "EROFS", "ENOTDIR", "ENOENT", "ENOTSUP"])
@@ -43,12 +45,14 @@ const fsync = (path: string) => syncDirectory(Fs, process.platform, path)
 
 const makeDirectory = (path: string) => Fs.mkdir(path, 0o700).catch(allowCode("EEXIST"))
 
-/** Reads in batches, because a week of segments at once would block the event loop. */
-const readDirectory = async (path: string, isWanted: (entry: Dirent) => boolean) => {
-  const entries: Array<Dirent> = []
-  const directory = await Fs.opendir(path, { bufferSize: 1024 }).catch(allowCode("ENOENT"))
-  if (directory !== undefined) for await (const entry of directory) if (isWanted(entry)) entries.push(entry)
-  return entries
+/** The names in a directory, in the order of keys: those of directories end with a slash. */
+const readDirectory = async (path: string) => {
+  const entries = await Fs.readdir(path, { withFileTypes: true }).catch(allowCode("ENOENT"))
+  // Only root may read the `lost+found` of a volume.
+  return (entries ?? [])
+    .filter(({ name }) => !name.startsWith(".") && name !== "lost+found")
+    .map((entry) => (entry.isDirectory() ? `${entry.name}/` : entry.name))
+    .sort()
 }
 
 const removeAbandoned = async (directory: string, nowMillis: number) => {
@@ -163,35 +167,50 @@ export const make = (root: string): Service => {
     return [chunks, bytesRead === 0 ? Option.none() : Option.some(position + bytesRead)] as const
   })
 
-  const list = Effect.fnUntraced(function* (prefix: string, range?: KeyRange) {
+  /**
+   * The keys in a directory, which is empty or ends with a slash. Opens only subdirectories that can match.
+   */
+  const walk = (directory: string, prefix: string, after: string): Stream.Stream<string, ObjectStoreError> =>
+    Stream.fromArrayEffect(
+      runStep(() => readDirectory(Path.join(root, directory)).finally(checkMounted))
+    ).pipe(
+      Stream.map((name) => directory + name),
+      Stream.filter((key) => {
+        const leadsTo = (other: string) => key.endsWith("/") && other.startsWith(key)
+        return (key.startsWith(prefix) || leadsTo(prefix)) && (key > after || leadsTo(after))
+      }),
+      Stream.flatMap((key) => (key.endsWith("/") ? walk(key, prefix, after) : Stream.succeed(key)))
+    )
+
+  const measure = async (keys: ReadonlyArray<string>) => {
     const objects: Array<ObjectInfo> = []
-    const directories = [""]
-    for (const directory of directories) {
-      const isWanted = (entry: Dirent) => entry.isDirectory() || isInRange(directory + entry.name, range)
-      const entries = yield* runStep(() =>
-        readDirectory(Path.join(root, directory), isWanted).finally(checkMounted)
-      )
-      for (const entry of entries) {
-        // Only root may read the `lost+found` of a volume.
-        if (entry.name.startsWith(".") || entry.name === "lost+found") continue
-        const key = directory + entry.name
-        if (entry.isDirectory()) {
-          if (key.startsWith(prefix) || prefix.startsWith(`${key}/`)) directories.push(`${key}/`)
-        } else if (key.startsWith(prefix)) {
-          const stats = yield* runStep(() => Fs.stat(Path.join(root, key)).catch(allowCode("ENOENT")))
-          if (stats === undefined) yield* runStep(checkMounted)
-          else objects.push({ key, sizeBytes: stats.size })
-        }
-      }
+    for (const key of keys) {
+      const stats = await Fs.stat(Path.join(root, key)).catch(allowCode("ENOENT"))
+      if (stats === undefined) await checkMounted()
+      else objects.push({ key, sizeBytes: stats.size })
     }
-    return objects.toSorted((a, b) => (a.key < b.key ? -1 : 1))
-  })
+    return objects
+  }
+
+  const removeObject = async (key: string) => {
+    await Fs.rm(Path.join(root, key), { force: true })
+    // Empty directories would otherwise pile up. `rmdir` fails for any other, and that ends the loop.
+    let path = Path.dirname(key)
+    while (path !== "." && (await Fs.rmdir(Path.join(root, path)).then(constTrue, constFalse)))
+      path = Path.dirname(path)
+    await checkMounted()
+  }
 
   return {
     url,
     put,
     get: (key) => Stream.paginate(0, (position) => readChunk(key, position)),
-    list,
-    delete: (key) => runStep(() => Fs.rm(Path.join(root, key), { force: true }).then(checkMounted))
+    list: (prefix, after = "") =>
+      walk("", prefix, after).pipe(
+        Stream.grouped(pageFiles),
+        Stream.mapEffect((keys) => runStep(() => measure(keys))),
+        Stream.flattenIterable
+      ),
+    delete: (key) => runStep(() => removeObject(key))
   }
 }

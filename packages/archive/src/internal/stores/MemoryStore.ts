@@ -1,6 +1,6 @@
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import { isInRange, type Service } from "./Service.ts"
+import type { Service } from "./Service.ts"
 import { notFound } from "./ObjectStoreError.ts"
 
 const url = "memory:"
@@ -18,12 +18,14 @@ export const make = (): Service => {
         const bytes = objects.get(key)
         return bytes === undefined ? Stream.fail(notFound(url, key)) : Stream.succeed(new Uint8Array(bytes))
       }),
-    list: (prefix, range) =>
-      Effect.sync(() =>
-        [...objects.keys()]
-          .filter((key) => key.startsWith(prefix) && isInRange(key, range))
-          .toSorted()
-          .map((key) => ({ key, sizeBytes: objects.get(key)!.byteLength }))
+    list: (prefix, after = "") =>
+      Stream.suspend(() =>
+        Stream.fromArray(
+          [...objects.keys()]
+            .filter((key) => key.startsWith(prefix) && key > after)
+            .toSorted()
+            .map((key) => ({ key, sizeBytes: objects.get(key)!.byteLength }))
+        )
       ),
     delete: (key) => Effect.sync(() => void objects.delete(key))
   }

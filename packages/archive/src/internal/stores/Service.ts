@@ -7,12 +7,6 @@ export interface ObjectInfo {
   readonly sizeBytes: number
 }
 
-/** Limits a listing to the keys strictly between these two. */
-export interface KeyRange {
-  readonly after: string
-  readonly before: string
-}
-
 export interface Service {
   /** Names the store in messages. It holds no credentials. */
   readonly url: string
@@ -25,17 +19,14 @@ export interface Service {
     content: Stream.Stream<Uint8Array, E>
   ) => Effect.Effect<void, ObjectStoreError | E>
   readonly get: (key: string) => Stream.Stream<Uint8Array, ObjectStoreError>
-  /** The objects at any depth whose keys begin with `prefix`, sorted by key. */
-  readonly list: (
-    prefix: string,
-    range?: KeyRange
-  ) => Effect.Effect<ReadonlyArray<ObjectInfo>, ObjectStoreError>
+  /**
+   * The objects at any depth whose keys begin with `prefix` and sort after `after`, in the order of their
+   * keys. They are fetched page by page, so a consumer that stops early does not pay for the rest.
+   */
+  readonly list: (prefix: string, after?: string) => Stream.Stream<ObjectInfo, ObjectStoreError>
   /** Also succeeds if there is no such object. */
   readonly delete: (key: string) => Effect.Effect<void, ObjectStoreError>
 }
-
-export const isInRange = (key: string, range: KeyRange | undefined): boolean =>
-  range === undefined || (key > range.after && key < range.before)
 
 const validateKey = (key: string): Effect.Effect<void, ObjectStoreError> =>
   key.split("/").every((name) => /^[^.\\][^\\]*$/.test(name))
