@@ -3,7 +3,7 @@ import { makeRng } from "@effect-raft/testing/Faults"
 import { describe, expect, it } from "@effect/vitest"
 import { serialize } from "node:v8"
 import { includesSlow, scaled } from "../../../../../tools/vitest/Scale.ts"
-import { ForwardDedup, type Decision } from "../../../src/internal/raft/calls/ForwardDedup.ts"
+import { ForwardDedup, type Decision, runIdLimit } from "../../../src/internal/raft/calls/ForwardDedup.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
 
 const term = 3 as Term
@@ -58,6 +58,22 @@ describe("a leader that receives forwarded commands", () => {
     const firstIds = Array.from({ length: 20 }, (_, run) => (20 - run) * 2 ** 35)
     expect(new Set(firstIds.map((id) => check(id)))).toEqual(new Set(["Accept"]))
     expect(new Set(firstIds.map((id) => check(id)))).toEqual(new Set(["Ignore"]))
+  })
+
+  it("accepts the commands of a sender that restarts 1,000 times in one term, and no copy of them", () => {
+    const [rng, check] = [makeRng(1), leader()]
+    const ids = Array.from({ length: 1000 }, () => Math.floor(rng.next() * runIdLimit))
+    expect(ids.filter((id) => check(id) !== "Accept")).toEqual([])
+    expect(ids.filter((id) => check(id) !== "Ignore")).toEqual([])
+  })
+
+  it("accepts each command once while the ids of one run grow by billions", () => {
+    const check = leader()
+    const ids = Array.from({ length: 300 }, (_, at) =>
+      [1, -1, 0].map((near) => (at + 1) * 2 ** 24 + near)
+    ).flat()
+    expect(ids.filter((id) => check(id) !== "Accept")).toEqual([])
+    expect(ids.filter((id) => check(id) !== "Ignore")).toEqual([])
   })
 
   it("keeps no single ids once a lost command is too old, so that later ones cost no more than before", () => {

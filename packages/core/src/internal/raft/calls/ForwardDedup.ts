@@ -25,11 +25,15 @@ const windowSize = 100_000
 /** The number of a sender's runs whose ids are remembered. All ids from earlier runs count as duplicates. */
 const maxRuns = 4
 
+/** Each run of a node numbers its commands from a random start below this. */
+export const runIdLimit = 2 ** 52
+
 /**
- * Each run of a node numbers its commands from a random start below 2^45. So two runs have the same `runOf`
- * only once in 8192 restarts. A run that crosses a multiple of 2^32 counts as two.
+ * If a new run has the same `runOf` as an earlier one in the term, the leader may ignore its commands until
+ * the term ends. That happens to one pair of runs in 2^28. A run that crosses a multiple of 2^24 counts as
+ * two.
  */
-const runOf = (id: number): number => Math.floor(id / 2 ** 32)
+const runOf = (id: number): number => Math.floor(id / 2 ** 24)
 
 /** The number of terms that are remembered. */
 const maxTerms = 4

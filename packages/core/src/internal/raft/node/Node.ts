@@ -15,6 +15,7 @@ import * as Random from "effect/Random"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as Monotonic from "../../../Monotonic.ts"
 import type { ApplyMessage } from "../Application.ts"
+import { runIdLimit } from "../calls/ForwardDedup.ts"
 import { AppendedProposals, type ExplainWait } from "../calls/Proposals.ts"
 import { PendingReads, type ReadsWait } from "../calls/Reads.ts"
 import type { Action, Persist } from "../consensus/Action.ts"
@@ -113,8 +114,8 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     reportedPauseMillis: MutableRef.make(0),
     /** Returns a random number, for ids that must differ from those of the node's earlier runs. */
     randomNumber,
-    /** Identifies this run of the node to its peers. */
-    runId: randomNumber(),
+    /** Identifies this run of the node to its peers, and is the id of the first command that it forwards. */
+    runId: Math.floor(random.nextDoubleUnsafe() * runIdLimit),
     /** The state of the Raft rules. Only a turn assigns it. */
     stateRef,
     /** The state as of the last turn. */
