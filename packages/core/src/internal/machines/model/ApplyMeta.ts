@@ -24,9 +24,10 @@ export interface ApplyMeta {
   readonly termStartMillis: number
 
   /**
-   * The clock for leases: how long the group has had a leader, in milliseconds. It advances with
-   * `timestampMillis`, except from the last entry of a term to the first of the next, so no leader's wall
-   * clock can make it jump.
+   * The clock for leases, in milliseconds. It advances with `timestampMillis`, except from the last entry of
+   * a term to the first of the next, so no leader's wall clock can make it jump. That leaves out the time
+   * without a leader, but also the time without writes before it, which may be hours. For something that must
+   * expire on time, such as a token, use `timestampMillis`.
    */
   readonly uptimeMillis: number
 
@@ -166,7 +167,9 @@ export const leaseRemainingMillis = ({ renewedMillis, ttlMillis }: Lease, meta: 
  *   run at most 1 % fast.
  * - It does expire eventually, even across leader changes: each term counts from its first entry to its last,
  *   at least half as fast as real time. Time without a leader does not count, because clients cannot renew a
- *   lease then.
+ *   lease then. Neither does the time after a term's last entry, so in a quiet cluster a lease can last much
+ *   longer than `ttlMillis`. If that is not acceptable, compare `meta.timestampMillis` with a deadline
+ *   instead.
  * - It does not expire in the first 2 seconds of a term, or for half of `ttlMillis` if that is shorter.
  *
  * Remove an expired lease from the state, because at the start of a later term the result would be `false`
