@@ -327,6 +327,22 @@ tests:
           - { labels: '{alertname="LogTimeAhead"}', value: 1 }
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 18m, exp_samples: [] }
 
+  - name: a log that is behind is reported, although only the leader knows it
+    interval: 30s
+    input_series:
+      - { series: 'raft_healthy{job="effect-raft",group="default",node="n1"}', values: 1x40 }
+      - { series: 'raft_healthy{job="effect-raft",group="default",node="n2"}', values: 1x40 }
+      - { series: 'raft_log_ahead_seconds{job="effect-raft",group="default",node="n2"}', values: 0x40 }
+      - {
+          series: 'raft_log_ahead_seconds{job="effect-raft",group="default",node="n1"}',
+          values: 0x10 -300x15 0x13
+        }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{ labels: '{alertname="LogTimeBehind"}', value: 1 }]
+      - { expr: 'ALERTS{alertstate="firing"}', eval_time: 18m, exp_samples: [] }
+
   - name: an archive that is gone is reported until it has caught up
     interval: 30s
     input_series:

@@ -130,6 +130,28 @@ it.effect(
   )
 )
 
+for (const size of [1, 3])
+  it.effect(
+    `after all clocks of ${size} jump ahead, the leader says that the log is behind, and a new term corrects it`,
+    observed(
+      Effect.fnUntraced(function* (countLines) {
+        const { cluster, first, jump, leader } = yield* start(size)
+        for (const nodeId of cluster.nodeIds) jump(nodeId, 1)
+        yield* cluster.advance("8 seconds")
+        assert.strictEqual(countLines(/the log's time is 364d .* behind the clock/), 1)
+        assert.closeTo(yield* readGauge("raft_log_ahead_seconds", leader), -yearSeconds, 2)
+        assert.deepEqual(yield* cluster.at(leader).Fired(), [])
+
+        if (size === 1) yield* cluster.restart(leader)
+        else yield* cluster.drive(cluster.node(leader).transferLeadership({ to: first }))
+        const next = yield* cluster.awaitLeader()
+        yield* cluster.advance("1 second")
+        assert.strictEqual((yield* cluster.node(next).status).health.logAheadSeconds, 0)
+        assert.deepEqual(yield* cluster.at(next).Fired(), ["trial"])
+      })
+    )
+  )
+
 if (includesSlow)
   it("simulated clusters with wrong clocks stay safe and elect a leader", () =>
     WrongClockRuns.run({ first: 1, last: scaled(10) }))

@@ -56,9 +56,11 @@ export const Health = Schema.Struct({
    */
   clockSkewSeconds: Schema.Int,
   /**
-   * How far the log's time is ahead of that median, because a node with a wrong clock was once the leader.
+   * How far the log's time is ahead of that median, because a node with a wrong clock was once the leader. It
+   * is negative if the log's time is behind, because the clocks jumped ahead during the current term. Only
+   * the leader can tell that.
    */
-  logAheadSeconds: Schema.Natural
+  logAheadSeconds: Schema.Int
 })
 export type Health = typeof Health.Type
 
@@ -118,6 +120,11 @@ export const describeClock = (health: Omit<Health, "state">): string | undefined
     return (
       `the log's time is ${formatSkew(logAheadSeconds)} ahead of the clock. Check the clock. If it is right, a node with a ` +
       "wrong clock was the leader earlier, and timers and leases take twice as long until the clock has caught up"
+    )
+  if (logAheadSeconds < -toleratedSkewSeconds)
+    return (
+      `the log's time is ${formatSkew(logAheadSeconds)} behind the clock, so timers fire late. Check the clock. If it is right, ` +
+      "it jumped ahead or the host was suspended. To correct the log's time, transfer the leadership or restart the leader"
     )
   return undefined
 }

@@ -144,7 +144,7 @@ export const make = (node: Sources) => {
       unflushedMillis: Math.round(unflushedMillis),
       fsyncMillis: Math.round(fsyncMillis * 1000) / 1000,
       clockSkewSeconds: state.clockSkewSeconds,
-      logAheadSeconds: Math.max(0, Math.floor(aheadOfOwnClockMillis / 1000) + state.clockSkewSeconds)
+      logAheadSeconds: Math.trunc(aheadOfOwnClockMillis / 1000) + state.clockSkewSeconds
     }
   }
 

@@ -69,7 +69,7 @@ export const clockSkewSeconds = Metric.gauge("raft_clock_skew_seconds", {
 })
 
 export const logAheadSeconds = Metric.gauge("raft_log_ahead_seconds", {
-  description: "How far the log's time is ahead of the voters' clocks"
+  description: "How far the log's time is ahead of the voters' clocks; negative on the leader if it is behind"
 })
 
 export const peers = Metric.gauge("raft_peers", { description: "Other members of the group" })
