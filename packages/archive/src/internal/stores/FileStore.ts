@@ -157,14 +157,17 @@ export const make = (root: string): Service => {
 
   const readChunk = Effect.fnUntraced(function* (key: string, position: number) {
     const read = yield* runStep(() =>
-      withFile(Path.join(root, key), "r", (file) => file.read(new Uint8Array(readBytes), { position })).catch(
-        allowCode("ENOENT")
-      )
+      withFile(Path.join(root, key), "r", async (file) => {
+        const { size } = await file.stat()
+        const length = Math.min(readBytes, Math.max(0, size - position))
+        return { size, ...(await file.read(new Uint8Array(length), { position })) }
+      }).catch(allowCode("ENOENT"))
     )
     if (read === undefined) return yield* Effect.andThen(runStep(checkMounted), notFound(url, key))
-    const { buffer, bytesRead } = read
-    const chunks = bytesRead === 0 ? [] : [buffer.slice(0, bytesRead)]
-    return [chunks, bytesRead === 0 ? Option.none() : Option.some(position + bytesRead)] as const
+    const { buffer, bytesRead, size } = read
+    if (bytesRead === 0) return [[], Option.none()] as const
+    const end = position + bytesRead
+    return [[buffer.subarray(0, bytesRead)], end < size ? Option.some(end) : Option.none()] as const
   })
 
   /**
