@@ -1,45 +1,80 @@
-/** The `effect-raft` command of an earlier release, as a bundle. */
+/**
+ * The release that this commit must be able to run beside, as a checkout with its own dependencies.
+ *
+ * Before the first release, a copy of the working tree stands in for it, in which every message is reworded.
+ * Any release may do that, so no replicated state may depend on a wording.
+ */
 import * as NodeChildProcess from "node:child_process"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
+import { parseAst } from "rolldown/parseAst"
+import { Visitor } from "rolldown/utils"
 
 const root = NodePath.resolve(import.meta.dirname, "../..")
+
+/** Both releases run this commit's version of the test's application, so that their machines match. */
+const application = "tests/release/upgrade"
 
 const run = (directory: string, command: string, ...args: ReadonlyArray<string>): string =>
   NodeChildProcess.execFileSync(command, args, { cwd: directory, encoding: "utf8" })
 
-/** The newest release; `undefined` before the first one. */
-const newestTag = (): string | undefined =>
-  run(root, "git", "tag", "--list", "v*", "--sort=-version:refname").split("\n").find(Boolean)
+/** The last release before this commit. The release workflow runs on the new tag, which does not count. */
+const findLastRelease = (): string | undefined =>
+  run(root, "git", "tag", "--list", "v*", "--merged=HEAD", "--no-contains=HEAD", "--sort=-version:refname")
+    .split("\n")
+    .find(Boolean)
 
-/**
- * The sources of a release, with the dependencies that are installed here. The links between the packages are
- * relative, so the copies lead to the sources of the release.
- */
-const checkOut = (release: string, directory: string): string => {
-  const flags = ["--quiet", "--shared", "--branch", release]
-  run(root, "git", "-c", "advice.detachedHead=false", "clone", ...flags, root, directory)
-  NodeFs.symlinkSync(NodePath.join(root, "node_modules"), NodePath.join(directory, "node_modules"))
-  for (const parent of ["packages", "apps"])
-    for (const name of NodeFs.readdirSync(NodePath.join(directory, parent))) {
-      const modules = NodePath.join(parent, name, "node_modules")
-      if (NodeFs.existsSync(NodePath.join(root, modules)))
-        NodeFs.cpSync(NodePath.join(root, modules), NodePath.join(directory, modules), {
-          recursive: true,
-          verbatimSymlinks: true
-        })
-    }
-  return directory
+const isEnglish = (text: string): boolean =>
+  /[A-Za-z]{2} [a-z]+ [a-z_]{2}|^[a-z]+ [a-z]+ _|^[A-Za-z][a-z]+ [a-z]+$/.test(text) &&
+  // SQL and JavaScript
+  !/\b(SELECT|CREATE|INSERT|PRAGMA|UPDATE|DELETE|WHERE|FROM)\b|=>|import\(/.test(text)
+
+/** The positions of the closing quotes of all English strings and templates in a module, in order. */
+const findMessages = (code: string): ReadonlyArray<number> => {
+  const ends: Array<number> = []
+  const add = (text: unknown, end: number) => {
+    if (typeof text === "string" && isEnglish(text)) ends.push(end - 1)
+  }
+  new Visitor({
+    Literal: ({ end, value }) => add(value, end),
+    TemplateLiteral: ({ end, quasis }) => add(quasis.map(({ value }) => value.raw).join("_"), end)
+  }).visit(parseAst(code, { lang: "ts" }))
+  return ends.sort((a, b) => a - b)
 }
 
-/**
- * Builds the command of the newest release in a new directory, and returns its path. Before the first release
- * it is that of the current sources.
- */
-export const build = (directory: string): string => {
-  const release = newestTag()
-  const sources = release === undefined ? root : checkOut(release, NodePath.join(directory, "sources"))
-  const bundle = NodePath.join(directory, "bundle")
-  run(sources, process.execPath, "tools/build/bundle.ts", bundle)
-  return NodePath.join(bundle, "effect-raft")
+/** Appends a word to each message of a module, and returns their number. */
+const reword = (path: string): number => {
+  const code = NodeFs.readFileSync(path, "utf8")
+  const ends = findMessages(code)
+  const parts = [0, ...ends].map((from, at) => code.slice(from, ends[at]))
+  NodeFs.writeFileSync(path, parts.join(" (reworded)"))
+  return ends.length
+}
+
+const copyReworded = (directory: string): void => {
+  const files = run(root, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    .split("\0")
+    .filter((file) => file !== "" && NodeFs.existsSync(NodePath.join(root, file)))
+  let count = 0
+  for (const file of files) {
+    const copy = NodePath.join(directory, file)
+    NodeFs.cpSync(NodePath.join(root, file), copy, { verbatimSymlinks: true })
+    const isSource = /^packages\/[^/]+\/src\/.*\.ts$/.test(file) || file.startsWith(`${application}/`)
+    if (isSource && !file.endsWith("/FormatWords.ts")) count += reword(copy)
+  }
+  if (count < 2_000) throw new Error(`Only ${count} messages were reworded, but the packages have thousands`)
+}
+
+/** Writes the earlier release into an empty directory, and installs what its lockfile says. */
+export const checkOut = (directory: string): void => {
+  const release = findLastRelease()
+  if (release === undefined) copyReworded(directory)
+  else {
+    const flags = ["--quiet", "--shared", "--branch", release]
+    run(root, "git", "-c", "advice.detachedHead=false", "clone", ...flags, root, directory)
+    NodeFs.cpSync(NodePath.join(root, application), NodePath.join(directory, application), {
+      recursive: true
+    })
+  }
+  run(directory, "npx", "-y", "pnpm@12", "install", "--frozen-lockfile", "--prefer-offline")
 }

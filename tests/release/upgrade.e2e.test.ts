@@ -1,17 +1,23 @@
 /**
- * A rolling upgrade from the last release to this binary, as docs/compatibility.md describes it, and back.
+ * This commit beside the last release (see EarlierRelease.ts): a rolling upgrade as docs/compatibility.md
+ * describes it, and back.
  */
-import { describe, expect } from "@effect/vitest"
+import { afterAll, beforeAll, describe, expect } from "@effect/vitest"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Stream from "effect/Stream"
+import * as NodeFs from "node:fs"
+import * as NodeOs from "node:os"
+import * as NodePath from "node:path"
 import type { Acknowledged } from "../support/Acknowledged.ts"
 import * as Command from "../support/Command.ts"
-import { scenario, temporaryDirectory, until } from "../support/Command.ts"
+import { scenario, until } from "../support/Command.ts"
 import * as EarlierRelease from "./EarlierRelease.ts"
+import * as MixedCluster from "./MixedCluster.ts"
+import * as Outcomes from "./Outcomes.ts"
 import * as Http from "../support/Http.ts"
 import * as Serving from "../support/Serving.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -49,14 +55,24 @@ const lostAt = Effect.fnUntraced(function* (place: Serving.Place, written: Ackno
 })
 
 describe("a rolling upgrade", () => {
+  let lastRelease: string
+  beforeAll(() => {
+    lastRelease = NodeFs.mkdtempSync(NodePath.join(NodeOs.tmpdir(), "effect-raft-release-"))
+    EarlierRelease.checkOut(lastRelease)
+  })
+  afterAll(() => NodeFs.rmSync(lastRelease, { recursive: true }))
+
   scenario("from the last release and back keeps every write, while clients continue writing", () =>
     Effect.gen(function* () {
-      const earlier = { program: EarlierRelease.build(yield* temporaryDirectory) }
+      const earlier = {
+        program: NodePath.join(lastRelease, "packages/cli/src/main.ts"),
+        env: { NODE_COMPILE_CACHE: NodePath.join(lastRelease, "node_modules/.cache/compiled") }
+      }
       const places = yield* Serving.places(3)
       const serve = Effect.fnUntraced(function* (place: Serving.Place, options?: Command.StartOptions) {
         const address = `127.0.0.1:${place.clientsPort}`
         const running = yield* Command.start(["serve", ...place.flags, "--clients", address], "", options)
-        yield* running.waitForOutput(new RegExp(`^node ${place.id} ready: .*, clients at ${address}$`, "m"))
+        yield* running.waitForOutput(new RegExp(address))
         return running
       })
       const nodes = yield* Effect.forEach(places, (place) => serve(place, earlier), { concurrency: 3 })
@@ -94,6 +110,36 @@ describe("a rolling upgrade", () => {
       expect(withoutSession.length).toBeGreaterThan(0)
       for (const place of places) expect(yield* lostAt(place, written), place.id).toEqual([])
       expect((yield* Http.request("GET", `${urls[0]}/kv/by`)).text).toBe("an earlier client")
+    })
+  )
+
+  scenario("stops no node of an application, however its commands, timers and jobs end", () =>
+    Effect.gen(function* () {
+      const [earlier, current] = [lastRelease, Command.root]
+      const cluster = yield* MixedCluster.make({ n1: earlier, n2: earlier, n3: current })
+      const outcomes = Outcomes.make(cluster)
+      const lead = (to: string) => cluster.admin.transferLeadership({ to })
+
+      // Both releases are in the cluster at every step.
+      const steps = Effect.gen(function* () {
+        // Some texts get into the log, so each release leads once.
+        for (const leader of ["n1", "n3"]) yield* Effect.andThen(lead(leader), outcomes.ordinary)
+        yield* outcomes.crashedJobs(lead("n1"), cluster.crash("n1", earlier))
+
+        // An upgrade, after which the node takes snapshots often, and a rollback.
+        yield* cluster.deploy("n2", current, { memoryQuotaBytes: 1, snapshotEveryEntries: 10 })
+        yield* Effect.andThen(lead("n2"), outcomes.overMemoryQuota)
+        yield* cluster.deploy("n3", earlier)
+        yield* cluster.compareDigests
+
+        // The same with all outcomes in the directory, and from a snapshot.
+        yield* cluster.deploy("n1", current)
+        yield* cluster.deploy("n2", earlier)
+        yield* cluster.compareDigests
+      })
+      yield* Effect.raceFirst(steps, cluster.stopped)
+
+      expect([...outcomes.reached]).toHaveLength(29)
     })
   )
 })
