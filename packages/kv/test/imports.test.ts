@@ -35,5 +35,5 @@ it("a package manager installs only the core and Effect with the store", () => {
     readFileSync(resolve(directory, "package.json"), "utf8")
   ) as Record<string, Record<string, { readonly optional?: boolean }>>
   const required = Object.keys(peerDependencies!).filter((name) => !peerDependenciesMeta?.[name]?.optional)
-  assert.deepStrictEqual([...Object.keys(dependencies!), ...required], ["@effect-raft/core", "effect"])
+  assert.deepStrictEqual([dependencies, required], [undefined, ["@effect-raft/core", "effect"]])
 })

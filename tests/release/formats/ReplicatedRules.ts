@@ -18,6 +18,8 @@ export const constants: Readonly<Record<string, Readonly<Record<string, number>>
   },
   "core/src/internal/machines/model/ApplyMeta.ts": { leaseGraceMillis: 2_000 },
   "core/src/internal/machines/schedule/LastError.ts": { maxErrorLength: 500 },
+  // A digest depends on where its chunks end.
+  "core/src/internal/machines/schedule/MemoryStore.ts": { chunkBytes: 256 * kibibyte },
   "core/src/internal/machines/schedule/Planner.ts": {
     maxItemBytes: 64 * kibibyte,
     maxTableBytes: 8 * mebibyte,
@@ -34,7 +36,7 @@ export const constants: Readonly<Record<string, Readonly<Record<string, number>>
     expiryStepMillis: 1_000,
     maxExpiredPerEntry: 256
   },
-  "core/src/internal/machines/sessions/MemoryKeys.ts": { overheadBytes: 128 },
+  "core/src/internal/machines/sessions/MemoryKeys.ts": { overheadBytes: 128, chunkBytes: 64 * kibibyte },
   "core/src/internal/machines/sessions/SessionTable.ts": {
     sweepEveryMillis: 1_000,
     maxTableBytes: 64 * mebibyte,

@@ -7,7 +7,9 @@ import { virtually } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 
 /** `Journal` with another name. */
-const Renamed = { internals: { machine: { ...Journal.internals.machine, name: "test/Renamed" } } }
+const Renamed = {
+  internals: { ...Journal.internals, machine: { ...Journal.internals.machine, name: "test/Renamed" } }
+}
 
 it.effect("a bootstrap member with another state machine is refused, and no cluster is created", () =>
   virtually(
