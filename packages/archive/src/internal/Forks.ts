@@ -16,7 +16,9 @@ import type { ObjectStoreError } from "./stores/ObjectStoreError.ts"
 type ArchivedObject = BackupObject | SegmentObject
 /** Two objects that contradict each other. */
 type Fork = readonly [ArchivedObject, ArchivedObject]
-type ReadSegment = (object: SegmentObject) => Effect.Effect<Segment.Segment, BadObject | ObjectStoreError>
+export type ReadSegment = (
+  object: SegmentObject
+) => Effect.Effect<Segment.Segment, BadObject | ObjectStoreError>
 
 const maxBranches = 16
 

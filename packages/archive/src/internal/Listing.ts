@@ -45,9 +45,9 @@ export const listSegments = (store: Store, history: string, { from, to }: Window
     Stream.takeWhile(({ firstIndex }) => firstIndex <= to)
   )
 
-/** Enough to see where a history ends, but not to replay it. */
-export const afterNewestBackup = (backups: Catalog.History["backups"]): Window => ({
-  from: backups.at(-1)?.lastIndex ?? 0,
+/** Enough to see where a history ends. The segment that continues the newest backup may begin before it. */
+export const toEnd = (backups: Catalog.History["backups"]): Window => ({
+  from: backups.at(-2)?.lastIndex ?? 0,
   to: Infinity
 })
 

@@ -157,6 +157,9 @@ it.effect("a cluster whose disks were rolled back writes nothing, and archives a
       expect((yield* status).lagMillis).toBeGreaterThanOrEqual(4_000)
       expect((yield* status).problem).toContain("fork")
     }
+    const lines: Array<string> = []
+    expect(yield* logTo(lines)(exportState(store))).toEqual(lost.state)
+    expect(lines.join()).toContain("fork.marker")
     url.store = yield* ObjectStore.makeMemory
     yield* cluster.restart("n1")
     const state = yield* write([[3]])

@@ -176,13 +176,22 @@ describe("the setting restore", () => {
     })
   )
 
+  it.effect("waits while a listing of segments is cut short, which would look like an earlier end", () =>
+    Effect.gen(function* () {
+      const store = yield* makeStore(toBackupKey(first))
+      const list: typeof store.list = (prefix, after) => (after ? Stream.empty : store.list(prefix))
+      const { log } = yield* observe({ ...store, list }, { setting: { history: first, at: "latest" } })
+      expect(log).toEqual([expect.stringContaining("has cut a listing short")])
+    })
+  )
+
   it.effect("does not count the time in which the archive fails as a time without growth", () =>
     Effect.gen(function* () {
       let requests = 0
       let isDown = true
-      // The first attempt takes three requests.
+      // The first attempt takes four requests.
       const store = intercept(yield* makeStore(toBackupKey(first)), (request) =>
-        ++requests > 3 && isDown ? unavailable : request
+        ++requests > 4 && isDown ? unavailable : request
       )
       const seen = yield* observe(store, {
         setting: { history: first, at: "latest" },

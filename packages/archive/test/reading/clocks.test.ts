@@ -2,6 +2,7 @@ import { RaftTest } from "@effect-raft/testing"
 import { expect, it } from "@effect/vitest"
 import { Clock, Effect } from "effect"
 import * as Archive from "../../src/Archive.ts"
+import * as ClockWarning from "../../src/internal/reading/ClockWarning.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
 import { Chain, layer, layerDigest, logTo } from "../support/Archiving.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
@@ -76,3 +77,14 @@ it.effect("after the clock has jumped forward, an export warns that it may have 
     )
   })
 )
+
+it("the warning names a time instead of an index if the entry is beyond the listed segments", () => {
+  const [hourMillis, object] = [3_600_000, { key: "", sizeBytes: 1, lastHash: "", previousHash: "" }]
+  const ahead = { ...object, firstIndex: 2, lastIndex: 2, firstMillis: 0, aheadMillis: 24 * hourMillis }
+  const history = {
+    name: "h",
+    backups: [{ ...object, lastIndex: 900, lastMillis: 90 * hourMillis }],
+    segments: [{ ...ahead, lastMillis: 30 * hourMillis }]
+  }
+  expect(ClockWarning.find(history, 29 * hourMillis)).toContain("around 1970-01-03T05:00:00.000Z,")
+})

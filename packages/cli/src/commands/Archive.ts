@@ -129,7 +129,9 @@ const formatSummary = ({ backups, isSpent, name, span }: Archive.HistorySummary)
 
 const formatGaps = ({ name, ranges, segments, sizeBytes, span }: Archive.HistoryInfo): string => {
   const size = `segments: ${segments}, ${ByteSize.format(ByteSize.bytes(sizeBytes), { precision: 1 })} in all`
-  if (span === null || ranges[0]!.lastIndex === span.lastIndex) return `no gap in ${name} (${size})`
+  // The summary may have missed the branches of a fork.
+  const times = span !== null && name.includes("~") ? `\n${formatRange(span)}` : ""
+  if (span === null || ranges[0]!.lastIndex === span.lastIndex) return `no gap in ${name} (${size})${times}`
   const lines = ranges.flatMap((range, at) => {
     const gapEnd = (ranges[at + 1]?.firstIndex ?? span.lastIndex + 1) - 1
     return [

@@ -25,8 +25,8 @@ export const listBackups = ({ history, requests }: Parts) =>
     (objects) => Catalog.toHistories(objects)[0]?.backups ?? []
   )
 
-const listSegments = ({ history, requests }: Parts, from: number) =>
-  Stream.runCollect(Listing.listSegments(requests, history, { from, to: Infinity }))
+const listSegments = ({ history, requests }: Parts, window: Listing.Window) =>
+  Stream.runCollect(Listing.listSegments(requests, history, window))
 
 const checkForFork = Effect.fnUntraced(function* ({ node, requests, tail }: Parts, listed: Catalog.History) {
   const objects = [...listed.backups, ...listed.segments]
@@ -44,8 +44,7 @@ const checkForFork = Effect.fnUntraced(function* ({ node, requests, tail }: Part
 /** The backups, the segments that continue the newest one, and the last of these objects. */
 export const inspectLatest = Effect.fnUntraced(function* (parts: Parts) {
   const backups = yield* listBackups(parts)
-  // The segment that continues the newest backup may begin before it.
-  const segments = yield* listSegments(parts, backups.at(-2)?.lastIndex ?? 0)
+  const segments = yield* listSegments(parts, Listing.toEnd(backups))
   const listed = { name: parts.history, backups, segments }
   yield* checkForFork(parts, listed)
   const newest = backups.at(-1)
@@ -57,7 +56,11 @@ export const inspectLatest = Effect.fnUntraced(function* (parts: Parts) {
  * The index up to which the segments that begin after `index` continue the log. It takes one short listing.
  */
 export const inspectAfter = Effect.fnUntraced(function* (parts: Parts, index: number) {
-  const listed = { name: parts.history, backups: [], segments: yield* listSegments(parts, index + 1) }
+  const listed = {
+    name: parts.history,
+    backups: [],
+    segments: yield* listSegments(parts, { from: index + 1, to: Infinity })
+  }
   yield* checkForFork(parts, listed)
   return Catalog.findChain(listed, index).at(-1)?.lastIndex ?? index
 })

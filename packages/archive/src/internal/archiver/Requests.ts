@@ -11,7 +11,7 @@ import * as Listing from "../Listing.ts"
 import * as Reader from "../reading/Reader.ts"
 
 const requestMillis = 20_000
-/** A backup is sent in large parts. */
+/** A backup is sent in large parts, and a listing of segments may have to pass many that were deleted. */
 const longRequestMillis = 120_000
 
 export type Requests = ReturnType<typeof make>
@@ -32,7 +32,9 @@ export const make = (store: Service) => {
   const remove = (key: string) => within(requestMillis, store.delete(key))
   /** May take any time while pages keep arriving. */
   const list: Service["list"] = (prefix, after) =>
-    Stream.transformPull(store.list(prefix, after), (pull) => Effect.succeed(within(requestMillis, pull)))
+    Stream.transformPull(store.list(prefix, after), (pull) =>
+      Effect.succeed(within(after === undefined ? requestMillis : longRequestMillis, pull))
+    )
   const has = (key: string) => Effect.map(Stream.runHead(list(key)), Option.isSome)
   return {
     within,

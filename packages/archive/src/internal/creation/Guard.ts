@@ -20,7 +20,7 @@ import * as Keys from "../Keys.ts"
 import { type ArchiveError, formatTime } from "../reading/ArchiveError.ts"
 import { toSummary } from "../reading/Histories.ts"
 import * as Reader from "../reading/Reader.ts"
-import type { ObjectStoreError } from "../stores/ObjectStoreError.ts"
+import { ObjectStoreError } from "../stores/ObjectStoreError.ts"
 import type { ObjectInfo, Service } from "../stores/Service.ts"
 import type * as RestoreSetting from "./RestoreSetting.ts"
 
@@ -108,15 +108,25 @@ interface Parts extends Partial<Restore> {
  * written. The probe's key sorts after those of all histories, so a listing that was cut short lacks it. It
  * also shows that the node can write.
  */
-const listGroup = Effect.fnUntraced(function* (store: Service, owner: StoreOwner) {
+const readGroup = Effect.fnUntraced(function* (store: Service, owner: StoreOwner, named: string | undefined) {
   const requests = Requests.make(store)
   const prefix = Keys.toHistoryPrefix(owner)
   const probe = `${prefix}probe-${owner.nodeId}`
-  const objects = yield* requests.putAndList(probe, new Uint8Array(1), prefix)
+  const listed = yield* requests.putAndList(probe, new Uint8Array(1), prefix)
+  const objects = listed.filter(({ key }) => Keys.isOfGroup(key, owner))
+  // A listing of segments that is cut short would look like an earlier end. So it must reach a later key too.
+  const message = `The archive ${store.url} has cut a listing short. Check its server, and any proxy in front of it.`
+  const list: Service["list"] = (segments, after) =>
+    store.list(prefix, after).pipe(
+      Stream.concat(Stream.fail(new ObjectStoreError({ reason: "Unavailable", message }))),
+      Stream.takeWhile(({ key }) => key.startsWith(segments))
+    )
+  const restorable = Catalog.toOutlines(objects).filter(({ backups }) => backups.length > 0)
+  const histories = yield* Reader.readEnds({ ...store, list }, restorable, named)
   // A probe that was not listed stays, so that the next attempt succeeds on a server whose listings lag
   // behind.
   yield* requests.delete(probe)
-  return objects.filter(({ key }) => Keys.isOfGroup(key, owner))
+  return { histories, objects }
 })
 
 const findObstacle = Effect.fnUntraced(
@@ -125,11 +135,9 @@ const findObstacle = Effect.fnUntraced(
     previous: Watch | undefined
   ): Effect.fn.Return<Obstacle | undefined, RestoreError> {
     const askedMillis = yield* Monotonic.currentMillis
-    const objects = yield* listGroup(store, owner)
+    const { histories, objects } = yield* readGroup(store, owner, restore?.history)
     if (objects.length === 0 && restore === undefined) return undefined
 
-    const restorable = Catalog.toOutlines(objects).filter(({ backups }) => backups.length > 0)
-    const histories = yield* Reader.readEnds(store, restorable, restore?.history)
     const advice = yield* advise(store, histories, objects)
     if (restore === undefined) return { reason: `the archive has a history of this cluster. ${advice}` }
     const { history } = restore

@@ -90,6 +90,10 @@ export const make = (store: Service, place: Place) => {
       // The group "b_c" of the cluster "a" has the same prefix as the group "c" of "a_b".
       if (header.clusterName !== owner.clusterName)
         return yield* Reader.invalid(`${history} is a history of the cluster ${header.clusterName}`)
+      if (at === "latest" && history === Keys.withoutBranch(history) && header.snapshot.lastIndex < lastIndex)
+        return yield* Reader.invalid(
+          `A listing of ${history} was incomplete: it ended before index ${lastIndex}`
+        )
       yield* Effect.logInfo(`Restoring ${history} from the archive, up to index ${header.snapshot.lastIndex}`)
       const { voters } = Membership.ofVoters(members)
       const membership: Membership.Membership = {

@@ -3,7 +3,7 @@
  * while after a clock was wrong, because the log's time never goes back, and catches up only slowly.
  */
 import * as Duration from "effect/Duration"
-import type { History, SegmentObject } from "../Catalog.ts"
+import { findEnd, type History, type SegmentObject } from "../Catalog.ts"
 import { formatTime } from "./ArchiveError.ts"
 
 /** The earliest time of the clock that the offset of the segment at `at` casts doubt on. */
@@ -35,8 +35,11 @@ export const find = (history: History, millis: number): string | undefined => {
   const offset = Duration.format(Duration.seconds(Math.round(Math.abs(skewed.aheadMillis) / 1000)))
   const [direction, state] = skewed.aheadMillis > 0 ? ["ahead of", "an older"] : ["behind", "a newer"]
   const near = history.segments.findLast((each) => each.aheadMillis !== 0 && toClockMillis(each) <= millis)
+  // The entry may be far beyond the segments that were listed.
+  const isListed = near !== undefined && (near !== history.segments.at(-1) || near === findEnd(history))
+  const place = isListed ? `index ${near.lastIndex}` : formatTime(millis + (near ?? skewed).aheadMillis)
   return (
     `The log's time was ${offset} ${direction} the clock, so ${formatTime(millis)} may select ${state} state than you expect. ` +
-    `Look for the entry in the log around index ${near?.lastIndex ?? skewed.firstIndex}, and give its index instead of a time`
+    `Look for the entry in the log around ${place}, and give its index instead of a time`
   )
 }

@@ -2,13 +2,11 @@
  * Tells what an archive contains: quickly from the ends of its histories, or exactly from all their names.
  */
 import * as Effect from "effect/Effect"
-import * as Stream from "effect/Stream"
 import type * as ObjectStore from "../../ObjectStore.ts"
 import * as Catalog from "../Catalog.ts"
-import * as Forks from "../Forks.ts"
-import * as Listing from "../Listing.ts"
 import type { ArchiveError } from "./ArchiveError.ts"
 import * as Reader from "./Reader.ts"
+import { type Counted, scan, sumBytes } from "./Scan.ts"
 
 /**
  * The objects of one cluster. A restored or recovered cluster has a history of its own. If a cluster with
@@ -59,7 +57,7 @@ export const toSummary = (history: Catalog.Outline): HistorySummary => {
 
 /**
  * The histories of an archive and their times; the one with the newest entry comes last. It lists only the
- * segments after each history's newest backup, so it is quick however old the archive is.
+ * segments near each history's end, so it is quick however old the archive is.
  *
  * **Example**
  *
@@ -82,48 +80,6 @@ export const summarize = Effect.fnUntraced(function* (
   store: ObjectStore.Service
 ): Effect.fn.Return<ReadonlyArray<HistorySummary>, ArchiveError | ObjectStore.ObjectStoreError> {
   return (yield* Reader.readEnds(store, yield* Reader.readOutlines(store))).map(toSummary)
-})
-
-const sumBytes = (objects: ReadonlyArray<Catalog.Listed>): number =>
-  objects.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
-
-/** A history with the number of its segments, which may have been joined. */
-interface Counted extends Catalog.Outline {
-  readonly count: number
-}
-
-/** How many names of segments {@link scan} has in memory. */
-const stepSegments = 5_000
-
-/** Joins all segments that continue each other into one. Returns `undefined` as soon as it finds a fork. */
-const scan = Effect.fnUntraced(function* (store: ObjectStore.Service, outline: Catalog.Outline) {
-  const joined: Array<Catalog.SegmentObject> = []
-  let count = 0
-  /** The segment that reaches furthest, which those of the next step must not contradict. */
-  let furthest: Array<Catalog.SegmentObject> = []
-  const step = Effect.fnUntraced(function* (segments: ReadonlyArray<Catalog.SegmentObject>) {
-    const fork = yield* Forks.find({ ...outline, segments: [...furthest, ...segments] }, (object) =>
-      Reader.readSegment(store, object)
-    )
-    count += segments.length
-    for (const segment of segments) {
-      const run = joined.at(-1)
-      if (segment.lastIndex > (run?.lastIndex ?? 0)) furthest = [segment]
-      if (run === undefined || segment.firstIndex > run.lastIndex + 1) joined.push(segment)
-      else {
-        const { lastIndex, lastMillis } = furthest[0]!
-        joined[joined.length - 1] = { ...run, lastIndex, lastMillis, sizeBytes: sumBytes([run, segment]) }
-      }
-    }
-    return fork
-  })
-  const fork = yield* Listing.listSegments(store, outline.name, Listing.everything).pipe(
-    Stream.grouped(stepSegments),
-    Stream.mapEffect(step),
-    Stream.filter((found) => found !== undefined),
-    Stream.runHead
-  )
-  return fork._tag === "Some" ? undefined : { ...outline, segments: joined, count }
 })
 
 /**
@@ -153,7 +109,7 @@ export const list = Effect.fnUntraced(function* (
 ): Effect.fn.Return<ReadonlyArray<HistoryInfo>, ArchiveError | ObjectStore.ObjectStoreError> {
   const histories: Array<Counted> = []
   for (const outline of yield* Reader.readOutlines(store)) {
-    const scanned = yield* scan(store, outline)
+    const scanned = yield* scan(store, outline, (object) => Reader.readSegment(store, object))
     if (scanned !== undefined) histories.push(scanned)
     else
       for (const branch of yield* Reader.readBranches(store, outline))

@@ -18,6 +18,7 @@ import * as Listing from "../Listing.ts"
 import * as Segment from "../Segment.ts"
 import { ArchiveError, BadObject, withoutObjects } from "./ArchiveError.ts"
 import * as ClockWarning from "./ClockWarning.ts"
+import { scan } from "./Scan.ts"
 
 /**
  * The point in an archive to read, and the code of its state machines.
@@ -66,8 +67,8 @@ export const readBranches = Effect.fnUntraced(function* (
 })
 
 /**
- * A history with the segments of a window, or its branches if there is any sign of a fork: a leader's marker,
- * a contradiction within the window, or a user who has `named` one of the branches.
+ * A history with the segments of a window, or else its branches. A fork outside the window is found only if a
+ * leader has left a marker, or if the user has `named` one of the branches.
  */
 const readWindow = Effect.fnUntraced(function* (
   store: ObjectStore.Service,
@@ -75,24 +76,35 @@ const readWindow = Effect.fnUntraced(function* (
   window: Listing.Window,
   named: string | undefined
 ) {
-  if (outline.isForked || named?.startsWith(`${outline.name}~`)) return yield* readBranches(store, outline)
+  const read: Forks.ReadSegment = (object) => readSegment(store, object)
+  if (named?.startsWith(`${outline.name}~`)) return yield* readBranches(store, outline)
+  if (outline.isForked) {
+    if ((yield* scan(store, outline, read)) === undefined) return yield* readBranches(store, outline)
+    yield* Effect.logWarning(
+      `A leader has found a fork of ${outline.name}, but the archive has only one of the two logs. ` +
+        `Once the other cluster is gone, delete ${Keys.toForkKey(outline.name)}, which makes readers list every segment`
+    )
+  }
   const history = yield* withSegments(store, outline, window)
-  const fork = yield* Forks.find(history, (object) => readSegment(store, object))
-  return fork === undefined ? [history] : yield* readBranches(store, outline)
+  return (yield* Forks.find(history, read)) === undefined ? [history] : yield* readBranches(store, outline)
 })
 
-/** The histories with their last segments; the one with the newest entry comes last. */
-export const readEnds = (
+/**
+ * The histories with their last segments; the one with the newest entry comes last. A marker of a fork is
+ * ignored in a history that is spent or that the user has not `named`, so that an old accident doesn't slow
+ * down every later restore.
+ */
+export const readEnds = Effect.fnUntraced(function* (
   store: ObjectStore.Service,
   outlines: ReadonlyArray<Catalog.Outline>,
   named?: string
-) =>
-  Effect.map(
-    Effect.forEach(outlines, (each) =>
-      readWindow(store, each, Listing.afterNewestBackup(each.backups), named)
-    ),
-    (branches) => branches.flat().sort(Catalog.byEnd)
-  )
+) {
+  const branches = yield* Effect.forEach(outlines, (each) => {
+    const isForked = each.isForked && (named === undefined ? !each.isSpent : named === each.name)
+    return readWindow(store, { ...each, isForked }, Listing.toEnd(each.backups), named)
+  })
+  return branches.flat().sort(Catalog.byEnd)
+})
 
 /** It may have both fields, as the ends of the ranges from `list` do. */
 const Position = Schema.Union([
