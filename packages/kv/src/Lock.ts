@@ -82,11 +82,12 @@ const schema = OptionSchema.struct<Options>()({
 })
 
 /**
- * Waits for the lock, runs `use`, and releases the lock. If the lock is lost, for example because another
- * process has deleted or overwritten its key, `use` is interrupted, and the call fails with `LeaseLost`. It
- * waits for as long as others hold the lock, up to `wait`, and also fails with `LeaseLost` if the store
- * becomes unreachable. If the store is unreachable from the start, the call fails with the error of
- * `kv.lease`.
+ * Waits for the lock, runs `use`, and releases the lock. `use` is an effect, as in
+ * `effect.pipe(Lock.withLock("deploy"))`, or a function that gets the fencing token. If the lock is lost, for
+ * example because another process has deleted or overwritten its key, `use` is interrupted, and the call
+ * fails with `LeaseLost`. It waits for as long as others hold the lock, up to `wait`, and also fails with
+ * `LeaseLost` if the store becomes unreachable. If the store is unreachable from the start, the call fails
+ * with the error of `kv.lease`.
  *
  * @since 0.1.0
  * @category functions
@@ -94,7 +95,7 @@ const schema = OptionSchema.struct<Options>()({
 export const withLock =
   (name: string, options: Options = {}) =>
   <A, E, R>(
-    use: (held: Held) => Effect.Effect<A, E, R>
+    use: Effect.Effect<A, E, R> | ((held: Held) => Effect.Effect<A, E, R>)
   ): Effect.Effect<A, E | KvError.KvError<KvError.LockReason>, Exclude<R, Scope.Scope> | Kv> =>
     Effect.scoped(
       Effect.gen(function* () {
@@ -112,7 +113,7 @@ export const withLock =
         )
         // Without its key, the next process gets the lock, although the lease continues.
         const lost = Effect.raceFirst(lease.lost, changeOf(kv, held, lease.id))
-        return yield* Lease.whileHeld({ lost }, use(held))
+        return yield* Lease.whileHeld({ lost }, Effect.isEffect(use) ? use : use(held))
       })
     )
 

@@ -1,7 +1,8 @@
 import { assert, it } from "@effect/vitest"
 import { Effect } from "effect"
-import { Kv } from "../src/Kv.ts"
+import { Kv, putText } from "../src/Kv.ts"
 import type { KvError } from "../src/KvError.ts"
+import * as Index from "../src/index.ts"
 import * as Lock from "../src/Lock.ts"
 import * as Txn from "../src/Txn.ts"
 
@@ -26,6 +27,7 @@ const mistakes: Record<string, (kv: Kv["Service"]) => Effect.Effect<unknown, KvE
   "pass either prefix, or from and to": (kv) => kv.deleteAll({ prefix: "a", from: "ab" }),
   "txn.iff: unknown option; did you mean if?": (kv) =>
     kv.txn({ iff: [Txn.isMissing("a")], then: [Txn.delete("a")] } as {}),
+  "text: invalid value": () => putText("a", { x: 1 } as never),
   "options.ttl: invalid value 10: expected a duration from 1 second": () =>
     Lock.withLock("l", { ttl: 10 })(() => Effect.void)
 }
@@ -44,3 +46,12 @@ it.effect.each(Object.keys(mistakes))("a mistake changes nothing, and the error 
 it("an operation with a misspelled range cannot be built", () => {
   assert.throws(() => Txn.delete({ prefx: "b" } as never), /did you mean prefix/)
 })
+
+it.effect("the package's namespaces work in a pipe", () =>
+  Index.Kv.putText("a", "b").pipe(
+    Effect.andThen(Kv.use((kv) => kv.range({ prefix: "deploy/" }))),
+    Index.Lock.withLock("deploy"),
+    Effect.map(({ entries }) => assert.lengthOf(entries, 1)),
+    Effect.provide(Index.Kv.layerMemory)
+  )
+)
