@@ -40,7 +40,9 @@ const markedLines = pages
 
 it("marked blocks name only scripts of package.json", () => {
   const { scripts } = JSON.parse(textOf("package.json")) as { scripts: object }
-  const named = markedLines.flatMap((line) => /\bpnpm(?:@\d+)? (?:run )?(?!exec|install)(\S+)/.exec(line)?.[1] ?? [])
+  const named = markedLines.flatMap(
+    (line) => /\bpnpm(?:@\d+)? (?:run )?(?!exec|install)(\S+)/.exec(line)?.[1] ?? []
+  )
   expect(named).toContain("demo")
   expect(named.filter((script) => !Object.hasOwn(scripts, script))).toEqual([])
 })

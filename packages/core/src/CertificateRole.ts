@@ -23,13 +23,13 @@ export const CertificateRole = Schema.Literals(roles)
 export type CertificateRole = typeof CertificateRole.Type
 
 /**
- * Whether a client with `role` has the permissions of the role `needed`.
+ * Whether a client with `role` has the permissions of the role `needed`. It is false if either is unknown.
  *
  * @since 0.1.0
  * @category functions
  */
 export const includes = (role: CertificateRole, needed: CertificateRole): boolean =>
-  roles.indexOf(role) >= roles.indexOf(needed)
+  roles.includes(needed) && roles.indexOf(role) >= roles.indexOf(needed)
 
 /**
  * The names in a certificate, as in Node's `X509Certificate`.

@@ -100,6 +100,11 @@ export type Failure<M> = Definition.Failure<Definition.At<M, "error">>
 export const merge = <const Parts extends ReadonlyArray<Contract<object>>>(
   ...parts: Parts
 ): { readonly [Kind in keyof Contract]-?: Simplify<UnionToIntersection<Methods<Parts[number], Kind>>> } => {
+  const unknown = parts.flatMap(Object.keys).find((key) => !/^(commands|queries|jobs|crons)$/.test(key))
+  if (unknown !== undefined)
+    throw new Error(
+      `Contract.merge: a part has the field ${unknown}, which would be lost; expected only commands, queries, jobs and crons`
+    )
   const entriesOf = (kind: keyof Contract | "crons" | typeof cronsKey) =>
     parts.flatMap((part: Contract<object> & { readonly crons?: {}; readonly [cronsKey]?: {} }) =>
       Object.entries(part[kind] ?? {})

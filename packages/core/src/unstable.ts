@@ -8,6 +8,7 @@
  *
  * @since 0.1.0
  */
+export { checkShape } from "./internal/machines/definition/DefinitionCheck.ts"
 export { describeMigration } from "./internal/machines/definition/MigrationList.ts"
 export { type Channel, invalidCommand, apisDifferKey } from "./internal/machines/sessions/Channel.ts"
 export * as Answers from "./internal/machines/live/Answers.ts"

@@ -11,6 +11,8 @@ import { HttpApi, HttpApiTest } from "effect/http-api"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as TestStopwatch from "../../../tests/support/TestStopwatch.ts"
 
+class Declined extends Schema.TaggedError<Declined>()("Declined", { card: Schema.String }) {}
+
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   migrations: [
     "CREATE TABLE notes (text UNIQUE CHECK (text <> 'secret')); CREATE VIRTUAL TABLE words USING fts5(text)"
@@ -20,6 +22,7 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
       payload: { text: Schema.String },
       allow: (sql, { text }) => text !== "admin" || sql.get`SELECT 1 FROM secret_admins` !== undefined,
       apply: (sql, { text }) => {
+        if (text === "pay") throw new Declined({ card: "4111" })
         sql.run`INSERT INTO notes VALUES (${text})`
       }
     }
@@ -84,5 +87,16 @@ it.effect("what allow throws is logged with its line, and not sent", () => {
     expect(error).toMatchObject({ status: 500, outcome: "none" })
     expect(JSON.stringify(error)).not.toContain("secret_admins")
     expect(lines.join()).toMatch(/secret_admins.*public-errors\.test\.ts/)
+  }).pipe(Effect.provide(Layer.provideMerge(layer, logTo(lines))))
+})
+
+it.effect("a thrown tagged error is described to the log and the application, but not over HTTP", () => {
+  const lines: Array<string> = []
+  return Effect.gen(function* () {
+    const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
+    const error = yield* Effect.flip(notes.Add({ headers: {}, payload: { text: "pay" } }))
+    expect(JSON.stringify(error)).not.toMatch(/Declined|4111/)
+    expect(lines.join()).toMatch(/Declined.*4111/)
+    expect((yield* Effect.flip((yield* Notes).Add({ text: "pay" }))).message).toMatch(/Declined.*4111/)
   }).pipe(Effect.provide(Layer.provideMerge(layer, logTo(lines))))
 })

@@ -200,7 +200,7 @@ it.live("a slow query is named in a warning", () => {
   let spentNanos = 0n
   class Slow extends SqlMachine.Service<Slow>()("Users", {
     migrations: [schema],
-    queries: { Report: { read: () => void (spentNanos += 100_000_000n) } }
+    queries: { Report: { success: Schema.Void, read: () => void (spentNanos += 100_000_000n) } }
   }) {}
   const warnings: Array<string> = []
   const logger = Logger.make(({ message }) => warnings.push(String(message)))

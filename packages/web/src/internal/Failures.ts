@@ -1,5 +1,5 @@
 /** Turns a failure into what a web user may see of it, and tells operators the rest at a bounded rate. */
-import { type AnyRaftError, type AnyReason, messageOf, specificOf } from "@effect-raft/core/RaftError"
+import { type AnyRaftError, type AnyReason, specificOf } from "@effect-raft/core/RaftError"
 import { BoundedLog, ErrorText, JsonCall, migrationOf } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
@@ -93,7 +93,7 @@ export const make = (report: Refusals.Report) => {
   /** The socket would send a defect to the page as it is. */
   const hideDefect = (name: string, defect: unknown): Effect.Effect<never, ApiError> =>
     Effect.andThen(
-      logError(name, `${name} failed: ${messageOf(defect)}`, defect),
+      logError(name, `${name} failed: ${ErrorText.describeError(defect)}`, defect),
       Effect.fail<ApiError>({ ...Errors.make(500), outcome: "unknown" })
     )
 

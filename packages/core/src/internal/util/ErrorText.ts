@@ -1,4 +1,6 @@
 /** Turns errors into text for the log. Their messages may quote what a caller has sent. */
+import * as Cause from "effect/Cause"
+import * as Formatter from "effect/Formatter"
 
 /** Control characters, line separators, and the marks that reverse the direction of text. */
 const unprintable = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu
@@ -21,6 +23,36 @@ export const escape = (text: string): string =>
  */
 export const messageOf = (thrown: unknown): string =>
   (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 2000)
+
+/** An error without its causes. A tagged error often has no message, but only fields. */
+const describeAlone = (error: unknown): string => {
+  if (!(error instanceof Error)) return typeof error === "string" ? error : Formatter.format(error)
+  const { _tag: tag, cause: _, ...fields } = error as Error & { readonly _tag?: unknown }
+  const message = typeof error.message === "string" ? error.message : ""
+  const name = typeof tag === "string" ? tag : error.name
+  if (message !== "") return typeof tag === "string" ? `${name}: ${message}` : message
+  return Object.keys(fields).length === 0 ? name : `${name} ${Formatter.format(fields)}`
+}
+
+const maxCauses = 4
+
+/**
+ * Describes what a user's code has thrown or failed with: its tag, its message or fields, and its causes. The
+ * result may contain data, so it is for the log and for trusted callers, and never for the web.
+ */
+export const describeError = (thrown: unknown): string => {
+  const parts: Array<string> = []
+  let error = thrown
+  for (let depth = 0; depth <= maxCauses; depth++) {
+    const cause = error instanceof Error ? error.cause : undefined
+    // The wrapper of `Effect.tryPromise` says nothing, and other wrappers often quote their cause.
+    const text = Cause.isUnknownError(error) && cause !== undefined ? undefined : describeAlone(error)
+    if (text !== undefined && !parts.some((part) => part.includes(text))) parts.push(text)
+    if (cause === undefined) break
+    error = cause
+  }
+  return parts.join("; caused by: ").slice(0, 2000)
+}
 
 /** The lines of a stack trace. V8 puts the message before them, which may imitate such lines. */
 export const listFrames = (thrown: unknown): ReadonlyArray<string> => {

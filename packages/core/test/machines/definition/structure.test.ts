@@ -117,7 +117,7 @@ describe("a stream", () => {
         state: Schema.Int,
         initial: 0,
         commands: {},
-        streams: { Items: { open } }
+        streams: { Items: { success: Schema.Int, open } }
       })
     assert.throws(define, /streams need a Structure/)
   })

@@ -54,7 +54,7 @@ class Declined extends Data.TaggedError("Declined")<{ code: number; card: Redact
 it.effect.each<readonly [string, object]>([
   ['Declined {"code":51,"card":<redacted>}', new Declined({ code: 51, card: Redacted.make("4242") })],
   ["{}", Object.create(null) as object],
-  ["Error {}", Object.assign(new Error("replaced"), { message: 503 })]
+  ["Error", Object.assign(new Error("replaced"), { message: 503 })]
 ])("any error ends its attempt, and its text has no Redacted value: %#", ([text, error]) =>
   Effect.gen(function* () {
     yield* start(() => Effect.fail(error))

@@ -89,12 +89,45 @@ it.effect("a change that its caller modifies after the call is applied as it was
   })
 )
 
-it.effect.each([{ idempotencyKey: "a" }, { token: 1 }])("%j in place of the payload is refused", (options) =>
+class Trash extends StateMachine.Service<Trash>()("test/Trash", {
+  state: Schema.Int,
+  initial: 1,
+  commands: {
+    Purge: { apply: () => ({ state: 0 }) },
+    Add: { payload: { token: Schema.Int }, apply: (count) => ({ state: count + 1 }) },
+    PurgeLater: {
+      apply: (count, _, meta) => {
+        meta.schedule("Purge", { after: "30 days" })
+        return { state: count }
+      }
+    }
+  },
+  queries: { Count: { success: Schema.Int, read: (count) => count } }
+}) {}
+
+const withKey = { token: 1, idempotencyKey: "a" }
+
+it.effect.each(
+  Object.entries<(trash: Trash["Service"]) => Effect.Effect<unknown, AnyRaftError>>({
+    token: (trash) => trash.Purge({ token: 1 }),
+    idempotencyKey: (trash) => trash.Add(withKey),
+    consistency: (trash) => trash.Count({ consistency: "stale" }),
+    after: (trash) => trash.PurgeLater()
+  })
+)("an option in a payload is refused: %s", ([name, call]) =>
   Effect.gen(function* () {
-    const counter = yield* Counter
-    assert.include((yield* Effect.flip(counter.Add(options))).message, "Add({}, options)")
-    assert.strictEqual(yield* counter.state(), 0)
-  }).pipe(Effect.provide(Counter.layerMemory))
+    const trash = yield* Trash
+    assert.include((yield* Effect.flip(call(trash))).message, `${name} is an option`)
+    assert.strictEqual(yield* trash.state(), 1)
+  }).pipe(Effect.provide(Trash.layerMemory))
+)
+
+it.effect("a payload may have an option's name if it declares it, or if the call has options", () =>
+  Effect.gen(function* () {
+    const trash = yield* Trash
+    yield* Effect.andThen(trash.Add({ token: 1 }), trash.Add(withKey, {}))
+    assert.strictEqual(yield* trash.Count(), 3)
+  }).pipe(Effect.provide(Trash.layerMemory))
 )
 
 it.effect("a caller may have more fields than its type", () =>

@@ -3,9 +3,9 @@
  * nodes that want to stop.
  */
 import type { Administration } from "@effect-raft/core/RaftNode"
-import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { messageOf } from "@effect-raft/core/RaftError"
-import { OptionSchema } from "@effect-raft/core/unstable"
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { ErrorText, OptionSchema } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -27,9 +27,12 @@ const buildSource = (layer: Layer.Layer<MemberSource, unknown>) =>
       error instanceof InvalidOptions
         ? error
         : // The source's server may only be down, so the process must not exit as it does for a wrong setting.
-          Object.assign(new InvalidOptions({ option: "autopilot.source", detail: messageOf(error) }), {
-            [Runtime.errorExitCode]: 1
-          })
+          Object.assign(
+            new InvalidOptions({ option: "autopilot.source", detail: ErrorText.describeError(error) }),
+            {
+              [Runtime.errorExitCode]: 1
+            }
+          )
   })
 
 export const start = Effect.fnUntraced(function* (node: Administration, options: Options) {

@@ -4,6 +4,7 @@
  */
 import { NodeId } from "@effect-raft/core/Identity"
 import * as Monotonic from "@effect-raft/core/Monotonic"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -83,11 +84,12 @@ export const make = Effect.fnUntraced(function* (
     // Only an answer settles, and only as of its question, so that the time for which a source hangs is not
     // taken for agreement.
     isSettled = askedMillis - sameSinceMillis >= settlingTime * timeoutMillis
+    // Anybody may read a status, so only the log gets the fields and the causes of the error.
     problem = Exit.isSuccess(exit) ? undefined : Cause.prettyErrors(exit.cause)[0]?.message
     yield* metrics.setDeclared(members?.size)
     if (Exit.isFailure(exit) && previous.problem === undefined)
       yield* Effect.logWarning(
-        `The autopilot will not add or remove members while it cannot read the declared members: ${problem}`,
+        `The autopilot will not add or remove members while it cannot read the declared members: ${ErrorText.describeError(Cause.squash(exit.cause))}`,
         ...(Cause.hasDies(exit.cause) ? [exit.cause] : [])
       )
     if (problem === undefined && previous.problem !== undefined)

@@ -75,9 +75,9 @@ export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admi
     if (access === "open" || role === "anyone") return handle
     const isRead = request.method === "GET" || request.method === "HEAD"
     const admitted =
-      access === "admin"
-        ? Effect.tap(identify(request), (caller) => requireOperator(caller, isRead))
-        : identify(request)
+      access === "caller"
+        ? identify(request)
+        : Effect.tap(identify(request), (caller) => requireOperator(caller, isRead))
     return Effect.matchEffect(admitted, {
       onFailure: (refusal) => Effect.succeed(responseTo(refusal)),
       onSuccess: (caller) =>
@@ -88,7 +88,9 @@ export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admi
           // Also before the first chunk, because a backup has a later state than the one that has admitted
           // the caller.
           const chunks =
-            access === "admin" ? Stream.takeWhileEffect(body.stream, () => isAuthorized(caller)) : body.stream
+            access === "caller"
+              ? body.stream
+              : Stream.takeWhileEffect(body.stream, () => isAuthorized(caller))
           const stream = Stream.provideService(chunks, Caller.Current, caller)
           return HttpServerResponse.setBody(
             response,

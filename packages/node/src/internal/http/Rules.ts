@@ -23,10 +23,11 @@ export interface Rules {
    */
   readonly role: CertificateRole | "anyone"
   /**
-   * Who may use the route if the state machine has `allow.operate`. `admin`: operators. `caller`: the handler
-   * decides; the machine's methods check `Caller.Current` themselves. `open`: anyone. Default: `admin`.
+   * Who may use the route if the state machine has `allow.operate`. `operator`: only those who pass it.
+   * `caller`: the handler decides; the machine's methods check `Caller.Current` themselves. `open`: anyone.
+   * Default: `operator`.
    */
-  readonly access: "admin" | "caller" | "open"
+  readonly access: "operator" | "caller" | "open"
   /**
    * Whether a page from another site may send the request. Default: true for GET, HEAD and OPTIONS, otherwise
    * false.
@@ -77,27 +78,43 @@ export class RestOfPath extends Context.Service<RestOfPath, true>()(
 ) {}
 
 export const rulesSchema = OptionSchema.struct<Partial<Rules>>()({
-  role: Schema.optional(Schema.Union([CertificateRole, Schema.Literal("anyone")])),
-  access: Schema.optional(Schema.Literals(["admin", "caller", "open"])),
+  role: Schema.optional(Schema.Literals([...CertificateRole.literals, "anyone"])),
+  access: Schema.optional(Schema.Literals(["operator", "caller", "open"])),
   crossSite: Schema.optional(Schema.Boolean),
   contentTypes: Schema.optional(Schema.Array(Schema.String))
 })
 
-const read: Rules = { role: "reader", access: "admin", crossSite: true, contentTypes: [] }
-const change: Rules = { role: "operator", access: "admin", crossSite: false, contentTypes: [] }
+const read: Rules = { role: "reader", access: "operator", crossSite: true, contentTypes: [] }
+const change: Rules = { role: "operator", access: "operator", crossSite: false, contentTypes: [] }
 
 /** The rules of a route without annotations, and of a request without a route. */
 export const defaultsOf = (method: string): Rules =>
   method === "GET" || method === "HEAD" || method === "OPTIONS" ? read : change
 
-export const ofEndpoint = (
-  { method, payload }: HttpApiEndpoint.Top,
-  annotations: Context.Context<never>
-): Rules => ({
-  role: Context.getOrUndefined(annotations, Role) ?? defaultsOf(method).role,
-  access: Context.getOrUndefined(annotations, Access) ?? defaultsOf(method).access,
-  crossSite: Context.getOrUndefined(annotations, CrossSite) ?? defaultsOf(method).crossSite,
-  // A form can POST without a CORS preflight, but cannot set these types. Other methods always have a
-  // preflight.
-  contentTypes: method === "POST" ? Array.from(payload.keys()) : []
+const annotationsSchema = Schema.Struct({
+  ...rulesSchema.fields,
+  restOfPath: Schema.optional(Schema.Literal(true))
 })
+
+/** Throws if an annotation has an unknown value, which the compiler accepts on a group or an API. */
+export const ofEndpoint = (
+  { method, path, payload }: HttpApiEndpoint.Top,
+  annotations: Context.Context<never>
+): Rules => {
+  const given = {
+    role: Context.getOrUndefined(annotations, Role),
+    access: Context.getOrUndefined(annotations, Access),
+    crossSite: Context.getOrUndefined(annotations, CrossSite),
+    restOfPath: Context.getOrUndefined(annotations, RestOfPath)
+  }
+  OptionSchema.decodeOrThrow(annotationsSchema, given, `(${method} ${path}).annotations`)
+  const defaults = defaultsOf(method)
+  return {
+    role: given.role ?? defaults.role,
+    access: given.access ?? defaults.access,
+    crossSite: given.crossSite ?? defaults.crossSite,
+    // A form can POST without a CORS preflight, but cannot set these types. Other methods always have a
+    // preflight.
+    contentTypes: method === "POST" ? Array.from(payload.keys()) : []
+  }
+}

@@ -1,7 +1,7 @@
 /** Turns the definition of a `SqlMachine` into that of a `StateMachine`. */
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { Feature, type Migration, OptionSchema } from "@effect-raft/core/unstable"
+import { checkShape, Feature, type Migration, OptionSchema } from "@effect-raft/core/unstable"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
@@ -85,6 +85,7 @@ export const reportsOf = (machine: object): Reports => {
 }
 
 export const make = (name: string, definition: Definition): object => {
+  checkShape(name, definition)
   const { allow, crons, jobs } = definition
   const commands: Record<string, Command> = { ...definition.commands, ...BuiltIns.commands }
   const queries: Record<string, Query> = { ...definition.queries, ...BuiltIns.queries }

@@ -5,6 +5,7 @@
 import { messageOf } from "@effect-raft/core/RaftError"
 import type { ApplyMeta, Class } from "@effect-raft/core/StateMachine"
 import {
+  ErrorText,
   HandlerChecks,
   type StateBackend,
   type Machine,
@@ -205,7 +206,7 @@ const makeForMachine = (
           } catch (cause) {
             if (mustNotThrow && isImmutable)
               onViolation(
-                `${name}: the handler threw on ${Difference.show(command)}: ${messageOf(cause)}. Return { error } instead`
+                `${name}: the handler threw on ${Difference.show(command)}: ${ErrorText.describeError(cause)}. Return { error } instead`
               )
             throw cause
           }

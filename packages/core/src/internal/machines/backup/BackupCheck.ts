@@ -17,6 +17,7 @@ import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
 import { compile } from "../definition/Compiler.ts"
 import { type Machine, intercept } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
+import { describeError } from "../../util/ErrorText.ts"
 
 /**
  * Reads the entire contents of a backup and loads them as a node would, so it needs as much memory as a node.
@@ -105,5 +106,5 @@ const makePlaceholder = (name: string, version: number): Machine => {
 const tryLoad = <A>(use: () => A): Effect.Effect<A, BackupError> =>
   Effect.try({
     try: use,
-    catch: (cause) => new BackupError({ reason: new Unloadable({ detail: messageOf(cause) }) })
+    catch: (cause) => new BackupError({ reason: new Unloadable({ detail: describeError(cause) }) })
   })

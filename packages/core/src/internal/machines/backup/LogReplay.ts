@@ -8,7 +8,8 @@ import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { Files } from "../model/OnDisk.ts"
-import { type EngineMismatch, messageOf } from "../../../RaftError.ts"
+import type { EngineMismatch } from "../../../RaftError.ts"
+import { describeError } from "../../util/ErrorText.ts"
 import * as Configurations from "../../raft/consensus/Configurations.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
@@ -65,7 +66,7 @@ const attempt = <A>(index: number, use: () => A) =>
  * class.
  */
 const describeFailure = (cause: unknown): string => {
-  if (!Predicate.isTagged(cause, "EngineMismatch")) return messageOf(cause)
+  if (!Predicate.isTagged(cause, "EngineMismatch")) return describeError(cause)
   const { detail, needed, own } = cause as typeof EngineMismatch.Encoded
   return `${detail}. The cluster ran ${needed.runtime} with ${needed.name}, but this is ${own.runtime} with ${own.name}`
 }

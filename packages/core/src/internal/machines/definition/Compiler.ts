@@ -32,13 +32,14 @@ import {
   type WrittenDefinition
 } from "./Machine.ts"
 import * as Crons from "../model/Crons.ts"
-import { checkDefinition, checkEncodable, formatIssue } from "./DefinitionCheck.ts"
+import { checkDefinition, checkEncodable, checkShape, formatIssue } from "./DefinitionCheck.ts"
 import * as Inheritance from "./Inheritance.ts"
 import * as JsonFormat from "./JsonFormat.ts"
 import * as Results from "./Results.ts"
 import { LimitExceeded } from "./PayloadLimits.ts"
 
 export const compile = (name: string, written: WrittenDefinition): Machine => {
+  checkShape(name, written)
   const unchecked = Inheritance.resolve(name, written)
   checkDefinition(name, unchecked)
   const definition = Results.checked(name, unchecked)
@@ -147,12 +148,13 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   }
 
   /** Unlike a call, a scheduled item gets no constructor defaults, because those may differ between nodes. */
-  const encodeItem: Machine["encodeItem"] = (tag, payload) => {
+  const encodeItem: Machine["encodeItem"] = (tag, payload, optionNames) => {
     const validate = validators.get(tag)
     if (validate === undefined)
       throw new Error(
         `${name} has no such command or job; expected one of: ${[...validators.keys()].join(", ")}`
       )
+    if (optionNames) refuseOptions(Codecs.payloadOf(commands[tag] ?? jobs[tag]!).fields, payload, optionNames)
     const valid = validate(payload)
     if (Result.isFailure(valid)) throw new Error(formatIssue(valid.failure.issue))
     const isJob = Object.hasOwn(jobs, tag)
@@ -166,11 +168,13 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   const payloadMaker: Machine["payloadMaker"] = (tag) => {
     const schemas = { ...commands, ...queries, ...streams }[tag]!
     const schema = Codecs.payloadOf(schemas)
-    // A Struct without fields keeps every key, and `_tag` or `~caller` would replace the method or its
-    // caller.
-    if (Object.keys(schema.fields).length === 0) return () => ({})
+    const isEmpty = Object.keys(schema.fields).length === 0
     const checkLimits = Codecs.makeLimitCheck(schemas)
-    return (payload = {}) => {
+    return (payload = {}, optionNames) => {
+      if (optionNames) refuseOptions(schema.fields, payload, optionNames)
+      // A Struct without fields keeps every key, and `_tag` or `~caller` would replace the method or its
+      // caller.
+      if (isEmpty) return {}
       // The node checks again, but encoding such a value is as costly as decoding it.
       checkLimits?.(payload)
       try {
@@ -238,6 +242,17 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     interceptors: []
   }
   return machine
+}
+
+/** A payload drops the fields that it does not declare, so an option among them would silently do nothing. */
+const refuseOptions = (fields: object, payload: unknown, names: ReadonlyArray<string>): void => {
+  for (let at = 0; at < names.length; at++) {
+    const name = names[at]!
+    if ((payload as Record<string, unknown> | null)?.[name] !== undefined && !(name in fields))
+      throw new Error(
+        `${name} is an option, and not a field of this payload. Pass the options as a separate argument after the payload, which may be {}`
+      )
+  }
 }
 
 const hasMemoryQuota = (definition: AnyDefinition): boolean =>

@@ -445,7 +445,7 @@ export type Payloads<P> = {
 }
 export type Successes<A> = {
   readonly [K in keyof A]: {
-    /** The Schema of the result. Default: no result. */
+    /** The Schema of the result. A query or a stream must have one. A command without it returns nothing. */
     readonly success?: A[K] & PlainSchema
   }
 }

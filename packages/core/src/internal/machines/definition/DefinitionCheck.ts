@@ -2,17 +2,19 @@
  * Node runs TypeScript without checking its types, so the mistakes in a definition that `tsc` finds are
  * checked here too.
  */
+import * as Predicate from "effect/Predicate"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import * as SchemaIssue from "effect/SchemaIssue"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
+import { CertificateRole } from "../../../CertificateRole.ts"
 import { suggest } from "../../util/OptionErrors.ts"
 import type { Structure } from "./Definition.ts"
 import * as JobPolicy from "./JobPolicy.ts"
 import { hasFields } from "./Classes.ts"
 import * as Codecs from "./Codecs.ts"
-import { type AnyDefinition, type AnySchemas, isDatabase, isSchema } from "./Machine.ts"
+import { type AnyCommand, type AnyDefinition, type AnySchemas, isDatabase, isSchema } from "./Machine.ts"
 import { checkMigrations } from "./MigrationList.ts"
 import { describe } from "./Results.ts"
 import * as Variants from "./Variants.ts"
@@ -43,19 +45,14 @@ const handlerNames = { commands: "apply", queries: "read", streams: "open" } as 
 export const formatIssue = (issue: SchemaIssue.Issue): string =>
   SchemaIssue.makeFormatterDefault()(issue).replaceAll(/\s*\n\s*/g, " ")
 
-const methodKeys = [
-  "payload",
-  "success",
-  "error",
-  "codecs",
-  "role",
-  "allow",
-  "freesSpace",
-  "renewsLease",
-  "apply",
-  "read",
-  "open"
-]
+const sharedKeys = ["payload", "success", "codecs", "allow"]
+
+/** The fields of each kind of method. `checkJobs` checks those of a job. */
+const methodKeys = {
+  commands: [...sharedKeys, "error", "role", "freesSpace", "renewsLease", "apply"],
+  queries: [...sharedKeys, "error", "read"],
+  streams: [...sharedKeys, "open"]
+}
 
 const checkKeys = (where: string, value: object, known: ReadonlyArray<string>): void => {
   const unknown = Object.keys(value).find((key) => !known.includes(key))
@@ -69,11 +66,45 @@ const checkFunction = (where: string, owner: object | undefined, key: string): v
     throw new Error(`${where}: ${key} must be a function, but is ${describe(value)}`)
 }
 
+/** Checks the types of optional fields. */
+const checkTypes = (where: string, owner: object, types: Readonly<Record<string, string>>): void => {
+  for (const [key, type] of Object.entries(types)) {
+    const value = (owner as Record<string, unknown>)[key]
+    if (value !== undefined && (typeof value !== type || value === null || Array.isArray(value)))
+      throw new Error(
+        `${where}: ${key} must be ${type === "object" ? "an" : "a"} ${type}, but is ${describe(value)}`
+      )
+  }
+}
+
+/** Checks what must hold before the handlers of a definition can be wrapped or inherited. */
+export const checkShape = (
+  name: string,
+  definition: Partial<Record<keyof typeof handlerNames | "jobs", object | undefined>>
+): void => {
+  const lists = { commands: "object", queries: "object", streams: "object", jobs: "object", crons: "object" }
+  checkTypes(name, definition, { ...lists, allow: "object", migrate: "function" })
+  for (const kind of ["commands", "queries", "streams", "jobs"] as const)
+    for (const [tag, method] of Object.entries<unknown>({ ...definition[kind] })) {
+      if (!Predicate.isObject(method))
+        throw new Error(`${name}: ${kind}.${tag} must be an object, but is ${describe(method)}`)
+      if (kind !== "jobs") checkFunction(`${name}: "${tag}"`, method, handlerNames[kind])
+    }
+}
+
 const checkState = (name: string, definition: AnyDefinition): void => {
   const { initial, previous, state } = definition
   if (!isSchema(state)) {
     const where = `${name}: the state is not a Schema, so it must be a Structure`
     for (const key of ["snapshot", "restore"]) checkFunction(where, state, key)
+    checkTypes(`${name}: state`, state, {
+      digest: "function",
+      trackReads: "function",
+      validate: "function",
+      onDisk: "object",
+      hasOwnQuota: "boolean",
+      signature: "string"
+    })
     if (previous === undefined)
       checkFunction(`${name}: each node needs its own Structure`, definition, "initial")
   } else if (previous === undefined) {
@@ -85,11 +116,36 @@ const checkState = (name: string, definition: AnyDefinition): void => {
   }
 }
 
-const checkMethod = (where: string, schemas: AnySchemas): void => {
-  checkKeys(where, schemas, methodKeys)
-  if ((schemas as { readonly allow?: unknown }).allow !== undefined) checkFunction(where, schemas, "allow")
+const checkMethod = (where: string, kind: keyof typeof methodKeys, method: AnySchemas): void => {
+  checkKeys(where, method, methodKeys[kind])
+  checkTypes(where, method, {
+    allow: "function",
+    freesSpace: "boolean",
+    renewsLease: "boolean",
+    codecs: "object"
+  })
+  const { codecs = {}, role, success } = method as Partial<AnyCommand>
+  if (role !== undefined && !CertificateRole.literals.includes(role))
+    throw new Error(
+      `${where}: role is ${JSON.stringify(role)}; ${suggest(String(role), CertificateRole.literals)}`
+    )
+  checkKeys(`${where}: codecs`, codecs, ["payload", "success"])
+  for (const [part, codec] of Object.entries<object | undefined>({ ...codecs }))
+    if (codec !== undefined)
+      for (const key of ["encode", "decode"]) checkFunction(`${where}: codecs.${part}`, codec, key)
+  if (kind !== "commands" && success === undefined)
+    throw new Error(
+      `${where} has no success, so it would always answer undefined. Set success to the Schema of its answer, such as Schema.Int or Schema.Void`
+    )
+}
+
+const checkSchemas = (where: string, schemas: AnySchemas): void => {
   const { payload = {} } = schemas
-  if (Schema.isSchema(payload) ? !hasFields(payload) : !Object.values(payload).every(Schema.isSchema))
+  if (
+    Schema.isSchema(payload)
+      ? !hasFields(payload)
+      : !Predicate.isObject(payload) || !Object.values(payload).every(Schema.isSchema)
+  )
     throw new Error(
       `${where}: payload must be a Schema.Struct, a Schema.Class, or an object whose fields are Schemas. Put any other Schema into a field`
     )
@@ -178,8 +234,7 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
   if (!isSchema(state)) checkOnDisk(name, state)
   const methods = [commands, jobs, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
   for (const [tag, schemas] of methods) {
-    // `checkJobs` checks the other fields of a job.
-    checkMethod(`${name}: "${tag}"`, schemas === jobs?.[tag] ? { payload: schemas?.payload ?? {} } : schemas)
+    checkSchemas(`${name}: "${tag}"`, schemas)
     if (isDatabase(definition) && schemas.codecs !== undefined)
       throw new Error(
         `${name}: "${tag}" has codecs, but a machine on disk sends the JSON of its Schemas; remove them`
@@ -205,7 +260,7 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
   checkPreviousJobs(name, definition)
   for (const kind of ["commands", "queries", "streams"] as const)
     for (const [tag, method] of Object.entries<AnySchemas>(definition[kind] ?? {}))
-      checkFunction(`${name}: "${tag}"`, method, handlerNames[kind])
+      checkMethod(`${name}: "${tag}"`, kind, method)
   if (Object.keys(streams ?? {}).length > 0 && isSchema(state))
     throw new Error(`${name}: streams need a Structure as the state; with a Schema, use changes() of a query`)
 }

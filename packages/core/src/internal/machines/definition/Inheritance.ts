@@ -47,7 +47,7 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
       )
     return { ...own, commands: own.commands ?? {} } as AnyDefinition
   }
-  if (own.previous.internals === undefined)
+  if (own.previous?.internals === undefined)
     throw new Error(`${name}: previous must be the class of the previous version`)
   const before = own.previous.internals.machine.unchecked
   const handlers = listHandlers(before)
@@ -76,8 +76,6 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
   const keep = <A>(methods: Readonly<Record<string, A>>) =>
     Record.filter(methods, (_, tag) => !without.includes(tag))
   const ownCommands = Record.map(own.commands ?? {}, (command, tag): AnyCommand => {
-    // `checkDefinition` reports a missing handler.
-    if (typeof command?.apply !== "function") return command
     const replaced = Object.hasOwn(commands, tag) ? commands[tag] : undefined
     // Otherwise the fix of a handler would open its command to every writer.
     const role = command.role ?? replaced?.role
@@ -109,8 +107,7 @@ type Handler = (state: unknown, payload: object, ...rest: Array<unknown>) => unk
 
 /** The functions of a method whose payload is a `Schema.Class` get an instance of it, as their types say. */
 const adaptMethod = <Method extends AnySchemas>(method: Method, tag: string): Method => {
-  // `checkDefinition` reports a method or a function that is missing.
-  if (!Classes.isClass(method?.payload)) return method
+  if (!Classes.isClass(method.payload)) return method
   const construct = Classes.makeConstructor(method.payload)
   const adapted = { ...method } as Record<string, unknown>
   for (const key of ["allow", "apply", "read", "open"]) {

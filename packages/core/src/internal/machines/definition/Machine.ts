@@ -79,9 +79,11 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
   readonly replicated: Readonly<Record<"command" | "job", CallCodec>>
   /**
    * Returns a function that adds the constructor defaults to a method's payload, and throws if that is
-   * invalid.
+   * invalid. A call without options passes their names, which the payload then must not have by mistake.
    */
-  readonly payloadMaker: (tag: string) => (payload: object | undefined) => object
+  readonly payloadMaker: (
+    tag: string
+  ) => (payload: object | undefined, optionNames?: ReadonlyArray<string>) => object
   /** Throws if the result does not match its Schema. */
   readonly encodeReply: (result: CommandResult) => Uint8Array
   readonly decodeReply: (tag: string, bytes: Uint8Array) => Exit
@@ -100,7 +102,8 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
    */
   readonly encodeItem: (
     name: string,
-    payload: unknown
+    payload: unknown,
+    optionNames?: ReadonlyArray<string>
   ) => { readonly isJob: boolean; readonly bytes: Uint8Array }
   /** The name of a scheduled command or job. */
   readonly nameItem: (isJob: boolean, bytes: Uint8Array) => string

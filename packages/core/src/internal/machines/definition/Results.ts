@@ -11,7 +11,7 @@ import { constVoid } from "effect/Function"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
-import { AccessDenied, messageOf } from "../../../RaftError.ts"
+import { AccessDenied } from "../../../RaftError.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { CommandDefect, isShortage, MissingReply } from "../model/Handler.ts"
 import type { PlainSchema, Structure } from "./Definition.ts"
@@ -23,6 +23,7 @@ import {
   isDatabase,
   isSchema
 } from "./Machine.ts"
+import { describeError } from "../../util/ErrorText.ts"
 
 type Outcome = ReturnType<AnyCommand["apply"]>
 
@@ -261,7 +262,7 @@ const failingClosed = <Args extends Array<unknown>>(
       if (cause instanceof AccessDenied) return cause
       if (isShortage(cause) || (isDatabase(definition) && !(cause instanceof CommandDefect))) throw cause
       return LocalCause.attach(
-        deny(`${where} failed: ${messageOf(cause)}`),
+        deny(`${where} failed: ${describeError(cause)}`),
         cause instanceof CommandDefect ? cause.cause : cause
       )
     }

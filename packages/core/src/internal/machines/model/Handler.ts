@@ -19,7 +19,7 @@ export class CommandDefect extends Error {
   readonly isOverLimit: boolean
 
   constructor(cause: unknown) {
-    super(cause instanceof Error ? cause.message : String(cause), { cause })
+    super(ErrorText.describeError(cause), { cause })
     this.name = "CommandDefect"
     this.isOverLimit = cause instanceof LimitExceeded
   }

@@ -101,7 +101,7 @@ const checkUpgrade = Effect.fnUntraced(function* (
   const isInFiles = replica.isInFiles && replica.lifecycle() !== "Absent"
   yield* (isInFiles ? Effect.void : rehearse(replica, replicas.clock, to)).pipe(
     Effect.andThen(Effect.try(() => checkSchedule(replica, to))),
-    Effect.mapError(({ cause }) => messageOf(cause))
+    Effect.mapError(({ cause }) => ErrorText.describeError(cause))
   )
 })
 

@@ -10,10 +10,10 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
-import * as Formatter from "effect/Formatter"
 import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
+import { describeError } from "../../util/ErrorText.ts"
 import * as JobPolicy from "../definition/JobPolicy.ts"
 import * as Classes from "../definition/Classes.ts"
 import * as Versions from "../definition/Versions.ts"
@@ -67,18 +67,6 @@ const end = (run: Run | undefined, reason: End): void => {
   if (run !== undefined) Deferred.doneUnsafe(run.ended, Effect.succeed(reason))
 }
 
-/**
- * A tagged error often has only fields, and the message with which `Effect.tryPromise` wraps a rejection says
- * nothing.
- */
-const describeError = (thrown: unknown): string => {
-  const error = Cause.isUnknownError(thrown) ? (thrown.cause ?? thrown) : thrown
-  if (!(error instanceof Error)) return typeof error === "string" ? error : Formatter.format(error)
-  if (typeof error.message === "string" && error.message !== "") return error.message
-  const fields = Object.entries(error).filter(([key]) => key !== "_tag")
-  return `${error.name} ${Formatter.format(Object.fromEntries(fields))}`
-}
-
 export const make = Effect.fnUntraced(function* (
   node: Attempts.AttemptingNode,
   { machine, schedule: table }: Attempts.ScheduledReplica,
@@ -124,7 +112,8 @@ export const make = Effect.fnUntraced(function* (
     const { term } = run.leadership
     const attempt = item.attempts + 1
     const thrown = Cause.squash(cause)
-    const error = code ?? toLastError(describeError(thrown))
+    const error =
+      code ?? toLastError(thrown instanceof PermanentFailure ? thrown.message : describeError(thrown))
     const defect = Cause.hasDies(cause) ? thrown : undefined
     if (thrown instanceof PermanentFailure || attempt >= run.job.maxAttempts)
       return yield* attempts.fail(item, term, error, defect)

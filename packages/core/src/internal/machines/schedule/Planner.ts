@@ -108,7 +108,11 @@ export class Planner {
     try {
       const { afterMillis, cancellable, key } = OptionSchema.decodeOrThrow(schema, options)
       if (key !== undefined) validateKey(key)
-      const { bytes, isJob } = Versions.at(this.machine, machineVersion).encodeItem(name, payload)
+      const { bytes, isJob } = Versions.at(this.machine, machineVersion).encodeItem(
+        name,
+        payload,
+        options === undefined ? optionNames : undefined
+      )
       if (bytes.byteLength > maxItemBytes)
         throw new Error(
           `the payload takes ${bytes.byteLength} bytes; at most ${maxItemBytes} are allowed. Keep the data in the state, and pass its id`
@@ -171,6 +175,8 @@ const validateKey = (key: unknown): void => {
   if (key.startsWith(cronKeyPrefix))
     throw new Error(`keys that begin with ${cronKeyPrefix} are reserved for crons`)
 }
+
+const optionNames = ["after", "at", "key", "cancellable"] satisfies Array<keyof ScheduleOptions>
 
 const schema = OptionSchema.struct<ScheduleOptions>()({
   afterMillis: Schema.optional(

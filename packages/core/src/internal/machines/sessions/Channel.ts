@@ -30,6 +30,7 @@ import type { Exit as MethodExit } from "../model/Handler.ts"
 import type { OpenOptions, Transition } from "../model/QuerySet.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { StorageError } from "../../raft/ports/RaftStorage.ts"
+import { describeError } from "../../util/ErrorText.ts"
 
 export interface Channel {
   /**
@@ -142,7 +143,7 @@ export const toQueryFailure = (cause: unknown): SpecificReason => {
     cause instanceof ApiMismatch ||
     cause instanceof VersionNotActive
     ? cause
-    : LocalCause.attach(new InvalidQuery({ detail: messageOf(cause) }), cause)
+    : LocalCause.attach(new InvalidQuery({ detail: describeError(cause) }), cause)
 }
 
 export const invalidQuery = (cause: unknown): RaftError => fromReason(toQueryFailure(cause))

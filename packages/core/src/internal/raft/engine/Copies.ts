@@ -13,7 +13,6 @@ import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import { messageOf } from "../../util/ErrorText.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { SnapshotReader, SnapshotWriter, StorageError } from "../ports/RaftStorage.ts"
@@ -22,6 +21,7 @@ import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Engine } from "./Engine.ts"
 import { toIoFailed } from "./Position.ts"
+import { describeError } from "../../util/ErrorText.ts"
 
 /** Writes a stream of chunks of any size. */
 export const writeAll = <E, R>(write: SnapshotWriter["write"], bytes: Stream.Stream<Uint8Array, E, R>) =>
@@ -66,7 +66,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
         if (isSizeUnknown || Cause.hasInterruptsOnly(cause)) return Effect.void
         isSizeUnknown = true
         return Effect.logWarning(
-          `The state machine's sizeBytes failed: ${messageOf(Cause.squash(cause))}. Until it works again, this node may retain too little log for peers that are behind`
+          `The state machine's sizeBytes failed: ${describeError(Cause.squash(cause))}. Until it works again, this node may retain too little log for peers that are behind`
         )
       })
     ) ?? Effect.void

@@ -12,7 +12,6 @@ import * as Latch from "effect/Latch"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import { messageOf } from "../../util/ErrorText.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { MachineFailure } from "../errors/Stops.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -21,6 +20,7 @@ import type { OnDiskStateMachine } from "../ports/OnDiskStateMachine.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
 import type { Failure } from "../snapshots/SnapshotRestorer.ts"
 import * as Position from "./Position.ts"
+import { describeError } from "../../util/ErrorText.ts"
 
 export type Engine = Effect.Success<ReturnType<typeof make>>
 
@@ -59,7 +59,7 @@ export const make = Effect.fnUntraced(function* (
         error instanceof StorageError
           ? error
           : LocalCause.attach(
-              new MachineFailure({ index: atIndex, detail: `${name} failed: ${messageOf(error)}` }),
+              new MachineFailure({ index: atIndex, detail: `${name} failed: ${describeError(error)}` }),
               error
             )
       return Effect.andThen(Deferred.fail(failed, reason), Effect.never)
@@ -181,7 +181,7 @@ const forkGuarded = (parent: Scope.Scope) => {
   const scope = Scope.makeUnsafe()
   const close = (exit: Exit.Exit<unknown, unknown>) =>
     Effect.catchDefect(Scope.close(scope, exit), (defect) =>
-      Effect.logWarning(`An export of the state machine could not be closed: ${messageOf(defect)}`)
+      Effect.logWarning(`An export of the state machine could not be closed: ${describeError(defect)}`)
     )
   return Effect.as(Scope.addFinalizerExit(parent, close), scope)
 }

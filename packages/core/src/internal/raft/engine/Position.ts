@@ -7,7 +7,7 @@
  */
 import * as Effect from "effect/Effect"
 import { InvalidOptions } from "../../../RaftConfig.ts"
-import { messageOf } from "../../util/ErrorText.ts"
+import { describeError, messageOf } from "../../util/ErrorText.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { StoreId } from "../model/NodeId.ts"
@@ -27,7 +27,7 @@ export const toIoFailed = (operation: string, cause: unknown): StorageError =>
   cause instanceof StorageError
     ? cause
     : new StorageError({
-        reason: new IoFailed({ operation, location: "the state machine", detail: messageOf(cause) })
+        reason: new IoFailed({ operation, location: "the state machine", detail: describeError(cause) })
       })
 
 const rebuild =

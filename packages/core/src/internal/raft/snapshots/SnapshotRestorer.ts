@@ -9,11 +9,11 @@
 import * as Effect from "effect/Effect"
 import { isStop, type Stop } from "../errors/Reason.ts"
 import { MachineFailure } from "../errors/Stops.ts"
-import { messageOf } from "../../util/ErrorText.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { type SnapshotReader, type SnapshotStore, StorageError } from "../ports/RaftStorage.ts"
 import type * as LogIndex from "../model/LogIndex.ts"
 import type { Restoration, SnapshotMeta } from "../model/Snapshot.ts"
+import { describeError } from "../../util/ErrorText.ts"
 
 /** A chunk of a leader's snapshot. Each one begins where the previous one ended. */
 export interface ReceivedChunk {
@@ -158,4 +158,4 @@ export type Failure = Stop | StorageError
 export const failure = (index: LogIndex.LogIndex, cause: unknown): Failure =>
   isStop(cause) || cause instanceof StorageError
     ? cause
-    : LocalCause.attach(new MachineFailure({ index, detail: messageOf(cause) }), cause)
+    : LocalCause.attach(new MachineFailure({ index, detail: describeError(cause) }), cause)

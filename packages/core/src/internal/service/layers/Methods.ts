@@ -38,6 +38,11 @@ import * as Versions from "../../machines/definition/Versions.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
 import { digestCall } from "../../machines/model/IdempotencyKey.ts"
 
+const commandOptions = ["idempotencyKey", "token", "exactlyOnce", "failFast"] satisfies Array<
+  keyof CommandOptions
+>
+const queryOptions = ["consistency"] satisfies Array<keyof QueryOptions>
+
 export const make = (machine: Machine, channel: Channel): Record<string, unknown> => {
   const { commands, queries = {}, streams = {} } = machine.definition
   const methods: Record<string | symbol, unknown> = { state: makeState(machine, channel) }
@@ -81,14 +86,11 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
       () => Envelope.encode({ key: { key, digest: digestCall(machine.name, tag, payload) }, body: command }),
       invalidCommand
     )
-  const encode = (payload: CommandOptions | undefined, options: CommandOptions | undefined) => {
-    const fields = makePayload(payload)
-    // The type of an empty payload accepts any object, so the command would silently lose its protection.
-    const mayBeOptions = options === undefined && (payload?.idempotencyKey ?? payload?.token) !== undefined
-    if (mayBeOptions && Object.keys(fields).length === 0)
-      throw new Error(`options are the second argument; write ${tag}({}, options)`)
-    return machine.command.encode({ _tag: tag, ...fields })
-  }
+  const encode = (payload: object | undefined, options: CommandOptions | undefined) =>
+    machine.command.encode({
+      _tag: tag,
+      ...makePayload(payload, options === undefined ? commandOptions : undefined)
+    })
   return (payload?: object, options?: CommandOptions) =>
     Effect.withFiber((fiber) => {
       const send = fiber.getRef(Caller.Current) === undefined ? withoutCaller : withCaller
@@ -117,11 +119,15 @@ const makeQuery = (machine: Machine, channel: Channel, tag: string) => {
   const makePayload = machine.payloadMaker(tag)
   const span = Spans.nameOf(machine.name, tag)
   const definition = channel.local && machine.definition
-  const encode = (payload: object | undefined) => machine.query.encode({ _tag: tag, ...makePayload(payload) })
+  const encode = (payload: object | undefined, options?: QueryOptions) =>
+    machine.query.encode({
+      _tag: tag,
+      ...makePayload(payload, options === undefined ? queryOptions : undefined)
+    })
   const send = (target: Pick<Channel, "query">, payload?: object, options?: QueryOptions) => {
     let query: Uint8Array
     try {
-      query = encode(payload)
+      query = encode(payload, options)
     } catch (cause) {
       return Effect.fail(invalidQuery(cause))
     }
