@@ -164,8 +164,9 @@ export const layerOnDisk = <Http extends string | NodeHttp.Options = never>(
  * The variable overrides `defaults`, and `overrides`, such as your flags, override both. They are merged key
  * by key, including within `config`, `http`, `clients`, `tls`, `autopilot` and `attributes`. `members` and
  * lists are replaced as a whole, and `members` and `join: true` replace each other. `undefined` overrides
- * nothing, and `null` is refused. In the variable, `autopilot.kubernetes` holds the options of
- * `Autopilot.layerKubernetes`, which then becomes the source of members.
+ * nothing, `null` is refused, and `false` turns off a default `http` or `autopilot`. In the variable,
+ * `autopilot.kubernetes` holds the options of `Autopilot.layerKubernetes`, which then becomes the source of
+ * members.
  *
  * Fails with `ConfigError` if the JSON is malformed, or if an option is missing, unknown or invalid.
  *

@@ -1,6 +1,6 @@
 /** `NodeRaft.layerConfig` reads the options of a node from `Config`. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import type { NodeHttp } from "@effect-raft/node/NodeHttp"
+import { type NodeHttp, Server } from "@effect-raft/node/NodeHttp"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, expectTypeOf, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
@@ -55,6 +55,22 @@ it.live("a node starts with one Config of all options, and without http its type
     const layer = NodeRaft.layerConfig(Total, Config.all(place))
     expectTypeOf<Extract<Layer.Success<typeof layer>, NodeHttp>>().toBeNever()
     assert.strictEqual(Context.get(yield* buildWith(yield* environment, layer), RaftNode).nodeId, "n1")
+  })
+)
+
+it.live("RAFT_OPTIONS turns a default http off, and the layers that add routes still get their server", () =>
+  Effect.gen(function* () {
+    const [members, http] = [{ n1: (yield* addresses).n1 }, (yield* addresses).n1]
+    const options = NodeRaft.optionsFromEnv({
+      nodeId: "n1",
+      members,
+      directory: yield* temporaryDirectory,
+      http
+    })
+    const context = yield* buildWith({ RAFT_OPTIONS: '{"http":false}' }, NodeRaft.layerConfig(Total, options))
+    assert.strictEqual(Context.get(context, Server).port, 0)
+    const { cause } = yield* Effect.flip(Effect.tryPromise(() => fetch(`http://${http}/livez`)))
+    assert.nestedPropertyVal(cause, "cause.code", "ECONNREFUSED")
   })
 )
 

@@ -24,6 +24,8 @@ it.effect.each<[string, object, object, object]>([
   ["join replaces members", { members }, { join: true }, { join: true }],
   ["members replace join", { join: true }, { members }, { members }],
   ["true keeps the autopilot's options", delayed, { autopilot: true }, delayed],
+  ["false turns http off", { http: "a:1" }, { http: false }, { http: false }],
+  ["an address turns it on again", { http: false }, { http: "a:1" }, { http: { listen: "a:1" } }],
   ["false turns the autopilot off", delayed, { autopilot: false }, { autopilot: false }],
   [
     "an object keeps an address",

@@ -286,6 +286,8 @@ const readOptions = Effect.fnUntraced(
       return yield* misuse(
         "RAFT_OPTIONS has a groupId, but the store's clients expect the default group. Remove it"
       )
+    if ((options as NodeRaft.Options).http === false)
+      return yield* misuse("RAFT_OPTIONS turns http off, but the store needs it. Give it an address")
     const listen = options.listen ?? options.address ?? options.members?.[options.nodeId]
     if (listen === undefined)
       return yield* misuse(`${options.nodeId} has no address: give --listen, or listen in RAFT_OPTIONS`)

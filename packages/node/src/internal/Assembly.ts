@@ -76,8 +76,11 @@ const assemble = <Id, E>(
         options.config?.maxUncommittedBytes === undefined
           ? { ...options.config, maxUncommittedBytes: fitToMemory(64 * mebibyte) }
           : options.config
+      // The application's layers may need the server even if it is turned off, so it then only doesn't
+      // listen.
+      const given = http === false ? "127.0.0.1:0" : http
       const settings =
-        http === undefined ? undefined : yield* HttpSettings.resolve({ ...withListen(http), insecure, tls })
+        given === undefined ? undefined : yield* HttpSettings.resolve({ ...withListen(given), insecure, tls })
       // The server starts when the node has read its log, so a port that the system picks is not known in
       // time.
       const attributes =
@@ -99,7 +102,8 @@ const assemble = <Id, E>(
         autopilot === false
           ? core
           : Layer.provideMerge(Autopilot.layer(running, autopilot === true ? {} : autopilot), core)
-      const served = settings === undefined ? node : Layer.provideMerge(layerHttp(running, settings), node)
+      const served =
+        settings === undefined ? node : Layer.provideMerge(layerHttp(running, settings, http !== false), node)
       const [sole, ...others] = Object.values(options.members ?? {})
       if (hasArchive || isDeclaredLater || sole === undefined || others.length > 0) return served
       const warning = Effect.flatMap(running, (own) => Effect.forkScoped(SoleMember.warnOfOthers(own)))
@@ -108,12 +112,16 @@ const assemble = <Id, E>(
     })
   )
 
-const layerHttp = <Id>(running: Effect.Effect<AnyNode, never, Id>, settings: HttpSettings.Settings) =>
+const layerHttp = <Id>(
+  running: Effect.Effect<AnyNode, never, Id>,
+  settings: HttpSettings.Settings,
+  listens: boolean
+) =>
   Layer.unwrap(
     Effect.zipWith(
       Effect.promise(() => import("./http/Serve.ts")),
       running,
-      (serve, own) => serve.layer(settings, own)
+      (serve, own) => serve.layer(settings, own, listens)
     )
   )
 

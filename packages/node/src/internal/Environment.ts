@@ -126,7 +126,8 @@ const merge = (lower: Given, upper: Given): Given => ({
   ...("members" in upper && { join: undefined }),
   ...Record.map(upper, (value, key) => {
     if (!groups.has(key) || !Predicate.isObject(value)) return value
-    const below = lower[key] === undefined || (key === "autopilot" && lower[key] === false) ? {} : lower[key]
+    const isOff = lower[key] === false && (key === "autopilot" || key === "http")
+    const below = lower[key] === undefined || isOff ? {} : lower[key]
     // A value of the wrong type stays, so that it is reported.
     return Predicate.isObject(below) ? { ...below, ...withoutUndefined(value) } : below
   })

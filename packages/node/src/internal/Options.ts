@@ -51,9 +51,11 @@ export interface Options<Http extends string | NodeHttp.Options = string | NodeH
   readonly mapTransport?: ((transport: RaftTransport["Service"]) => RaftTransport["Service"]) | undefined
   /**
    * The address at which the node serves the admin API (`Admin.api`: status, probes, metrics, membership,
-   * leadership transfer, backup), or an object with more options. With `tls` it uses HTTPS. Default: none.
+   * leadership transfer, backup), or an object with more options. With `tls` it uses HTTPS. `false` turns off
+   * a default of `optionsFromEnv`: no port is opened, and routes that your layers add are not served.
+   * Default: none.
    */
-  readonly http?: Http | undefined
+  readonly http?: Http | false | undefined
   /**
    * Lets the cluster manage its own membership (see `Autopilot`): `true`, or an object with a source of
    * members and a shutdown delay. With a source, `members` lists only the bootstrap members, and any other
@@ -86,7 +88,7 @@ export const service = OptionSchema.struct<ServiceOptions>()({
   directory: OptionSchema.string("the path of the node's data"),
   autopilot: Schema.optional(Schema.Union([Schema.Boolean, autopilot])),
   listen: Schema.optional(HttpSettings.schema.fields.listen),
-  http: Schema.optional(Schema.Union([Schema.String, HttpSettings.schema])),
+  http: Schema.optional(Schema.Union([Schema.String, Schema.Literal(false), HttpSettings.schema])),
   ...securityFields,
   mapTransport: Schema.optional(OptionSchema.Callback)
 })

@@ -38,11 +38,13 @@ import { type Authenticator, Server } from "./HttpServices.ts"
 import type { Settings } from "./Settings.ts"
 
 /** A server with the admin API of a node. */
-export const layer = (settings: Settings, node: AnyNode) =>
+export const layer = (settings: Settings, node: AnyNode, listens = true) =>
   Layer.effectContext(
     Effect.gen(function* () {
       const site = yield* adminSite(settings, node)
-      const listener = yield* listen(settings, site, node.nodeId)
+      const listener = listens
+        ? yield* listen(settings, site, node.nodeId)
+        : { port: 0, stopping: Effect.never }
       return site.open({ ...listener, url: settings.urlAt(listener.port) })
     })
   )
