@@ -61,7 +61,8 @@ export const layer = <A, E, R>(
     RaftMessageStorage.layerWith(options),
     Layer.provide(RunnerChanges.layer, RaftRunnerStorage.layer)
   )
-  return Layer.merge(ClusterWorkflowEngine.layer, WakeUps.layer).pipe(
+  const watchShutdown = Layer.effectDiscard(LocalRunner.use(({ shutdown }) => shutdown.watch))
+  return Layer.mergeAll(watchShutdown, ClusterWorkflowEngine.layer, WakeUps.layer).pipe(
     Layer.provideMerge(FencedSingletons.layer),
     Layer.provide(LocalRunner.layer),
     Layer.provideMerge(Layer.provideMerge(sharding, storages))

@@ -38,7 +38,7 @@ const methodsIn = (service: object, prefix = ""): Array<readonly [path: string, 
     if (Effect.isEffect(member) || Stream.isStream(member) || name === "clientService") return []
     // Only `layerJobs`, the admin API, the dashboard, the archive and the autopilot use these, after they
     // have validated the input.
-    if (name === "~runJobs" || name === "~machines" || name === "~archive") return []
+    if (["~runJobs", "~machines", "~archive", "~quorumLost"].includes(name)) return []
     if (name === "~autopilot" || name === "~logging" || name === "applyCh") return []
     if (!Predicate.isObjectKeyword(member)) return []
     const inner = methodsIn(member, `${prefix}${name}.`)

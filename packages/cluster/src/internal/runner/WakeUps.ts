@@ -1,10 +1,8 @@
 import { isNodeFault } from "@effect-raft/core/unstable"
 import { Sharding } from "effect/cluster/Sharding"
-import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import { ClusterMachine } from "../../ClusterMachine.ts"
@@ -30,9 +28,6 @@ export const layer: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMa
     const cluster = yield* ClusterMachine
     const sharding = yield* Sharding
     const local = yield* LocalRunner
-    local.shutdown.hasBegun = sharding.isShutdown
-    const hosted = Option.getOrUndefined(yield* Effect.serviceOption(RaftNode))?.["~machines"][0]
-    if (hosted !== undefined) local.shutdown.unavailable = hosted.node.reachability.unavailable
 
     const wakeForNew = (runner: string) =>
       cluster.LastPosition.changes({ runner }).pipe(

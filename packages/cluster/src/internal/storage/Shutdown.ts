@@ -8,12 +8,14 @@
  */
 import * as Monotonic from "@effect-raft/core/Monotonic"
 import { RaftError, specificOf } from "@effect-raft/core/RaftError"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Cause from "effect/Cause"
 import type { PersistenceError } from "effect/cluster/ClusterError"
 import { Abandon } from "effect/cluster/ClusterSchema"
 import type * as MessageStorage from "effect/cluster/MessageStorage"
 import type * as Message from "effect/cluster/Message"
 import * as Reply from "effect/cluster/Reply"
+import { Sharding } from "effect/cluster/Sharding"
 import type { Snowflake } from "effect/cluster/Snowflake"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
@@ -77,15 +79,21 @@ export interface CallOptions<A> {
 }
 
 export class Shutdown {
-  /** `Sharding.isShutdown`. The storages are built before `Sharding`, so it is set later. */
-  hasBegun: Effect.Effect<boolean> = Effect.succeed(false)
+  /** `Sharding.isShutdown`, once {@link watch} has run. */
+  private hasBegun: Effect.Effect<boolean> = Effect.succeed(false)
   /** Completes when the node of this process, if it has one, is not connected to a quorum. */
-  unavailable: Effect.Effect<void> = Effect.never
+  private quorumLost: Effect.Effect<void> = Effect.never
   private hasGivenUp = false
   /** Abandons the callers that wait for a reply from this process. */
   private abandonWaiting: Effect.Effect<void> = Effect.void
   private answeredMillis = -Infinity
   private repliesUntilMillis: number | undefined
+
+  /** Starts to look out for the shutdown. That is a second step, because `Sharding` needs the storages. */
+  readonly watch = Effect.zipWith(Sharding, Effect.serviceOption(RaftNode), (sharding, node) => {
+    this.hasBegun = sharding.isShutdown
+    if (Option.isSome(node)) this.quorumLost = node.value["~quorumLost"]
+  })
 
   /** Calls the state machine, unless the runner has given up. */
   readonly call = <A, E>(
@@ -119,7 +127,7 @@ export class Shutdown {
     Effect.suspend(() => this.hasBegun),
     (hasBegun) =>
       hasBegun
-        ? Effect.map(Effect.timeoutOption(this.unavailable, checkMillis), Option.isSome)
+        ? Effect.map(Effect.timeoutOption(this.quorumLost, checkMillis), Option.isSome)
         : Effect.as(Effect.sleep(checkMillis), false)
   )
 

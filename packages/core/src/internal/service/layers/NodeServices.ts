@@ -43,6 +43,24 @@ const makeOwnReader = (node: RunningNode, replica: Replica): Pick<LocalState, "r
   read: (f, options) => Effect.mapError(node.readState(replica, f, options?.consistency), fromReason)
 })
 
+/** A node that can answer a read is ready, unless a rollout must not yet move on to the next node. */
+const whyNotReady = (node: RunningNode) => {
+  const lagging = (state: NodeStatus["health"]["state"]) =>
+    new Lagging({
+      appliedIndex: node.appliedIndex(),
+      commitIndex: node.health.leaderCommitIndex(),
+      detail: describeHealth({ ...node.health.current(), state })
+    })
+  if (node.administration["~autopilot"].isLeaving()) return new ShuttingDown()
+  if (node.state().contradiction) return lagging("Contradicted")
+  if (node.health.isDiverged()) return lagging("Diverged")
+  const notVoting = whyNotVoting(node.state())
+  if (notVoting !== undefined) return lagging(notVoting)
+  // The node holds all calls until the migrations of its release have run.
+  if (node.health.isMigrationPending()) return node.migrationGate.refusal()
+  return undefined
+}
+
 export const toRaftNode = (
   { channels, clientService, listener, running: node }: LocalNode,
   services: ReadonlyArray<MachineService> = []
@@ -94,23 +112,7 @@ export const toRaftNode = (
       node,
       constVoid,
       { mayUseLease: false, machine: all.find(({ isInFiles }) => isInFiles)?.machine.id },
-      () => {
-        if (administration["~autopilot"].isLeaving()) return new ShuttingDown()
-        const state = node.state().contradiction
-          ? "Contradicted"
-          : node.health.isDiverged()
-            ? "Diverged"
-            : whyNotVoting(node.state())
-        if (state !== undefined)
-          return new Lagging({
-            appliedIndex: node.appliedIndex(),
-            commitIndex: node.health.leaderCommitIndex(),
-            detail: describeHealth({ ...node.health.current(), state })
-          })
-        // A rollout must not go on to the next node while this one holds all calls for the migrations of its
-        // release.
-        return node.health.isMigrationPending() ? node.migrationGate.refusal() : undefined
-      }
+      () => whyNotReady(node)
     ).pipe(Effect.mapError(fromReason)),
     drainJobs: Effect.forEach(all, (replica) => node.schedulerOf(replica).drainJobs, {
       concurrency: "unbounded",
@@ -179,6 +181,7 @@ export const toRaftNode = (
     outdated: node.untilOutdated,
     clientService,
     "~archive": node.archive,
+    "~quorumLost": node.reachability.unavailable,
     "~machines": services
   }
 }
