@@ -120,8 +120,21 @@ it.effect(
       const leader = yield* cluster.awaitLeader()
       const node = Context.get(cluster.app(cluster.nodeIds.find((id) => id !== leader)!), RaftNode)
       const operator: Caller.Caller = { kind: "client", id: "ann", role: "operator" }
-      const send = <A, E>(command: Effect.Effect<A, E>, caller = operator) =>
-        cluster.drive(Effect.isSuccess(Effect.provideService(command, Caller.Current, caller)))
+      /** Returns whether the command was applied. Any failure but the quota's fails the test. */
+      const send = <E>(command: Effect.Effect<unknown, E>, caller = operator) =>
+        Effect.provideService(command, Caller.Current, caller).pipe(
+          Effect.match({
+            onSuccess: (answer) => {
+              assert.notDeepInclude(Object(answer), { isError: true })
+              return true
+            },
+            onFailure: (error) => {
+              assert.nestedPropertyVal(error, "reason._tag", "QuotaExceeded")
+              return false
+            }
+          }),
+          cluster.drive
+        )
       const add = (bytes: number) => JsonCall.call(node["~machines"], { name: "Add", payload: { bytes } })
       const write = (statement: string) =>
         JsonCall.call(node["~machines"], { name: "~SqlWrite", payload: { statements: [statement] } })
@@ -137,7 +150,8 @@ it.effect(
           assert.isFalse(yield* send(add(1), caller))
         assert.deepEqual([yield* send(add(3_000_000)), yield* send(add(3_000_000))], [true, false])
         assert.isTrue(yield* send(write("INSERT INTO blobs VALUES (1)"), Caller.anonymous))
-        yield* Effect.andThen(send(write("DELETE FROM blobs")), cluster.advance("1 second"))
+        assert.isTrue(yield* send(write("DELETE FROM blobs")))
+        yield* cluster.advance("1 second")
       }
     })
 )

@@ -7,6 +7,7 @@ import * as Hex from "effect/encoding/Hex"
 import * as Schema from "effect/Schema"
 import * as Catalog from "./Catalog.ts"
 import type { Database } from "./Database.ts"
+import { WriteInQuery } from "./Errors.ts"
 import * as Explain from "./Explain.ts"
 import * as Rules from "./Rules.ts"
 import type { ReadSql, Sql } from "./Sql.ts"
@@ -36,9 +37,7 @@ const reportingMistakes = <A>(run: () => A): A | { readonly error: string } => {
     return run()
   } catch (cause) {
     if (cause instanceof QueryTooExpensive || cause instanceof Overloaded) throw cause
-    return {
-      error: messageOf(cause).replace(/^only a command can write.*/, "it writes, which needs --write")
-    }
+    return { error: cause instanceof WriteInQuery ? "it writes, which needs --write" : messageOf(cause) }
   }
 }
 

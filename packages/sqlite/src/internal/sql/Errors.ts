@@ -73,3 +73,9 @@ export const describeViolation = (
   const prefix = /^[A-Z ]+ constraint failed: |^cannot store \w+ value in \w+ column /
   return { kind, constraint: kind === "Trigger" ? message : message.replace(prefix, "") }
 }
+
+export class WriteInQuery extends Error {
+  constructor() {
+    super("only a command can write; move the statement into a command")
+  }
+}
