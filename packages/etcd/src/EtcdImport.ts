@@ -75,7 +75,8 @@ const maxPageKeys = 10_000
  *   const fs = yield* FileSystem.FileSystem
  *   const etcd = yield* EtcdClient.make({ endpoint: "127.0.0.1:2379" })
  *   const { backup } = yield* EtcdImport.read(etcd)
- *   yield* Stream.run(backup, fs.sink("etcd.backup"))
+ *   yield* Stream.run(backup, fs.sink("etcd.backup.part"))
+ *   yield* fs.rename("etcd.backup.part", "etcd.backup")
  * }).pipe(Effect.scoped)
  * ```
  *

@@ -93,7 +93,8 @@ export interface Exported {
  *   const store = yield* ObjectStore.open("file:/mnt/archive/store")
  *   const at = { millis: Date.parse("2026-03-01T14:30:00Z") }
  *   const exported = yield* Archive.export(store, { at, machines: [KvMachine] })
- *   yield* Stream.run(exported.bytes, fs.sink("store.backup"))
+ *   yield* Stream.run(exported.bytes, fs.sink("store.backup.part"))
+ *   yield* fs.rename("store.backup.part", "store.backup")
  * }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
  * ```
  *
