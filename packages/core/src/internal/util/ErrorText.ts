@@ -85,10 +85,16 @@ export const withSteps = (cause: string, ...steps: ReadonlyArray<string>): strin
 export const hasSteps = (message: string): boolean => message.includes(listSteps(""))
 
 /**
+ * Begins all advice to give up a node's data. The same fault may have hit every node, and an operator who
+ * follows the advice on each of them would lose the cluster's last copy.
+ */
+export const ifOthersHaveLeader = "Only if the other nodes have a leader without it"
+
+/**
  * The steps for a node whose own data is wrong. Raft knows no command line, so the floors above it pass their
  * `how`.
  */
 export const replaceNodeSteps = (how = "as docs/guides/operate/repair.md shows") => [
-  "Move the node's directory aside, and restart the node with an empty directory",
+  `${ifOthersHaveLeader}, move the node's directory aside, and restart the node with an empty directory`,
   `Unless the autopilot makes it a voter again, do that ${how}`
 ]

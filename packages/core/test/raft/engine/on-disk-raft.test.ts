@@ -174,7 +174,7 @@ describe("a node does not start, and changes nothing, if its database", () => {
       const error = yield* Effect.flip(cluster.start("n3"))
       assert.strictEqual(error._tag, "InvalidOptions")
       assert.match(error.message, expected)
-      assert.include(error.message, "empty both its directory and its database")
+      assert.match(error.message, /Only if the other nodes have a leader[^.]*empty both.*no leader, delete nothing/)
       assert.deepStrictEqual(yield* look, before)
     })
   const withPosition =

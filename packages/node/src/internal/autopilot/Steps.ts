@@ -3,6 +3,7 @@
  * an operator could take, and the core decides whether it is safe now (thesis, chapter 4), so a wrong step
  * can cost availability, but no data.
  */
+import { ErrorText } from "@effect-raft/core/unstable"
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import { Membership, Quorum } from "@effect-raft/core/unstable"
 import type { AnyStatus } from "../AnyNode.ts"
@@ -135,7 +136,7 @@ export const veto = (
   const staying = removed.find((id) => declared.has(id))
   if (staying === undefined) return undefined
   return given?.members.has(staying)
-    ? `${staying} is declared, so the autopilot would add it again. ${cure}. To rebuild the node, just empty its directory`
+    ? `${staying} is declared, so the autopilot would add it again. ${cure}. To rebuild the node, stop it. ${ErrorText.ifOthersHaveLeader}, empty its directory and start it again`
     : `the source has only just dropped ${staying}. Wait for the autopilot, which will remove it if the next reads agree`
 }
 

@@ -3,7 +3,7 @@ import * as Schema from "effect/Schema"
 import { Stop } from "../../raft/errors/Reason.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
 import { NodeId } from "../../raft/model/NodeId.ts"
-import { replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
+import { ifOthersHaveLeader, replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
 import { V8Difference } from "../model/V8Version.ts"
 
 /**
@@ -26,7 +26,7 @@ export const describeCause = (v8: V8Difference | undefined): string =>
 const majoritySteps = [
   "Leave those nodes running as they are: their state is the cluster's, even if an edited handler produced it, and rolling one back can break the quorum",
   "Start this node with their binary and version of Node.js",
-  "If it already ran with those, or if it stops again, its saved state is wrong or damaged: rebuild it on an empty directory (docs/guides/operate/repair.md)",
+  `If it already ran with those, or if it stops again, its saved state is wrong or damaged. ${ifOthersHaveLeader}, rebuild it on an empty directory (docs/guides/operate/repair.md)`,
   "Keep a copy of its directory. If another node's volume was rolled back, it may have the only copy of some writes"
 ]
 

@@ -99,7 +99,7 @@ export const secondProcess = (connected: PeerIdentity, second: PeerIdentity): Ha
     `two processes run as node ${second.nodeId}, and the second is refused. ` +
     `The first is at ${connected.introduction.location}, the second at ${second.introduction.location}. ` +
     (isCopy
-      ? "The directory of one is a copy of the other's. Run only one of them, and delete the other directory: it is missing some of the node's entries and votes"
+      ? "The directory of one is a copy of the other's. Run only the one that has been running in the cluster, and never start the other: it is missing some of the node's entries and votes"
       : "Run only one of them")
   return { detail, isTemporary: false, isSecondProcess: true }
 }

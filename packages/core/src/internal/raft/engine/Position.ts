@@ -7,7 +7,7 @@
  */
 import * as Effect from "effect/Effect"
 import { InvalidOptions } from "../../../RaftConfig.ts"
-import { describeError, messageOf } from "../../util/ErrorText.ts"
+import { ifOthersHaveLeader, messageOf } from "../../util/ErrorText.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { StoreId } from "../model/NodeId.ts"
@@ -30,8 +30,9 @@ export const toIoFailed = (operation: string, cause: unknown): StorageError =>
         reason: new IoFailed({ operation, location: "the state machine", detail: describeError(cause) })
       })
 
-const rebuild =
-  "Otherwise rebuild the node: empty both its directory and its database, and it will get the data from the leader (docs/guides/machines/own-storage-engine.md)"
+export const rebuild =
+  `${ifOthersHaveLeader}, you can instead rebuild the node: empty both its directory and its database, and it will get the data from the leader. ` +
+  "If they have no leader, delete nothing: this node may have the last copy of some writes (docs/guides/machines/own-storage-engine.md)"
 
 const refuse = (cause: string, cure: string) =>
   new InvalidOptions({ option: "directory", detail: `${cause}; nothing was changed. ${cure}. ${rebuild}` })

@@ -4,6 +4,7 @@
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
+import { ifOthersHaveLeader } from "../../util/ErrorText.ts"
 import * as LogThrottle from "../../util/LogThrottle.ts"
 import type {
   Action,
@@ -137,13 +138,13 @@ const describeDrop = ({ reason, from, message }: MessageDropped): string => {
         "start it with an empty data directory and add it"
       )
     case "TermTooFarAhead":
-      return `${dropped}: its term is too far ahead to be valid. Stop ${from}, and rebuild it on an empty directory`
+      return `${dropped}: its term is too far ahead to be valid. Stop ${from}. ${ifOthersHaveLeader}, rebuild it on an empty directory`
     case "Impossible":
       if (message === "PreVote" || message === "RequestVote")
-        return `${dropped}: it contradicts itself. The data of ${from} is damaged: rebuild it on an empty directory`
+        return `${dropped}: it contradicts itself. The data of ${from} is damaged. ${ifOthersHaveLeader}, rebuild it on an empty directory`
       return (
         `${dropped}: it contradicts the state of this node. The data of ${from} or of this node is damaged, or belongs to ` +
-        "another cluster: compare the two before you empty one of them"
+        `another cluster: compare the two, and stop the one that is wrong. ${ifOthersHaveLeader}, rebuild it on an empty directory`
       )
     case "Contradicted":
       return `${dropped}: ${describeContradiction}`
