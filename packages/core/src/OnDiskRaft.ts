@@ -98,7 +98,7 @@ export class OnDiskRaft extends Context.Service<
 
 /**
  * Runs a node until the layer is released. Provide it with your state machine's layer, so that the engine is
- * closed after the node.
+ * closed after the node. It fails with `InvalidOptions` if another node is using that state machine.
  *
  * The log and the engine's data belong together: keep, move and delete them together. If the engine's data is
  * missing, too old, ahead of the log or from another node, the layer fails with `InvalidOptions`, and changes

@@ -236,14 +236,14 @@ const putUnwatchedRow: Call<Pairs["Service"]> = (client, sequence) =>
 // A storage engine of the user's own, which does nothing, and `propose` in the leader's process
 
 const noResult = new Uint8Array(0)
-const idleEngine = Layer.succeed(OnDiskRaft.OnDiskStateMachine, {
+const idleEngine = Layer.sync(OnDiskRaft.OnDiskStateMachine, () => ({
   position: Effect.undefined,
   isEmpty: Effect.succeed(true),
   apply: (commands) => Effect.succeed(commands.map(() => noResult)),
   flush: Effect.void,
   export: Effect.succeed(Stream.empty),
   install: Stream.runDrain
-})
+}))
 
 const engine = (): Subject<OnDiskRaft.OnDiskRaft["Service"]> => {
   let leader: OnDiskRaft.OnDiskRaft["Service"]

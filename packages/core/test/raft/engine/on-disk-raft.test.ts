@@ -5,6 +5,7 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
 import { empty, toBytes } from "../../../../../tests/support/fixtures/ListEngine.ts"
+import * as OnDiskRaft from "../../../src/OnDiskRaft.ts"
 import * as Raft from "../../../src/Raft.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 import * as EngineCluster from "../../support/EngineCluster.ts"
@@ -225,6 +226,20 @@ describe("a node does not start, and changes nothing, if its database", () => {
     )
   )
 })
+
+it.effect("a second group is refused on an engine that is in use, and the first keeps running", () =>
+  Effect.gen(function* () {
+    const { engine, members, ports, read, write } = yield* started(1)
+    const second = Layer.build(OnDiskRaft.layer({ nodeId: "n1", members, groupId: "second" })).pipe(
+      Effect.provideService(OnDiskRaft.OnDiskStateMachine, engine("n1").machine),
+      Effect.provideContext(ports),
+      Effect.scoped
+    )
+    // A refusal must not release the engine.
+    for (const { message } of yield* Effect.replicateEffect(Effect.flip(second), 2)) assert.include(message, "Layer.fresh")
+    assert.deepStrictEqual(yield* Effect.andThen(write("n1", 1), read("n1")), ["0"])
+  })
+)
 
 it.effect("Raft.layer refuses the directory of an engine, of which it would deliver an empty state", () =>
   Effect.gen(function* () {
