@@ -24,7 +24,7 @@ import type { RaftTransport } from "./internal/raft/ports/RaftTransport.ts"
 import * as OptionSchema from "./internal/util/OptionSchema.ts"
 
 export type { Options, ProposeReason, ReadReason } from "./internal/raft/layer/OnDiskService.ts"
-export { OnDiskStateMachine } from "./internal/raft/ports/OnDiskStateMachine.ts"
+export { type CommandEntry, OnDiskStateMachine } from "./internal/raft/ports/OnDiskStateMachine.ts"
 
 /**
  * One Raft node, whose state is in an {@link OnDiskStateMachine}. All methods work on any node.

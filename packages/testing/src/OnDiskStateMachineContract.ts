@@ -141,7 +141,7 @@ const applyInBatches = Effect.fnUntraced(function* (
   const results: Array<Uint8Array> = []
   for (let at = 0; at < commands.length; at += size) {
     const batch = commands.slice(at, at + size).map((command) => new Uint8Array(command))
-    const replies = yield* engine.apply(batch, positionAt(from + at + batch.length))
+    const replies = yield* engine.apply(batch, positionAt(from + at + batch.length), from + at)
     if (replies.length !== batch.length || !replies.every((reply) => reply instanceof Uint8Array))
       return yield* violated(`apply must return one Uint8Array for each of its ${batch.length} commands`)
     results.push(...replies)
@@ -259,7 +259,7 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
         hasCrashed = yield* session(`crash${wait}`, (engine) =>
           applyInBatches(engine, first.commands).pipe(
             Effect.andThen(engine.flush),
-            Effect.andThen(crashAtWait(engine, wait, engine.apply(second.commands, after)))
+            Effect.andThen(crashAtWait(engine, wait, engine.apply(second.commands, after, first.commands.length)))
           )
         )
         yield* session(
@@ -321,7 +321,7 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
         yield* applyInBatches(engine, all)
         yield* install(engine, first.bytes, chunkBytes)
         yield* expectState(what, engine, first)
-        const results = yield* applyInBatches(engine, second.commands, 1, 100)
+        const results = yield* applyInBatches(engine, second.commands, 1, first.commands.length)
         yield* expectSame(`${what} and more commands`, results, second.results, "results")
         yield* expectState(`${what} and more commands`, engine, second)
         yield* install(engine, empty.bytes, chunkBytes)

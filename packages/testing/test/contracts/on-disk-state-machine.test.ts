@@ -1,8 +1,10 @@
 /** The contract suite passes a correct engine, and names the mistake of each broken one. */
+import { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
 import { assert, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Layer from "effect/Layer"
 import * as Contract from "../../src/OnDiskStateMachineContract.ts"
 import * as TextEngine from "../support/TextEngine.ts"
 import { sample } from "../../../../tools/vitest/Scale.ts"
@@ -59,3 +61,16 @@ it.effect("commands that leave the state as it is are refused", () =>
     (failures) => assert.match(failures, /each half of the commands must change the state/)
   )
 )
+
+it.effect("an engine that stores each command's index and timestamp passes", () => {
+  const stamping = Layer.effect(
+    OnDiskStateMachine,
+    OnDiskStateMachine.useSync((machine) => ({
+      ...machine,
+      apply: (_, position, entries) =>
+        machine.apply(entries.map(({ index, timestampMillis }) => TextEngine.append(`${index}`, `${timestampMillis}`)), position, entries)
+    }))
+  )
+  const open = () => Layer.provide(stamping, TextEngine.layer())
+  return Effect.map(failuresOf(Contract.cases({ open, commands })), (failures) => assert.strictEqual(failures, ""))
+})

@@ -1,5 +1,6 @@
 /** Commands, reads and restarts of nodes whose state is in a storage engine. */
 import { assert, describe, it } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
@@ -77,14 +78,39 @@ describe("propose", () => {
   )
 })
 
+it.effect("every engine gets a command's index and the leader's time, also when it applies the command later", () =>
+  Effect.gen(function* () {
+    const cluster = yield* EngineCluster.make()
+    const seen = ["n1", "n3"].map((nodeId) => {
+      const { machine } = cluster.engine(nodeId)
+      const { apply } = machine
+      const all: Array<OnDiskRaft.CommandEntry> = []
+      const record: typeof apply = (...batch) => (all.push(...batch[2]), apply(...batch))
+      Object.assign(machine, { apply: record })
+      return all
+    })
+    yield* Effect.all([cluster.startAll, cluster.read("n3"), cluster.kill("n3")])
+    const expected = yield* Effect.replicateEffect(
+      Effect.gen(function* () {
+        const timestampMillis = yield* Effect.andThen(advance(1000), Clock.currentTimeMillis)
+        yield* cluster.write("n1", 1)
+        return { index: (yield* cluster.raft("n1").status).lastIndex, timestampMillis: Math.floor(timestampMillis) }
+      }),
+      2
+    )
+    yield* Effect.all([advance(1000), cluster.start("n3"), cluster.read("n3")])
+    assert.deepStrictEqual(seen, [expected, expected])
+  })
+)
+
 it.effect("an engine that changes its commands does not change the log", () =>
   Effect.gen(function* () {
     const cluster = yield* EngineCluster.make()
     const { machine } = cluster.engine("n1")
     const { apply } = machine
-    const scribble: typeof apply = (commands, position) =>
+    const scribble: typeof apply = (commands, ...rest) =>
       Effect.tap(
-        apply(commands, position),
+        apply(commands, ...rest),
         Effect.sync(() => commands.forEach((command) => command.fill(0)))
       )
     Object.assign(machine, { apply: scribble })

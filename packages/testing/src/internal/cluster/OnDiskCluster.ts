@@ -114,7 +114,7 @@ const wrap = (
   return {
     position: run(machine.position),
     isEmpty: run(machine.isEmpty),
-    apply: (commands, position) => call("apply", () => machine.apply(commands, position)),
+    apply: (...batch) => call("apply", () => machine.apply(...batch)),
     flush: call("flush", () => machine.flush),
     export: Effect.map(Effect.andThen(begin("export"), acquire(machine.export)), (bytes) =>
       Stream.scoped(Stream.fromPull(Effect.map(acquire(Stream.toPull(bytes)), hold)))

@@ -23,7 +23,9 @@ export interface Options {
 
 type Machine = OnDiskStateMachine["Service"]
 
-export interface Engine extends Machine {
+export interface Engine extends Omit<Machine, "apply"> {
+  /** `from` is the number of earlier commands, which determines the indexes and timestamps. */
+  readonly apply: (commands: ReadonlyArray<Uint8Array>, position: string, from?: number) => ReturnType<Machine["apply"]>
   /** A value that is equal for equal states. It may change the position. */
   readonly state: Effect.Effect<unknown, unknown>
   /** The bytes of an export. */
@@ -34,6 +36,8 @@ export interface Engine extends Machine {
 
 /** A position like those of Raft. */
 export const positionAt = (index: number): string => `${"0123456789abcdef".repeat(2)}:${index}`
+
+const entryAt = (index: number) => ({ index, timestampMillis: Date.UTC(2026, 0) + index * 1000 })
 
 export const collect = (bytes: Stream.Stream<Uint8Array, unknown>) =>
   Effect.map(Stream.runCollect(bytes), Bytes.concat)
@@ -89,14 +93,15 @@ export const makeSessions = ({ observe, open }: Options, prefix: string) => {
       observe === undefined
         ? // An export may include the position, so all engines get the same one first.
           Effect.andThen(
-            Effect.suspend(() => machine.apply([], positionAt(1_000_000))),
+            Effect.suspend(() => machine.apply([], positionAt(1_000_000), [])),
             Effect.map(exported, (bytes) => new TextDecoder("latin1").decode(bytes))
           )
         : Effect.provideContext(observe, Context.add(services, Disk, disk) as Context.Context<unknown>)
     return yield* use({
       position: machine.position,
       isEmpty: machine.isEmpty,
-      apply: (commands, position) => Effect.suspend(() => machine.apply(commands, position)),
+      apply: (commands, position, from = 0) =>
+        Effect.suspend(() => machine.apply(commands, position, commands.map((_, at) => entryAt(from + at + 1)))),
       flush: machine.flush,
       export: machine.export,
       install: (bytes) => Effect.suspend(() => machine.install(bytes)),

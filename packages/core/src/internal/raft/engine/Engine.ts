@@ -16,13 +16,20 @@ import * as LocalCause from "../../util/LocalCause.ts"
 import { MachineFailure } from "../errors/Stops.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { Node } from "../node/Node.ts"
-import type { OnDiskStateMachine } from "../ports/OnDiskStateMachine.ts"
+import type { CommandEntry, OnDiskStateMachine } from "../ports/OnDiskStateMachine.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
 import type { Failure } from "../snapshots/SnapshotRestorer.ts"
 import * as Position from "./Position.ts"
 import { describeError } from "../../util/ErrorText.ts"
 
 export type Engine = Effect.Success<ReturnType<typeof make>>
+
+/** The commands among the log's entries up to `lastIndex`. */
+export interface Batch {
+  readonly lastIndex: LogIndex.LogIndex
+  readonly commands: ReadonlyArray<Uint8Array>
+  readonly entries: ReadonlyArray<CommandEntry>
+}
 
 /** `startIndex` is the result of `Position.find`. */
 export const make = Effect.fnUntraced(function* (
@@ -72,9 +79,9 @@ export const make = Effect.fnUntraced(function* (
   const detached = <A, E>(call: Effect.Effect<A, E>) =>
     Effect.flatMap(Effect.forkIn(call, supervisor.scope), Fiber.join)
 
-  const applyUpTo = (lastIndex: LogIndex.LogIndex, commands: ReadonlyArray<Uint8Array>) =>
+  const applyBatch = ({ commands, entries, lastIndex }: Batch) =>
     orStop("apply", LogIndex.plus(index, 1), () =>
-      Effect.map(machine.apply(commands, Position.format(state().storeId, lastIndex)), (results) => {
+      Effect.map(machine.apply(commands, Position.format(state().storeId, lastIndex), entries), (results) => {
         if (
           !Array.isArray(results) ||
           results.length !== commands.length ||
@@ -104,9 +111,8 @@ export const make = Effect.fnUntraced(function* (
     callMillis: () => (callBeganMillis === undefined ? 0 : nowMillis() - callBeganMillis),
     reading,
 
-    /** Called only by the applier. `commands` holds the commands among the entries up to `lastIndex`. */
-    apply: (lastIndex: LogIndex.LogIndex, commands: ReadonlyArray<Uint8Array>) =>
-      oneAtATime(() => applyUpTo(lastIndex, commands)),
+    /** Called only by the applier. */
+    apply: (batch: Batch) => oneAtATime(() => applyBatch(batch)),
 
     flush: detached(oneAtATime(() => flushNow)),
 
@@ -128,7 +134,7 @@ export const make = Effect.fnUntraced(function* (
         Scope.close(exports, Exit.void).pipe(
           Effect.andThen(orStop("install", lastIndex, () => machine.install(bytes))),
           Effect.andThen(flushNow),
-          Effect.andThen(() => applyUpTo(lastIndex, []))
+          Effect.andThen(() => applyBatch({ lastIndex, commands: [], entries: [] }))
         )
       )
       exports = yield* Scope.fork(supervisor.scope)

@@ -16,11 +16,12 @@ import * as Replay from "../consensus/Replay.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import { maxBatchEntries } from "../node/Applier.ts"
+import type { CommandEntry } from "../ports/OnDiskStateMachine.ts"
 import type { Raft } from "../Raft.ts"
 import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
 import type { Turn } from "../trace/RaftTrace.ts"
 import * as Copies from "./Copies.ts"
-import type { Engine } from "./Engine.ts"
+import type { Batch, Engine } from "./Engine.ts"
 
 /**
  * Caps the cost recorded for a single-command batch, so that the log's window stays wide enough for larger
@@ -60,14 +61,14 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
       turned.closeUnsafe()
       return Effect.flatMap(turned.await, () => applyAhead(message))
     }
-    const { commands, lastIndex } = takeBatch(
+    const batch = takeBatch(
       message.log,
       engine.index(),
       Math.min(message.commitIndex, durableIndex)
     )
     const beganMillis = node.nowMillis()
-    return Effect.map(engine.apply(lastIndex, commands), (replies) => {
-      cost.onBatch(node.nowMillis() - beganMillis, commands.length)
+    return Effect.map(engine.apply(batch), (replies) => {
+      cost.onBatch(node.nowMillis() - beganMillis, replies.length)
       results = replies.toReversed()
     })
   }
@@ -114,16 +115,18 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
  * The commands among the entries after `index`. They are copied into one buffer, which is much cheaper than a
  * buffer per command.
  */
-const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: number) => {
+const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: number): Batch => {
   const end = LogIndex.LogIndex.make(Math.min(maxIndex, index + maxBatchEntries))
   const payloads: Array<Uint8Array> = []
+  const entries: Array<CommandEntry> = []
   let [lastIndex, bytes] = [index, 0]
   for (const block of RaftLog.blocksBetween(log, LogIndex.plus(index, 1), end))
     while (lastIndex < LogEntry.lastIndex(block) && bytes < chunkBytes) {
       lastIndex = LogIndex.plus(lastIndex, 1)
-      const { kind, payload } = LogEntry.entryAt(block, lastIndex)
+      const { kind, payload, timestampMillis } = LogEntry.entryAt(block, lastIndex)
       if (kind !== "Command") continue
       payloads.push(payload)
+      entries.push({ index: lastIndex, timestampMillis })
       bytes += payload.byteLength
     }
   const buffer = new Uint8Array(bytes)
@@ -132,7 +135,7 @@ const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: num
     buffer.set(payload, offset)
     return buffer.subarray(offset, (offset += payload.byteLength))
   })
-  return { commands, lastIndex }
+  return { commands, entries, lastIndex }
 }
 
 /** The handover backoff is reset after this long without a handover. */

@@ -9,6 +9,19 @@ import type * as Stream from "effect/Stream"
 import type { StorageError } from "./RaftStorage.ts"
 
 /**
+ * Where and when a command entered the log. Both values are the same on every node.
+ *
+ * @since 0.1.0
+ * @category models
+ */
+export interface CommandEntry {
+  /** The command's index in the log. Indexes increase, with gaps. They start over in a seeded cluster. */
+  readonly index: number
+  /** The leader's time when it appended the command, in milliseconds since 1970. It never decreases. */
+  readonly timestampMillis: number
+}
+
+/**
  * A state machine that manages its own state on disk. You implement it for your storage engine, and
  * `OnDiskRaft.layer` calls it. `OnDiskStateMachineContract` from `@effect-raft/testing` checks an
  * implementation.
@@ -45,7 +58,7 @@ export class OnDiskStateMachine extends Context.Service<
      * Applies committed commands in order, and returns one result for each. It must store their effects and
      * `position` in **one atomic write**, which need not be durable. `position` is an ASCII string of at most
      * 64 characters, which tells Raft after a restart whose state this is and where to continue. The list may
-     * be empty; store the position even then.
+     * be empty; store the position even then. `entries[i]` has the index and the timestamp of `commands[i]`.
      *
      * The effects and results must be the same on every node, however the commands are batched into calls. So
      * each command must see the effects of those before it in the list. Return a result even for an invalid
@@ -57,7 +70,8 @@ export class OnDiskStateMachine extends Context.Service<
      */
     readonly apply: (
       commands: ReadonlyArray<Uint8Array>,
-      position: string
+      position: string,
+      entries: ReadonlyArray<CommandEntry>
     ) => Effect.Effect<ReadonlyArray<Uint8Array>, unknown>
 
     /**
@@ -70,7 +84,7 @@ export class OnDiskStateMachine extends Context.Service<
      * Pins the current state until the Scope closes, and returns it as a stream of bytes, in a format of your
      * choice. The pin must be taken before this effect completes: commands continue to be applied while the
      * stream is read, and must not appear in it. Several exports may be open at once. If one fails, only that
-     * copy fails. It doesn't matter whether the bytes include the position.
+     * copy fails. It doesn't matter whether the bytes include the position. Don't reuse the buffer of a chunk: its reader may keep it while it reads later chunks.
      */
     readonly export: Effect.Effect<Stream.Stream<Uint8Array, unknown>, unknown, Scope.Scope>
 
