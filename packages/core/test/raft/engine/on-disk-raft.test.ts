@@ -304,7 +304,7 @@ describe("a leader", () => {
       yield* advance("5 seconds")
       const { health, role } = yield* cluster.raft("n1").status
       assert.deepStrictEqual([role, health.state], ["Follower", "Lagging"])
-      assert.match(cluster.logs.join(), /handing over to n\d, because a call to its state machine/)
+      assert.match(cluster.logs.join(), /handing over to n\d, because its state machine lags/)
     })
   )
 

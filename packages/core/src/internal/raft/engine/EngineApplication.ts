@@ -50,7 +50,7 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
   const { applier, node } = raft
   const copies = Copies.make(raft, engine)
   const turned = Latch.makeUnsafe(false)
-  const handOverIfStalled = makeHandover(raft, engine)
+  const handOverIfStalled = makeHandover(raft)
   /** The results of the engine's last batch that the applier has not handed out yet, in reverse order. */
   let results: Array<Uint8Array> = []
 
@@ -142,29 +142,40 @@ const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: num
 const forgetMillis = 600_000
 
 /**
- * Transfers the leadership when the engine hangs (see `Replay.successorOfStalled`). Call it after each turn
+ * Transfers the leadership when the engine hangs or is slow (see `Replay.successorOfStalled`). Call it after each turn
  * of a leader.
+ *
+ * It is not enough that a voter is ahead: equally slow engines take turns at that, because their batches end at
+ * different times. But none of them lags less than half as much as another. So the leader's lag counts only while, at each
+ * check, a voter has applied all that was committed at the previous check, a quarter of that lag ago.
  */
-const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
+const makeHandover = ({ applier, calls, node }: Raft) => {
   let [handovers, lastMillis] = [0, Number.NEGATIVE_INFINITY]
+  let check = { term: 0, commitIndex: 0, dueMillis: 0 }
+  let keepsUpSinceMillis = 0
   return ({ after, nowMillis }: Turn): void => {
-    const stalledMillis = engine.callMillis()
-    if (stalledMillis < after.config.electionTimeoutMillis) return
+    const { commitIndex, config, currentTerm: term } = after
+    if (term === check.term && nowMillis < check.dueMillis) return
+    const wallMillis = node.wallMillis()
+    if (term !== check.term || !Replay.hasSuccessorApplied(after, check.commitIndex, nowMillis, wallMillis))
+      keepsUpSinceMillis = nowMillis
+    const lagMillis = node.health.current().lagMillis ?? 0
+    check = { term, commitIndex, dueMillis: nowMillis + Math.max(config.electionTimeoutMillis, lagMillis / 4) }
+    const stalledMillis = Math.min(lagMillis, nowMillis - keepsUpSinceMillis)
     if (nowMillis - lastMillis > forgetMillis) handovers = 0
     const to = Replay.successorOfStalled(after, {
       stalledMillis,
       handovers,
       appliedIndex: applier.appliedIndex(),
       nowMillis,
-      wallMillis: node.wallMillis()
+      wallMillis
     })
-    // The transfer of an earlier turn may still be in the mailbox.
-    if (to === undefined || nowMillis - lastMillis < after.config.electionTimeoutMillis) return
+    if (to === undefined) return
     handovers += 1
     lastMillis = nowMillis
     node.supervisor.runFork(
       Effect.logWarning(
-        `This leader is handing over to ${to}, because a call to its state machine has been running for ${Math.round(stalledMillis)} ms. Check the engine and its disk`
+        `This leader is handing over to ${to}, because its state machine lags ${lagMillis} ms behind the log. Check the engine and its disk`
       ).pipe(
         Effect.andThen(calls.admin.transferLeadership(to)),
         Effect.catch(({ message }) => Effect.logWarning(`The handover failed: ${message}`)),
