@@ -4,8 +4,10 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import * as Metric from "effect/Metric"
 import * as Queue from "effect/Queue"
 import { empty, toBytes } from "../../../../../tests/support/fixtures/ListEngine.ts"
+import * as RaftMetrics from "../../../src/internal/raft/trace/RaftMetrics.ts"
 import * as OnDiskRaft from "../../../src/OnDiskRaft.ts"
 import * as Raft from "../../../src/Raft.ts"
 import { specificOf } from "../../../src/RaftError.ts"
@@ -157,6 +159,22 @@ it.effect("the engine does not get an entry before this node's own log has it", 
       [["0"], ["0", "later"]]
     )
   })
+)
+
+it.effect("the metrics show the time in the engine's calls, also of one that is still running", () =>
+  Effect.gen(function* () {
+    const cluster = yield* Effect.tap(started(1), ({ write }) => write("n1", 1))
+    const read = <State>(metric: Metric.Metric<number, State>, more = {}) =>
+      Metric.value(Metric.withAttributes(metric, { node: "n1", group: "default", ...more }))
+    const seconds = Effect.all([
+      Effect.map(read(RaftMetrics.runningEngineCallSeconds), ({ value }) => value),
+      ...["apply", "flush"].map((call) => Effect.map(read(RaftMetrics.engineCallSeconds, { call }), ({ sum }) => sum))
+    ])
+    cluster.engine("n1").during = () => Effect.sleep(750)
+    yield* Effect.andThen(Effect.forkChild(cluster.propose("n1", "slow")), advance(500))
+    assert.deepStrictEqual(yield* seconds, [0.5, 0, 0])
+    assert.deepStrictEqual(yield* Effect.andThen(advance(500), seconds), [0, 0.75, 0])
+  }).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
 )
 
 describe("a node stops if its engine", () => {

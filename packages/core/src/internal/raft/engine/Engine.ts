@@ -19,6 +19,7 @@ import type { Node } from "../node/Node.ts"
 import type { CommandEntry, OnDiskStateMachine } from "../ports/OnDiskStateMachine.ts"
 import { StorageError } from "../ports/RaftStorage.ts"
 import type { Failure } from "../snapshots/SnapshotRestorer.ts"
+import { Durations } from "../trace/Durations.ts"
 import * as Position from "./Position.ts"
 import { describeError } from "../../util/ErrorText.ts"
 
@@ -40,7 +41,8 @@ export const make = Effect.fnUntraced(function* (
   /** The index of the last entry applied to the engine. It may be one batch ahead of the applier. */
   let index = startIndex ?? LogIndex.zero
   const calling = Semaphore.makeUnsafe(1)
-  let callBeganMillis: number | undefined
+  const durations = { apply: new Durations(), flush: new Durations(), export: new Durations(), install: new Durations(), sizeBytes: new Durations() }
+  let running: { readonly name: keyof typeof durations; readonly beganMillis: number } | undefined
   const failed = Deferred.makeUnsafe<never, Failure>()
   yield* supervisor.fork("stateMachine", Deferred.await(failed))
 
@@ -50,13 +52,18 @@ export const make = Effect.fnUntraced(function* (
   /** The parent of the Scopes of all open exports. */
   let exports = yield* Scope.fork(supervisor.scope)
 
-  const oneAtATime = <A, E, R>(call: () => Effect.Effect<A, E, R>) =>
+  const oneAtATime = <A, E, R>(name: keyof typeof durations, call: () => Effect.Effect<A, E, R>) =>
     calling.withPermit(
       Effect.suspend(() => {
-        callBeganMillis = nowMillis()
+        running = { name, beganMillis: nowMillis() }
         return call()
-      }).pipe(Effect.ensuring(Effect.sync(() => (callBeganMillis = undefined))))
+      }).pipe(Effect.ensuring(endCall))
     )
+  const callSeconds = () => (running === undefined ? 0 : (nowMillis() - running.beganMillis) / 1000)
+  const endCall = Effect.sync(() => {
+    if (running !== undefined) durations[running.name].add(callSeconds())
+    running = undefined
+  })
 
   /** A failed call keeps its permit, so no other call can follow it. */
   const orStop = <A>(name: string, atIndex: LogIndex.LogIndex, call: () => Effect.Effect<A, unknown>) =>
@@ -108,16 +115,17 @@ export const make = Effect.fnUntraced(function* (
   return {
     index: () => index,
     /** How long the current call has been running; 0 if there is none. */
-    callMillis: () => (callBeganMillis === undefined ? 0 : nowMillis() - callBeganMillis),
+    callSeconds,
+    durations,
     reading,
 
     /** Called only by the applier. */
-    apply: (batch: Batch) => oneAtATime(() => applyBatch(batch)),
+    apply: (batch: Batch) => oneAtATime("apply", () => applyBatch(batch)),
 
-    flush: detached(oneAtATime(() => flushNow)),
+    flush: detached(oneAtATime("flush", () => flushNow)),
 
     /** `undefined` if the engine does not report its size. A failure does not stop the node. */
-    sizeBytes: machine.sizeBytes && detached(oneAtATime(() => machine.sizeBytes!)),
+    sizeBytes: machine.sizeBytes && detached(oneAtATime("sizeBytes", () => machine.sizeBytes!)),
 
     /**
      * Called only by the applier. The position is stored after a flush, so that it cannot reach the disk
@@ -130,7 +138,7 @@ export const make = Effect.fnUntraced(function* (
       isReplacing = true
       if (readers > 0) noReaders.closeUnsafe()
       yield* noReaders.await
-      yield* oneAtATime(() =>
+      yield* oneAtATime("install", () =>
         Scope.close(exports, Exit.void).pipe(
           Effect.andThen(orStop("install", lastIndex, () => machine.install(bytes))),
           Effect.andThen(flushNow),
@@ -148,7 +156,7 @@ export const make = Effect.fnUntraced(function* (
     export: Effect.fnUntraced(function* <A>(describe: () => A) {
       const scope = yield* Scope.fork(exports)
       const ofEngine = yield* forkGuarded(scope)
-      const pin = oneAtATime(() =>
+      const pin = oneAtATime("export", () =>
         isReplacing
           ? replaced()
           : Effect.map(Scope.provide(machine.export, ofEngine), (bytes) => ({

@@ -120,6 +120,15 @@ export const proposalSeconds = Metric.histogram("raft_proposal_duration_seconds"
   boundaries: boundsSeconds
 })
 
+export const engineCallSeconds = Metric.histogram("raft_engine_call_duration_seconds", {
+  description: "Time in the calls of an OnDiskStateMachine, by call: apply, flush, export (until it has pinned the state), install or sizeBytes",
+  boundaries: boundsSeconds
+})
+
+export const runningEngineCallSeconds = Metric.gauge("raft_engine_running_call_seconds", {
+  description: "How long the current call of an OnDiskStateMachine has been running; 0 if there is none"
+})
+
 export const snapshotBytes = Metric.gauge("raft_snapshot_bytes", {
   description: "Size of the newest snapshot"
 })
