@@ -110,6 +110,35 @@ describe("a follower that is far behind", () => {
       })
   )
 
+  it.effect("is told how to get another copy if its install fails", () =>
+    Effect.gen(function* () {
+      const cluster = yield* withFollowerBehind
+      cluster.engine("n3").during = (call) => (call === "install" ? Effect.fail("cut off") : Effect.void)
+      yield* cluster.start("n3")
+      const { message } = yield* drive(Effect.flip(cluster.raft("n3").failure))
+      assert.match(message, /install failed: cut off.*same copy.*Only if the other nodes have a leader.*empty both/)
+      assert.notInclude(message, "every node stops")
+    })
+  )
+
+  it.effect.each([
+    ["read", /to install a copy of the state, because a read/],
+    ["export", /export of the state machine has produced no bytes/],
+    ["chunk", /export of the state machine has produced no bytes/]
+  ] as const)("is not left waiting for a stuck $0 without a warning", ([stuck, warning]) =>
+    Effect.gen(function* () {
+      const cluster = yield* withFollowerBehind
+      cluster.engine("n1").during = (call) => (call === stuck ? Effect.never : Effect.void)
+      yield* cluster.start("n3")
+      if (stuck === "read")
+        yield* Effect.forkChild(cluster.raft("n3").read(Effect.never, { consistency: "stale" }), { startImmediately: true })
+      yield* advance("9 seconds")
+      assert.notMatch(cluster.logs.join(), warning)
+      yield* advance("3 seconds")
+      assert.match(cluster.logs.join(), warning)
+    })
+  )
+
   it.effect("does not block the actor of a leader whose export hangs", () =>
     Effect.gen(function* () {
       const cluster = yield* withFollowerBehind

@@ -12,6 +12,7 @@ import * as Latch from "effect/Latch"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import { messageOf, withSteps } from "../../util/ErrorText.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { MachineFailure } from "../errors/Stops.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -73,7 +74,7 @@ export const make = Effect.fnUntraced(function* (
         error instanceof StorageError
           ? error
           : LocalCause.attach(
-              new MachineFailure({ index: atIndex, detail: `${name} failed: ${describeError(error)}` }),
+              new MachineFailure({ index: atIndex, detail: withAdvice(name, `${name} failed: ${messageOf(error)}`) }),
               error
             )
       return Effect.andThen(Deferred.fail(failed, reason), Effect.never)
@@ -137,7 +138,7 @@ export const make = Effect.fnUntraced(function* (
     ) {
       isReplacing = true
       if (readers > 0) noReaders.closeUnsafe()
-      yield* noReaders.await
+      yield* warnIfStuck(noReaders.await, installIsBlocked)
       yield* oneAtATime("install", () =>
         Scope.close(exports, Exit.void).pipe(
           Effect.andThen(orStop("install", lastIndex, () => machine.install(bytes))),
@@ -170,20 +171,41 @@ export const make = Effect.fnUntraced(function* (
           ? Effect.forkIn(Effect.andThen(Fiber.await(fiber), Scope.close(scope, exit)), supervisor.scope)
           : Scope.close(scope, exit)
       )
-      const { bytes, description } = yield* Effect.catchCause(Fiber.join(pinning), (cause) =>
+      const { bytes, description } = yield* Effect.catchCause(warnIfStuck(Fiber.join(pinning), exportIsStuck), (cause) =>
         exportFailed(Cause.squash(cause))
       )
       const guarded = Stream.transformPull(
         Stream.catchCause(bytes, (cause) => Stream.fromEffect(exportFailed(Cause.squash(cause)))),
         (pull) =>
           Effect.succeed(
-            Effect.suspend(() => (scope.state._tag === "Closed" ? replaced() : reading(pull, replaced)))
+            Effect.suspend(() => (scope.state._tag === "Closed" ? replaced() : reading(warnIfStuck(pull, exportIsStuck), replaced)))
           )
       )
       return { bytes: guarded, description }
     })
   }
 })
+
+/** A wait for the user's code is reported after this long. */
+export const stuckSeconds = 10
+
+const warnIfStuck = <A, E, R>(wait: Effect.Effect<A, E, R>, warning: string) =>
+  Effect.raceFirst(wait, Effect.andThen(Effect.delay(Effect.logWarning(warning), stuckSeconds * 1000), Effect.never))
+
+const installIsBlocked = `This node has been waiting for ${stuckSeconds} s to install a copy of the state, because a read of its state machine has not ended. It stays behind until then. Give long queries a timeout, or restart the node`
+
+const exportIsStuck = `An export of the state machine has produced no bytes for ${stuckSeconds} s, and any follower that needs the copy stays behind. Check the engine and its disk, or transfer the leadership`
+
+/** The usual advice is about a command that stops every node. A failed install concerns only this one. */
+const withAdvice = (call: string, cause: string): string =>
+  call === "install"
+    ? withSteps(
+        cause,
+        "If the cause is on this server or in the code of install, fix it and start the node again. It installs the same copy at each start",
+        "If the node was seeded with a bad copy, seed a new directory with a complete one",
+        Position.rebuild
+      )
+    : cause
 
 const isNoBytes = (value: unknown): boolean => !(value instanceof Uint8Array)
 
