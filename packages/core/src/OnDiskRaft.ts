@@ -77,7 +77,7 @@ export class OnDiskRaft extends Context.Service<
      * your engine.
      *
      * Fails with `NoLeader` if the read is not confirmed, or this node has not caught up, within
-     * `requestTimeout`.
+     * `requestTimeout`. If the node stops, it interrupts `query`, and the read fails with `NodeStopped`.
      */
     readonly read: <A, E, R>(
       query: Effect.Effect<A, E, R>,

@@ -9,6 +9,7 @@ import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as References from "effect/References"
 import * as Scope from "effect/Scope"
+import { spawnSync } from "node:child_process"
 import { readdirSync, rmSync } from "node:fs"
 import { join } from "node:path"
 import * as Command from "../../../tests/support/Command.ts"
@@ -73,4 +74,19 @@ Command.scenario(
       yield* recovered.raft.propose(toBytes("alone"))
       assert.lengthOf(engines.n3.current.texts, 31)
     }).pipe(Effect.provideService(References.MinimumLogLevel, "None"))
+)
+
+Command.scenario("SIGTERM ends a process whose engine hangs in a write, and its log names the call", () =>
+  Effect.gen(function* () {
+    const [directory, { n1 }] = [yield* Command.temporaryDirectory, yield* Command.addresses]
+    const program = join(import.meta.dirname, "support/hung-engine.ts")
+    const { error, status, stdout } = spawnSync(process.execPath, [program, n1!, directory], {
+      encoding: "utf8",
+      timeout: 120_000,
+      killSignal: "SIGKILL"
+    })
+    assert.isUndefined(error)
+    assert.notStrictEqual(status, 0)
+    assert.include(stdout, "still waiting for apply")
+  })
 )

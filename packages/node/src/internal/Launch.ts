@@ -8,7 +8,7 @@ import { IncompatibleSchema, RaftError, specificOf } from "@effect-raft/core/Raf
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { TransportError } from "@effect-raft/core/RaftTransport"
-import { Drains, ErrorText, isStop } from "@effect-raft/core/unstable"
+import { Drains, ErrorText, isStop, OnDiskService } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Config from "effect/Config"
 import * as Context from "effect/Context"
@@ -36,6 +36,7 @@ export const run = <A, E, R>(
   Effect.suspend(() => {
     const drains = new Set<Effect.Effect<void>>()
     let running: AnyNode | undefined
+    const stopping = Latch.makeUnsafe(false)
     const supervise = Effect.fnUntraced(function* (node: AnyNode) {
       running = node
       yield* Effect.logInfo(
@@ -47,6 +48,7 @@ export const run = <A, E, R>(
       yield* Effect.forkChild(Effect.ignore(MembershipLog.run(node.status, autopilot)))
       // In a fiber of its own, so that a service keeps applying while the node drains and hands over.
       const mainFiber = yield* Effect.forkScoped(main)
+      yield* Effect.addFinalizer(() => stopping.open)
       const drain = Effect.suspend(() =>
         Effect.all([hasMachines(node) ? node.drainJobs : Effect.void, ...drains], {
           concurrency: "unbounded",
@@ -73,12 +75,22 @@ export const run = <A, E, R>(
       HangUp.reloadCertificates(logReload),
       Effect.tapError(dropStackOfMistake),
       Effect.provideService(Drains, drains),
+      Effect.provideService(OnDiskService.OnStuckClose, stopping.whenOpen(killProcess)),
       Effect.provideService(IsStarting, () => running === undefined),
       Effect.onExit((exit) => (Exit.hasInterrupts(exit) ? afterStop(running) : Effect.void)),
       // Not `tapError`, which an interrupted fiber skips: a node can also fail while it stops.
       Effect.onError((cause) => Effect.sync(() => ExitCode.assign(Cause.squash(cause))))
     )
   })
+
+/**
+ * `process.exit` waits for Node's thread pool, which is where a native engine hangs. It is only the fallback for process 1
+ * of a container, which cannot kill itself.
+ */
+const killProcess = Effect.sync(() => {
+  process.kill(process.pid, "SIGKILL")
+  process.exit(1)
+})
 
 const logAs = (node: AnyNode | undefined, message: string): Effect.Effect<void> =>
   Effect.provideContext(Effect.logInfo(message), node?.["~logging"] ?? Context.empty())

@@ -177,6 +177,26 @@ it.effect("the metrics show the time in the engine's calls, also of one that is 
   }).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
 )
 
+it.effect.each([0, 1])("a node that closes ends its running reads first, also during a slow flush (%i)", (slowFlushes) =>
+  Effect.gen(function* () {
+    const cluster = yield* started(1)
+    cluster.engine("n1").during = (call) =>
+      call === "flush" ? Effect.uninterruptible(Effect.sleep(slowFlushes * 15_000)) : Effect.void
+    yield* Effect.ignore(cluster.write("n1", 12))
+    const events: Array<string> = []
+    const query = Effect.onInterrupt(Effect.never, () => Effect.delay(Effect.sync(() => events.push("query ended")), 100))
+    const reading = yield* Effect.forkChild(Effect.flip(cluster.raft("n1").read(query, { consistency: "stale" })))
+    yield* advance(100)
+    const closing = yield* Effect.forkChild(Effect.map(cluster.kill("n1"), () => events.push("closed")))
+    yield* advance(200)
+    assert.isDefined(reading.pollUnsafe())
+    assert.strictEqual((yield* Fiber.join(reading)).reason._tag, "NodeStopped")
+    yield* drive(Fiber.join(closing))
+    assert.deepStrictEqual(events, ["query ended", "closed"])
+    assert.lengthOf(cluster.logs.filter((line) => line.includes("still waiting for flush")), slowFlushes)
+  })
+)
+
 describe("a node stops if its engine", () => {
   it.effect.each(["apply", "flush"] as const)("fails in %s", (failing) =>
     Effect.gen(function* () {

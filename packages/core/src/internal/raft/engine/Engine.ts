@@ -1,6 +1,6 @@
 /**
  * Enforces the guarantees that the `OnDiskStateMachine` port gives its implementer: one call at a time, and
- * no reads or exports while an install is replacing the data. Any failed call other than `export` and
+ * no reads or exports while an install is replacing the data or after the node has closed. Any failed call other than `export` and
  * `sizeBytes` stops the node.
  */
 import * as Cause from "effect/Cause"
@@ -50,8 +50,15 @@ export const make = Effect.fnUntraced(function* (
   let isReplacing = startIndex === undefined
   let readers = 0
   const noReaders = Latch.makeUnsafe(true)
+  /** Closes after the node has answered its callers, so that a call that hangs does not keep them waiting. */
+  const calls = yield* Scope.fork(supervisor.scope)
   /** The parent of the Scopes of all open exports. */
-  let exports = yield* Scope.fork(supervisor.scope)
+  let exports = yield* Scope.fork(calls)
+  const awaitReads = Effect.suspend(() => {
+    if (readers > 0) noReaders.closeUnsafe()
+    return noReaders.await
+  })
+  yield* Scope.addFinalizer(supervisor.scope, awaitReads)
 
   const oneAtATime = <A, E, R>(name: keyof typeof durations, call: () => Effect.Effect<A, E, R>) =>
     calling.withPermit(
@@ -85,7 +92,7 @@ export const make = Effect.fnUntraced(function* (
    * interrupted only when the node stops.
    */
   const detached = <A, E>(call: Effect.Effect<A, E>) =>
-    Effect.flatMap(Effect.forkIn(call, supervisor.scope), Fiber.join)
+    Effect.flatMap(Effect.forkIn(call, calls), Fiber.join)
 
   const applyBatch = ({ commands, entries, lastIndex }: Batch) =>
     orStop("apply", LogIndex.plus(index, 1), () =>
@@ -102,11 +109,14 @@ export const make = Effect.fnUntraced(function* (
     )
   const flushNow = Effect.suspend(() => orStop("flush", index, () => machine.flush))
 
-  /** Runs `read` unless the data is being replaced, and blocks installs until the read has finished. */
+  /**
+   * Runs `read` unless the data is being replaced, and blocks installs until the read has finished. A node that stops
+   * interrupts the read and waits for it, so that the engine is not closed under it.
+   */
   const reading = <A, E, R, E2>(read: Effect.Effect<A, E, R>, refuse: () => Effect.Effect<never, E2>) =>
     Effect.acquireUseRelease(
-      Effect.sync(() => !isReplacing && ++readers > 0),
-      (isAllowed): Effect.Effect<A, E | E2, R> => (isAllowed ? read : refuse()),
+      Effect.sync(() => !isReplacing && supervisor.stopped() === undefined && ++readers > 0),
+      (isAllowed): Effect.Effect<A, E | E2, R> => (isAllowed ? Effect.raceFirst(read, Effect.catch(supervisor.ended, refuse)) : refuse()),
       (isAllowed) => Effect.sync(() => isAllowed && --readers === 0 && noReaders.openUnsafe())
     )
 
@@ -117,6 +127,7 @@ export const make = Effect.fnUntraced(function* (
     index: () => index,
     /** How long the current call has been running; 0 if there is none. */
     callSeconds,
+    callName: () => running?.name,
     durations,
     reading,
 
@@ -137,8 +148,7 @@ export const make = Effect.fnUntraced(function* (
       bytes: Stream.Stream<Uint8Array, StorageError>
     ) {
       isReplacing = true
-      if (readers > 0) noReaders.closeUnsafe()
-      yield* warnIfStuck(noReaders.await, installIsBlocked)
+      yield* warnIfStuck(awaitReads, installIsBlocked)
       yield* oneAtATime("install", () =>
         Scope.close(exports, Exit.void).pipe(
           Effect.andThen(orStop("install", lastIndex, () => machine.install(bytes))),
@@ -146,7 +156,7 @@ export const make = Effect.fnUntraced(function* (
           Effect.andThen(() => applyBatch({ lastIndex, commands: [], entries: [] }))
         )
       )
-      exports = yield* Scope.fork(supervisor.scope)
+      exports = yield* Scope.fork(calls)
       isReplacing = false
     }),
 
@@ -165,7 +175,7 @@ export const make = Effect.fnUntraced(function* (
               description: describe()
             }))
       )
-      const pinning = yield* Effect.acquireRelease(Effect.forkIn(pin, supervisor.scope), (fiber, exit) =>
+      const pinning = yield* Effect.acquireRelease(Effect.forkIn(pin, calls), (fiber, exit) =>
         // A caller that has left does not wait for a pin that is still running.
         fiber.pollUnsafe() === undefined
           ? Effect.forkIn(Effect.andThen(Fiber.await(fiber), Scope.close(scope, exit)), supervisor.scope)
