@@ -8,7 +8,7 @@ import { OnDiskStateMachineContract, RaftTest } from "@effect-raft/testing"
 import { afterAll, assert, it } from "@effect/vitest"
 import { Context, Effect, Layer, Stream } from "effect"
 import { TestClock } from "effect/testing"
-import { layerLevel } from "./Database.ts"
+import { Database, layerLevel } from "./Database.ts"
 import * as Log from "./Log.ts"
 import * as Partition from "./Partition.ts"
 
@@ -20,9 +20,11 @@ const engineIn = (...path: Array<string>) =>
 const message = (sequence: number) => ({ producer: "ann", sequence, body: `message ${sequence}` })
 
 const commands = [message(1), message(1), "not a message", message(2), message(3)].map(Partition.toBytes)
+const keys = ["next", "producer/ann", ...[0, 1, 2].map(Partition.keyOf)]
 for (const { name, run } of OnDiskStateMachineContract.cases({
   open: (place) => engineIn(place),
-  commands
+  commands,
+  observe: Database.use((db) => Effect.forEach(keys, (key) => db.get(key)))
 })) {
   it.effect(name, () => run)
 }

@@ -7,7 +7,7 @@
  * ```ts
  * const open = (name: string) => MyEngine.layer(`${directory}/${name}`)
  *
- * for (const { name, run } of OnDiskStateMachineContract.cases({ open, commands })) {
+ * for (const { name, run } of OnDiskStateMachineContract.cases({ open, commands, observe })) {
  *   it.effect(name, () => run)
  * }
  * ```
@@ -62,8 +62,7 @@ export interface ContractOptions<A = never, R = never> {
    */
   readonly commands: ReadonlyArray<Uint8Array>
   /**
-   * Reads the whole state as plain data, without the position. Default: the bytes of an export, which must
-   * then be equal for equal states.
+   * Reads the whole state as plain data, without the position. Read it as your queries do, and not through `export`, which the suite checks against it. Default: the rows on `RaftTest.Disk`, so a real engine needs this option.
    */
   readonly observe?: Effect.Effect<unknown, unknown, NoInfer<A> | OnDiskStateMachine | Disk> | undefined
 }
@@ -120,7 +119,7 @@ const makeSample = Effect.fnUntraced(function* (session: Session, all: ReadonlyA
     ])
   )
   if (isSame(empty.state, first.state) || isSame(first.state, second.state))
-    return yield* violated("each half of the commands must change the state, or the cases would test nothing")
+    return yield* violated("each half of the commands must change the state, or the cases would test nothing. If the engine does not keep its data on RaftTest.Disk, pass `observe`, an effect that reads the whole state")
   return { all, empty, first, second }
 })
 

@@ -5,6 +5,7 @@ import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
+import { Disk, Volume } from "../../src/internal/disk/ServiceDisk.ts"
 import * as Contract from "../../src/OnDiskStateMachineContract.ts"
 import * as TextEngine from "../support/TextEngine.ts"
 import { sample } from "../../../../tools/vitest/Scale.ts"
@@ -54,6 +55,19 @@ it.effect.each(
     )
   )
 )
+
+it.effect("an export that leaves out data fails, although all exports agree", () =>
+  Effect.map(
+    failuresOf(Contract.cases({ open: () => TextEngine.layer("leaves its history out of an export"), commands })),
+    (failures) => assert.match(failures, /^each of several open exports .*state\["history\//m)
+  )
+)
+
+it.effect("an engine whose data the suite cannot see must have `observe`", () => {
+  const elsewhere = Layer.sync(Disk, () => new Volume("real").open(() => Effect.void).disk)
+  const open = () => Layer.provide(TextEngine.layer(), elsewhere)
+  return Effect.map(failuresOf(Contract.cases({ open, commands })), (failures) => assert.match(failures, /pass `observe`/))
+})
 
 it.effect("commands that leave the state as it is are refused", () =>
   Effect.map(

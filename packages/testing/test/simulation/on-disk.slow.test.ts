@@ -40,6 +40,7 @@ it.effect("a correct engine passes, with crashes in each of its calls", () =>
 it.effect.each([
   ["does not flush", /^InvalidOptions: .*database is (empty|too old)/],
   ["stores the position apart", /^(Divergence|History|InvalidOptions): /],
+  ["leaves its history out of an export", /^Divergence: .*data\["history\//],
   ["does not pin its export", /^(Divergence|History): /]
 ] as const)("an engine that $0 fails", ([mistake, expected]) =>
   Effect.gen(function* () {
@@ -50,6 +51,17 @@ it.effect.each([
     // With the data of earlier runs on its disks, the shrunk run would fail at once and without a fault.
     assert.match(message, /^ {2}at \d+ ms for/m)
     assert.isAbove(report.operations, 0)
+  })
+)
+
+it.effect("with `observe`, the nodes are compared by what it reads, and not by their rows", () =>
+  Effect.gen(function* () {
+    const engine = TextEngine.layer("leaves its history out of an export")
+    const texts = TextEngine.Texts.use((read) => read("k1"))
+    yield* RaftTest.simulateOnDisk(engine, service, workload, { ...options, runs: 5, observe: texts })
+    const observe = RaftTest.Disk.useSync(({ name }) => name)
+    const { message } = yield* failureOf(RaftTest.simulateOnDisk(engine, service, workload, { ...options, faults: "none", observe }))
+    assert.match(message, /^Divergence: .*data is "default-n\d-disk1"/)
   })
 )
 

@@ -17,6 +17,7 @@ export type Mistake =
   | "does not flush"
   | "stores the position apart"
   | "does not pin its export"
+  | "leaves its history out of an export"
   | "skips empty batches"
   | "hides a batch from itself"
   | "is always empty"
@@ -61,6 +62,9 @@ export const layer = (mistake: Mistake = "none") =>
             results.push(bytes(changed.get(key)!))
           }
           const rows = Array.from(changed, ([key, value]) => [key, bytes(value)] as const)
+          // No command or query reads these rows.
+          if (mistake === "leaves its history out of an export")
+            rows.push(...commands.map((command) => [`history/${text(command)}`, command] as const))
           if (mistake === "stores the position apart") yield* disk.write(rows.splice(0))
           yield* disk.write([...rows, ["position", bytes(position)]])
           return results

@@ -12,6 +12,7 @@ import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { Disk, type Session } from "../disk/ServiceDisk.ts"
+import type { DataComparison } from "../invariants/DataComparison.ts"
 import * as ResultComparison from "../invariants/ResultComparison.ts"
 import type { Time } from "../time/Time.ts"
 import * as ServiceCluster from "./ServiceCluster.ts"
@@ -27,13 +28,14 @@ export interface Options extends Omit<ServiceCluster.Options, "compareSnapshots"
   readonly onCall?:
     | ((nodeId: NodeId, call: EngineCall) => Effect.Effect<void, never, Scope.Scope>)
     | undefined
+  readonly comparison?: DataComparison | undefined
 }
 
 /**
  * Starts a cluster that runs until the scope closes. A start also fails with the error of `stateMachine`,
  * which its type does not show.
  */
-export const make = ({ onCall = () => Effect.void, stateMachine, ...options }: Options) =>
+export const make = ({ comparison, onCall = () => Effect.void, stateMachine, ...options }: Options) =>
   ServiceCluster.start<OnDiskRaft["Service"]>(options, (violate, tools) => {
     const { addressOf, context, finish, sessionOf, time } = tools
     /** What the layer provides in the latest run of each node. */
@@ -74,7 +76,7 @@ export const make = ({ onCall = () => Effect.void, stateMachine, ...options }: O
         const raft = yield* Effect.provideService(
           OnDiskService.make(nodeOptions),
           OnDiskStateMachine,
-          machine
+          comparison === undefined ? machine : yield* comparison.watch(nodeId, machine, engine, session)
         )
         return {
           ...raft,

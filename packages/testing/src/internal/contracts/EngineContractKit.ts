@@ -14,11 +14,12 @@ import * as Stream from "effect/Stream"
 import { ContractViolation } from "../../Contract.ts"
 import type { Fate } from "../disk/FaultyDisk.ts"
 import { Disk, Volume } from "../disk/ServiceDisk.ts"
+import * as DataComparison from "../invariants/DataComparison.ts"
 import * as Difference from "../invariants/Difference.ts"
 
 export interface Options {
   readonly open: (name: string) => Layer.Layer<OnDiskStateMachine, unknown, unknown>
-  readonly observe?: Effect.Effect<unknown, unknown, unknown> | undefined
+  readonly observe?: DataComparison.Observe
 }
 
 type Machine = OnDiskStateMachine["Service"]
@@ -75,7 +76,8 @@ export const makeSessions = ({ observe, open }: Options, prefix: string) => {
     const name = `${prefix}-${place}`
     if (!volumes.has(name)) volumes.set(name, new Volume(name))
     const volume = volumes.get(name)!
-    const { disk, refusal } = volume.open(awaitPromise)
+    const opened = volume.open(awaitPromise)
+    const { disk, refusal } = opened
     // An engine whose disk has crashed may fail to close.
     const scope = yield* Effect.acquireRelease(Scope.make(), (own, exit) =>
       Effect.catchCauseIf(
@@ -89,14 +91,11 @@ export const makeSessions = ({ observe, open }: Options, prefix: string) => {
     const services = yield* Effect.provideService(Layer.buildWithScope(layer, scope), Disk, disk)
     const machine = Context.get(services, OnDiskStateMachine)
     const exported = Effect.scoped(Effect.flatMap(machine.export, collect))
-    const state =
-      observe === undefined
-        ? // An export may include the position, so all engines get the same one first.
-          Effect.andThen(
-            Effect.suspend(() => machine.apply([], positionAt(1_000_000), [])),
-            Effect.map(exported, (bytes) => new TextDecoder("latin1").decode(bytes))
-          )
-        : Effect.provideContext(observe, Context.add(services, Disk, disk) as Context.Context<unknown>)
+    // A row may hold both data and the position, so an engine without commands must have written it too.
+    const state = Effect.andThen(
+      Effect.suspend(() => (observe === undefined ? machine.apply([], positionAt(1_000_000), []) : Effect.void)),
+      DataComparison.read(observe, services, opened)
+    )
     return yield* use({
       position: machine.position,
       isEmpty: machine.isEmpty,

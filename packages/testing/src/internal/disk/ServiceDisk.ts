@@ -93,6 +93,8 @@ export interface Session {
    * afterwards follows from it.
    */
   readonly refusal: () => StorageError | undefined
+  /** The current rows, for the kit's own checks. */
+  readonly rows: () => ReadonlyMap<string, Uint8Array>
 }
 
 type Rows = Map<string, Uint8Array>
@@ -151,6 +153,7 @@ export class Volume {
 
     const session: Session = {
       refusal: () => refusal,
+      rows: () => this.current,
       disk: {
         ...toReader(() => this.current),
         name: this.name,

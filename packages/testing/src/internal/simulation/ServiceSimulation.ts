@@ -18,6 +18,7 @@ import type { AnyNodes } from "../cluster/Nodes.ts"
 import * as OnDiskCluster from "../cluster/OnDiskCluster.ts"
 import * as ServiceCluster from "../cluster/ServiceCluster.ts"
 import type * as TestNodes from "../cluster/TestNodes.ts"
+import * as DataComparison from "../invariants/DataComparison.ts"
 import * as History from "../linearizability/History.ts"
 import * as Linearizability from "../linearizability/Linearizability.ts"
 import { makeRng, type Rng } from "../network/LinkFaults.ts"
@@ -69,6 +70,7 @@ export interface Service extends ServiceCluster.ServiceChecks {
   readonly layers: ReadonlyMap<string | undefined, Layer.Layer<never, unknown, unknown>>
   /** With it, the nodes of all groups run `OnDiskRaft`. */
   readonly stateMachine: OnDiskCluster.Options["stateMachine"] | undefined
+  readonly observe: DataComparison.Observe
   /** Overrides the settings of the plan. */
   readonly config: TestNodes.Options["config"]
 }
@@ -95,11 +97,12 @@ const diskMillis = { Read: [1, 2], Scan: [1, 100], Write: [1, 3] } as const
 
 const startGroup = Effect.fnUntraced(function* (
   run: Run.Run<unknown>,
-  { config, layers, stateMachine, ...checks }: Service,
+  { config, layers, observe, stateMachine, ...checks }: Service,
   groupId: string | undefined
 ) {
   const { counters, plan } = run
   const calls = EngineCalls.make(counters)
+  const comparison = DataComparison.make(observe)
   const rng = makeRng(`${plan.seed}/disks/${groupId}`)
   const own = {
     ...checks,
@@ -113,11 +116,11 @@ const startGroup = Effect.fnUntraced(function* (
       const settings = { ...given, ...own, config: { ...given.config, ...config } }
       if (stateMachine === undefined) return ServiceCluster.make(settings)
       const disk = calls.countCrashes(given.disk!)
-      return OnDiskCluster.make({ ...settings, disk, stateMachine, onCall: calls.onCall })
+      return OnDiskCluster.make({ ...settings, comparison, disk, stateMachine, onCall: calls.onCall })
     },
     operate: (cluster, nodeId) => cluster.local(nodeId)
   })
-  return { groupId, target: { ...target, awaitCall: calls.awaitCall } }
+  return { comparison, groupId, target: { ...target, awaitCall: calls.awaitCall } }
 })
 
 const simulate = Effect.fnUntraced(function* <State, Input, Output>(
@@ -174,6 +177,10 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
       )
     )
     yield* Run.everyCallEnds(run, lastRequests, answerMillis)
+    if (service.stateMachine === undefined) return
+    // The followers get time to apply the last commands.
+    yield* Effect.sleep("1 second")
+    for (const { comparison } of groups) yield* Run.failIf(run, yield* comparison.findDifference, "Divergence")
   })
   yield* Effect.raceFirst(work, violated).pipe(
     Effect.onError(() => Effect.forEach(targets, Nemesis.resumeAll, { discard: true }))

@@ -112,7 +112,7 @@ export const simulateService = <
  * @since 0.1.0
  * @category models
  */
-export interface SimulateOnDiskOptions<A, Input, Output> extends Omit<
+export interface SimulateOnDiskOptions<A, Input, Output, Engine = never> extends Omit<
   SimulateServiceOptions<A, Input, Output>,
   "compareSnapshots" | "config"
 > {
@@ -121,6 +121,11 @@ export interface SimulateOnDiskOptions<A, Input, Output> extends Omit<
    * need a copy of the state.
    */
   readonly config?: OnDiskRaft.Options["config"]
+  /**
+   * Reads a node's whole state as plain data, without the position, for the comparison at the end of each run. It can use the
+   * services of the state machine's layer. Default: the rows on the `Disk`, which must then be equal for equal states.
+   */
+  readonly observe?: Effect.Effect<unknown, unknown, Engine | Disk> | undefined
 }
 
 const workloadSchema = OptionSchema.struct<ServiceWorkload<never, never, never>>()({
@@ -139,7 +144,8 @@ const serviceSchema = OptionSchema.struct<SimulateServiceOptions<never, never, n
 
 const onDiskSchema = OptionSchema.struct<SimulateOnDiskOptions<never, never, never>>()({
   ...Struct.omit(serviceSchema.fields, ["compareSnapshots"]),
-  config: Schema.optional(OnDiskService.config)
+  config: Schema.optional(OnDiskService.config),
+  observe: Schema.optional(OptionSchema.opaque("an Effect", Effect.isEffect))
 })
 
 /**
@@ -149,7 +155,7 @@ const onDiskSchema = OptionSchema.struct<SimulateOnDiskOptions<never, never, nev
  *
  * The nodes compact their logs often, and also crash in the middle of `apply`, `flush`, `export` and
  * `install`. The summary counts those crashes in `counters.crashesInApply` and so on. A run also fails if two
- * nodes return different results for a command, or if a node refuses to start on the data that a crash left
+ * nodes return different results for a command or have different data at the end, or if a node refuses to start on the data that a crash left
  * behind.
  *
  * **Example**
@@ -186,7 +192,7 @@ export const simulateOnDisk = <
   service: Service,
   workload: Pick<ServiceWorkload<State, Input, Output>, "model"> &
     NoInfer<ServiceWorkload<State, Input, Output>>,
-  options: NoInfer<SimulateOnDiskOptions<Common<LayerOf<Service>>, Input, Output>> = {}
+  options: NoInfer<SimulateOnDiskOptions<Common<LayerOf<Service>>, Input, Output, Engine>> = {}
 ): Effect.Effect<
   Summary,
   never,
@@ -201,11 +207,11 @@ const sweepService = <A, State, Input, Output>(
   stateMachine: ServiceSimulation.Service["stateMachine"],
   service: object,
   workload: ServiceWorkload<State, Input, Output>,
-  options: SimulateOnDiskOptions<A, Input, Output> & Pick<ServiceChecks, "compareSnapshots">
+  options: SimulateOnDiskOptions<A, Input, Output, unknown> & Pick<ServiceChecks, "compareSnapshots">
 ): Effect.Effect<Summary> =>
   Effect.gen(function* () {
     const context = yield* Effect.context()
-    const { compareSnapshots, describeCommand, disks, failure } = options
+    const { compareSnapshots, describeCommand, disks, failure, observe } = options
     const { config, ...bounds } = yield* OptionSchema.decode(
       stateMachine === undefined ? serviceSchema : onDiskSchema,
       options
@@ -218,7 +224,8 @@ const sweepService = <A, State, Input, Output>(
       config,
       compareSnapshots,
       describeCommand,
-      failure
+      failure,
+      observe
     } as ServiceSimulation.Service
     const summary = yield* sweep({
       ...options,
