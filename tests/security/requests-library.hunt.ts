@@ -6,12 +6,14 @@
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { expect } from "@effect/vitest"
 import * as Backup from "@effect-raft/core/Backup"
+import * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
 import * as Raft from "@effect-raft/core/Raft"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RaftOptions from "@effect-raft/core/internal/service/layers/RaftOptions"
 import * as BackupFormat from "@effect-raft/core/internal/machines/backup/BackupFormat"
 import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/raft/memory/MemoryTransport"
+import * as OnDiskService from "@effect-raft/core/internal/raft/layer/OnDiskService"
 import * as ServiceOptions from "@effect-raft/core/internal/raft/layer/NodeOptions"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -30,6 +32,7 @@ import * as NodeCrypto from "node:crypto"
 import * as NodeFs from "node:fs"
 import { scaled } from "../../tools/vitest/Scale.ts"
 import * as Command from "../support/Command.ts"
+import { ListEngine, toBytes } from "../support/fixtures/ListEngine.ts"
 import * as Library from "./fuzz/Library.ts"
 import * as Payloads from "./fuzz/Payloads.ts"
 import * as Routes from "./fuzz/Routes.ts"
@@ -241,6 +244,41 @@ Command.scenario(
       concurrently
     )
     expect(faults).toEqual([])
+  }, quiet)
+)
+
+Command.scenario(
+  `no argument or option of OnDiskRaft causes a defect or stops the node (seed ${seed})`,
+  Effect.fnUntraced(function* () {
+    const layer = (given: object, engine = new ListEngine()) =>
+      Layer.provide(OnDiskRaft.layer({ nodeId: "n1", members: { n1: "n1" }, ...given }), [
+        Layer.fresh(ports),
+        Layer.succeed(OnDiskRaft.OnDiskStateMachine, engine.machine)
+      ])
+    const engine = new ListEngine()
+    const raft = Context.get(yield* Layer.build(layer({}, engine)), OnDiskRaft.OnDiskRaft)
+    yield* raft.read(Effect.void)
+    const values = new Values(seed, [...hints, Effect.void])
+    expect(yield* Library.fuzz(raft, undefined, values, 20 * rounds)).toEqual([])
+    yield* raft.propose(toBytes("last"))
+    expect(yield* raft.read(Effect.sync(() => engine.current.texts.at(-1)))).toBe("last")
+
+    const options = [
+      ...varyOptions(values, OnDiskService.schema.fields),
+      ...varyOptions(values, OnDiskService.config.fields).map((config) => ({ config }))
+    ]
+    const use = OnDiskRaft.OnDiskRaft.use((node) =>
+      Effect.timeoutOption(Effect.andThen(node.propose(toBytes("a")), Stream.runDrain(node.export)), "30 millis")
+    )
+    const faults = yield* Effect.forEach(
+      values.sample(options, 15 * rounds),
+      (given) =>
+        Effect.map(Library.judge(Effect.provide(use, Layer.suspend(() => layer(given)))), (fault) =>
+          fault === undefined ? [] : [`${show(given)}: ${fault}`]
+        ),
+      { concurrency: 16 }
+    )
+    expect(faults.flat()).toEqual([])
   }, quiet)
 )
 
