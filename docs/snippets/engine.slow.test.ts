@@ -82,3 +82,32 @@ it.effect("the tickets are in order under random faults", () =>
     assert.isAbove(counters.crashesInApply + counters.crashesInFlush, 0)
   })
 )
+
+const whileLeader = <E, R>(task: Effect.Effect<void, E, R>) =>
+  OnDiskRaft.use((raft) =>
+    raft.statusChanges.pipe(
+      Stream.map(({ role }) => role === "Leader"),
+      Stream.changes,
+      Stream.switchMap((isLeader) => (isLeader ? Stream.fromEffect(task) : Stream.empty)),
+      Stream.runDrain
+    )
+  )
+
+it.effect("a task runs only on the leader, and moves with the leadership", () =>
+  Effect.gen(function* () {
+    const running = new Set<string>()
+    const task = OnDiskRaft.use(({ nodeId }) =>
+      Effect.sync(() => running.add(nodeId)).pipe(
+        Effect.andThen(Effect.never),
+        Effect.ensuring(Effect.sync(() => running.delete(nodeId)))
+      )
+    )
+    const cluster = yield* RaftTest.makeOnDisk(engine, Layer.effectDiscard(Effect.forkScoped(whileLeader(task))))
+    const first = yield* cluster.awaitLeader()
+    yield* cluster.advance("1 second")
+    assert.deepStrictEqual([...running], [first])
+    const second = yield* cluster.drive(cluster.node(first).transferLeadership())
+    yield* cluster.advance("1 second")
+    assert.deepStrictEqual([...running], [second])
+  })
+)
