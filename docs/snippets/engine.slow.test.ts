@@ -1,7 +1,8 @@
 import { OnDiskRaft, OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
 import { Linearizability, OnDiskStateMachineContract, RaftTest } from "@effect-raft/testing"
+import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
 import { assert, it } from "@effect/vitest"
-import { Context, Effect, Layer, Stream } from "effect"
+import { Context, Effect, FileSystem, Layer, Stream } from "effect"
 
 const encode = (value: string | number) => new TextEncoder().encode(String(value))
 const decode = (bytes: Uint8Array | undefined) => bytes && new TextDecoder().decode(bytes)
@@ -102,7 +103,10 @@ it.effect("a task runs only on the leader, and moves with the leadership", () =>
         Effect.ensuring(Effect.sync(() => running.delete(nodeId)))
       )
     )
-    const cluster = yield* RaftTest.makeOnDisk(engine, Layer.effectDiscard(Effect.forkScoped(whileLeader(task))))
+    const cluster = yield* RaftTest.makeOnDisk(
+      engine,
+      Layer.effectDiscard(Effect.forkScoped(whileLeader(task)))
+    )
     const first = yield* cluster.awaitLeader()
     yield* cluster.advance("1 second")
     assert.deepStrictEqual([...running], [first])
@@ -110,4 +114,25 @@ it.effect("a task runs only on the leader, and moves with the leadership", () =>
     yield* cluster.advance("1 second")
     assert.deepStrictEqual([...running], [second])
   })
+)
+
+const backUp = Effect.fnUntraced(function* (path: string) {
+  const [raft, fs] = [yield* OnDiskRaft, yield* FileSystem.FileSystem]
+  yield* Stream.run(raft.export, fs.sink(`${path}.part`))
+  yield* Effect.scoped(Effect.flatMap(fs.open(`${path}.part`, { flag: "r+" }), (file) => file.sync))
+  yield* fs.rename(`${path}.part`, path)
+})
+
+it.effect("a backup that fails leaves the previous copy as it is", () =>
+  Effect.gen(function* () {
+    const [cluster, fs] = [yield* RaftTest.makeOnDisk(engine, service), yield* FileSystem.FileSystem]
+    const path = `${yield* fs.makeTempDirectoryScoped()}/orders.copy`
+    const run = cluster.drive(
+      RaftTest.holdClock(Effect.provideService(backUp(path), OnDiskRaft, cluster.node("n1")))
+    )
+    yield* run
+    yield* cluster.isolate("n1")
+    assert.strictEqual((yield* Effect.flip(run))._tag, "RaftError")
+    assert.strictEqual(yield* fs.readFileString(path), "0")
+  }).pipe(Effect.provide(NodeFileSystem.layer))
 )

@@ -37,7 +37,9 @@ it.effect("the reported size is close to that of an export, although LevelDB com
       const body = randomBytes(256 * 1024)
         .toString("hex")
         .padEnd(1024 * 1024)
-      yield* machine.apply([Partition.toBytes({ ...message(sequence), body })], "position", [{ index: sequence, timestampMillis: 0 }])
+      yield* machine.apply([Partition.toBytes({ ...message(sequence), body })], "position", [
+        { index: sequence, timestampMillis: 0 }
+      ])
     }
     const exported = Buffer.concat(yield* Stream.runCollect(yield* machine.export))
     assert.closeTo((yield* machine.sizeBytes!) / exported.byteLength, 1, 0.4)

@@ -60,7 +60,7 @@ const listen = "127.0.0.1:0"
 const place = { nodeId: "n1", members: { n1: listen } }
 const node = { ...place, directory: "unused" }
 const endpoints = ["127.0.0.1:1"]
-const engine = Layer.succeed(OnDiskRaft.OnDiskStateMachine, new ListEngine().machine)
+const engine = Layer.sync(OnDiskRaft.OnDiskStateMachine, () => new ListEngine().machine)
 
 export const services = Layer.mergeAll(
   RaftWorkflows.layer,

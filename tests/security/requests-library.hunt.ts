@@ -268,13 +268,22 @@ Command.scenario(
       ...varyOptions(values, OnDiskService.config.fields).map((config) => ({ config }))
     ]
     const use = OnDiskRaft.OnDiskRaft.use((node) =>
-      Effect.timeoutOption(Effect.andThen(node.propose(toBytes("a")), Stream.runDrain(node.export)), "30 millis")
+      Effect.timeoutOption(
+        Effect.andThen(node.propose(toBytes("a")), Stream.runDrain(node.export)),
+        "30 millis"
+      )
     )
     const faults = yield* Effect.forEach(
       values.sample(options, 15 * rounds),
       (given) =>
-        Effect.map(Library.judge(Effect.provide(use, Layer.suspend(() => layer(given)))), (fault) =>
-          fault === undefined ? [] : [`${show(given)}: ${fault}`]
+        Effect.map(
+          Library.judge(
+            Effect.provide(
+              use,
+              Layer.suspend(() => layer(given))
+            )
+          ),
+          (fault) => (fault === undefined ? [] : [`${show(given)}: ${fault}`])
         ),
       { concurrency: 16 }
     )

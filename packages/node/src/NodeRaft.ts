@@ -416,7 +416,8 @@ const toAuthorization = ({ name, password }: NonNullable<ClientOptions["user"]>)
  * differs from the other nodes' state (`StateDiverged`, `HistoryChanged`), and otherwise 1. An error that has
  * a `Runtime.errorExitCode` keeps it.
  *
- * If an `OnDiskRaft` cannot close within ten seconds, because its engine hangs, the process logs that and kills itself.
+ * If an `OnDiskRaft` cannot close within ten seconds, because its engine hangs, the process logs that and
+ * kills itself.
  *
  * SIGHUP reloads the certificates. If it comes from a terminal that has closed, it stops the node as SIGTERM
  * does.

@@ -62,9 +62,11 @@ export interface ContractOptions<A = never, R = never> {
    */
   readonly commands: ReadonlyArray<Uint8Array>
   /**
-   * Reads the whole state as plain data, without the position. Read it as your queries do, and not through `export`, which the suite checks against it. Default: the rows on `RaftTest.Disk`, so a real engine needs this option.
+   * Reads the whole state as plain data, without the position. Read it as your queries do, and not through
+   * `export`, which the suite checks against it. Default: the rows on `RaftTest.Disk`, so a real engine needs
+   * this option.
    */
-  readonly observe?: Effect.Effect<unknown, unknown, NoInfer<A> | OnDiskStateMachine | Disk> | undefined
+  readonly observe?: Effect.Effect<unknown, unknown, A | OnDiskStateMachine | Disk> | undefined
 }
 
 const schema = OptionSchema.struct<ContractOptions>()({
@@ -119,7 +121,9 @@ const makeSample = Effect.fnUntraced(function* (session: Session, all: ReadonlyA
     ])
   )
   if (isSame(empty.state, first.state) || isSame(first.state, second.state))
-    return yield* violated("each half of the commands must change the state, or the cases would test nothing. If the engine does not keep its data on RaftTest.Disk, pass `observe`, an effect that reads the whole state")
+    return yield* violated(
+      "each half of the commands must change the state, or the cases would test nothing. If the engine does not keep its data on RaftTest.Disk, pass `observe`, an effect that reads the whole state"
+    )
   return { all, empty, first, second }
 })
 
@@ -258,7 +262,9 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
         hasCrashed = yield* session(`crash${wait}`, (engine) =>
           applyInBatches(engine, first.commands).pipe(
             Effect.andThen(engine.flush),
-            Effect.andThen(crashAtWait(engine, wait, engine.apply(second.commands, after, first.commands.length)))
+            Effect.andThen(
+              crashAtWait(engine, wait, engine.apply(second.commands, after, first.commands.length))
+            )
           )
         )
         yield* session(

@@ -36,7 +36,8 @@ export const run = <A, E, R>(
   Effect.suspend(() => {
     const drains = new Set<Effect.Effect<void>>()
     let running: AnyNode | undefined
-    const stopping = Latch.makeUnsafe(false)
+    // Also open during the start, which may be interrupted too.
+    const mayKill = Latch.makeUnsafe(true)
     const supervise = Effect.fnUntraced(function* (node: AnyNode) {
       running = node
       yield* Effect.logInfo(
@@ -48,7 +49,7 @@ export const run = <A, E, R>(
       yield* Effect.forkChild(Effect.ignore(MembershipLog.run(node.status, autopilot)))
       // In a fiber of its own, so that a service keeps applying while the node drains and hands over.
       const mainFiber = yield* Effect.forkScoped(main)
-      yield* Effect.addFinalizer(() => stopping.open)
+      yield* Effect.acquireRelease(mayKill.close, () => mayKill.open)
       const drain = Effect.suspend(() =>
         Effect.all([hasMachines(node) ? node.drainJobs : Effect.void, ...drains], {
           concurrency: "unbounded",
@@ -75,7 +76,7 @@ export const run = <A, E, R>(
       HangUp.reloadCertificates(logReload),
       Effect.tapError(dropStackOfMistake),
       Effect.provideService(Drains, drains),
-      Effect.provideService(OnDiskService.OnStuckClose, stopping.whenOpen(killProcess)),
+      Effect.provideService(OnDiskService.OnStuckClose, mayKill.whenOpen(killProcess)),
       Effect.provideService(IsStarting, () => running === undefined),
       Effect.onExit((exit) => (Exit.hasInterrupts(exit) ? afterStop(running) : Effect.void)),
       // Not `tapError`, which an interrupted fiber skips: a node can also fail while it stops.
@@ -84,8 +85,8 @@ export const run = <A, E, R>(
   })
 
 /**
- * `process.exit` waits for Node's thread pool, which is where a native engine hangs. It is only the fallback for process 1
- * of a container, which cannot kill itself.
+ * `process.exit` waits for Node's thread pool, which is where a native engine hangs. It is only the fallback
+ * for process 1 of a container, which cannot kill itself.
  */
 const killProcess = Effect.sync(() => {
   process.kill(process.pid, "SIGKILL")

@@ -227,7 +227,7 @@ describe("the files", () => {
       NodeFs.writeFileSync(path, "x".repeat(8192))
       assert.match(
         (yield* Effect.flip(open(directory))).message,
-        /state\.1\.db is damaged.*not a database.*have a leader without it, move the node's directory aside/
+        /state\.1\.db is damaged.*not a database.*have a leader, move the node's directory aside/
       )
       NodeFs.writeFileSync(path, CopyFormat.unwrap([snapshotOf(1)]))
       assert.include((yield* Effect.flip(open(directory))).message, "no position in the log")

@@ -58,7 +58,9 @@ it.effect.each(
 
 it.effect("an export that leaves out data fails, although all exports agree", () =>
   Effect.map(
-    failuresOf(Contract.cases({ open: () => TextEngine.layer("leaves its history out of an export"), commands })),
+    failuresOf(
+      Contract.cases({ open: () => TextEngine.layer("leaves its history out of an export"), commands })
+    ),
     (failures) => assert.match(failures, /^each of several open exports .*state\["history\//m)
   )
 )
@@ -66,7 +68,9 @@ it.effect("an export that leaves out data fails, although all exports agree", ()
 it.effect("an engine whose data the suite cannot see must have `observe`", () => {
   const elsewhere = Layer.sync(Disk, () => new Volume("real").open(() => Effect.void).disk)
   const open = () => Layer.provide(TextEngine.layer(), elsewhere)
-  return Effect.map(failuresOf(Contract.cases({ open, commands })), (failures) => assert.match(failures, /pass `observe`/))
+  return Effect.map(failuresOf(Contract.cases({ open, commands })), (failures) =>
+    assert.match(failures, /pass `observe`/)
+  )
 })
 
 it.effect("commands that leave the state as it is are refused", () =>
@@ -82,9 +86,15 @@ it.effect("an engine that stores each command's index and timestamp passes", () 
     OnDiskStateMachine.useSync((machine) => ({
       ...machine,
       apply: (_, position, entries) =>
-        machine.apply(entries.map(({ index, timestampMillis }) => TextEngine.append(`${index}`, `${timestampMillis}`)), position, entries)
+        machine.apply(
+          entries.map(({ index, timestampMillis }) => TextEngine.append(`${index}`, `${timestampMillis}`)),
+          position,
+          entries
+        )
     }))
   )
   const open = () => Layer.provide(stamping, TextEngine.layer())
-  return Effect.map(failuresOf(Contract.cases({ open, commands })), (failures) => assert.strictEqual(failures, ""))
+  return Effect.map(failuresOf(Contract.cases({ open, commands })), (failures) =>
+    assert.strictEqual(failures, "")
+  )
 })

@@ -49,7 +49,9 @@ it.effect.each([
     )
     assert.match(message, expected)
     // With the data of earlier runs on its disks, the shrunk run would fail at once and without a fault.
-    assert.match(message, /^ {2}at \d+ ms for/m)
+    // A slow follower needs no fault to get a copy.
+    if (mistake.endsWith("export")) assert.isAbove(report.counters.statesInstalled, 0)
+    else assert.match(message, /^ {2}at \d+ ms for/m)
     assert.isAbove(report.operations, 0)
   })
 )
@@ -60,7 +62,9 @@ it.effect("with `observe`, the nodes are compared by what it reads, and not by t
     const texts = TextEngine.Texts.use((read) => read("k1"))
     yield* RaftTest.simulateOnDisk(engine, service, workload, { ...options, runs: 5, observe: texts })
     const observe = RaftTest.Disk.useSync(({ name }) => name)
-    const { message } = yield* failureOf(RaftTest.simulateOnDisk(engine, service, workload, { ...options, faults: "none", observe }))
+    const { message } = yield* failureOf(
+      RaftTest.simulateOnDisk(engine, service, workload, { ...options, faults: "none", observe })
+    )
     assert.match(message, /^Divergence: .*data is "default-n\d-disk1"/)
   })
 )

@@ -88,7 +88,7 @@ export const hasSteps = (message: string): boolean => message.includes(listSteps
  * Begins all advice to give up a node's data. The same fault may have hit every node, and an operator who
  * follows the advice on each of them would lose the cluster's last copy.
  */
-export const ifOthersHaveLeader = "Only if the other nodes have a leader without it"
+export const ifOthersHaveLeader = "Only if the other nodes have a leader"
 
 /**
  * The steps for a node whose own data is wrong. Raft knows no command line, so the floors above it pass their

@@ -116,7 +116,10 @@ describe("a follower that is far behind", () => {
       cluster.engine("n3").during = (call) => (call === "install" ? Effect.fail("cut off") : Effect.void)
       yield* cluster.start("n3")
       const { message } = yield* drive(Effect.flip(cluster.raft("n3").failure))
-      assert.match(message, /install failed: cut off.*same copy.*Only if the other nodes have a leader.*empty both/)
+      assert.match(
+        message,
+        /install failed: cut off.*same copy.*Only if the other nodes have a leader.*empty both/
+      )
       assert.notInclude(message, "every node stops")
     })
   )
@@ -131,7 +134,9 @@ describe("a follower that is far behind", () => {
       cluster.engine("n1").during = (call) => (call === stuck ? Effect.never : Effect.void)
       yield* cluster.start("n3")
       if (stuck === "read")
-        yield* Effect.forkChild(cluster.raft("n3").read(Effect.never, { consistency: "stale" }), { startImmediately: true })
+        yield* Effect.forkChild(cluster.raft("n3").read(Effect.never, { consistency: "stale" }), {
+          startImmediately: true
+        })
       yield* advance("9 seconds")
       assert.notMatch(cluster.logs.join(), warning)
       yield* advance("3 seconds")

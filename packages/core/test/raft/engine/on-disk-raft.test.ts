@@ -80,29 +80,34 @@ describe("propose", () => {
   )
 })
 
-it.effect("every engine gets a command's index and the leader's time, also when it applies the command later", () =>
-  Effect.gen(function* () {
-    const cluster = yield* EngineCluster.make()
-    const seen = ["n1", "n3"].map((nodeId) => {
-      const { machine } = cluster.engine(nodeId)
-      const { apply } = machine
-      const all: Array<OnDiskRaft.CommandEntry> = []
-      const record: typeof apply = (...batch) => (all.push(...batch[2]), apply(...batch))
-      Object.assign(machine, { apply: record })
-      return all
+it.effect(
+  "every engine gets a command's index and the leader's time, also when it applies the command later",
+  () =>
+    Effect.gen(function* () {
+      const cluster = yield* EngineCluster.make()
+      const seen = ["n1", "n3"].map((nodeId) => {
+        const { machine } = cluster.engine(nodeId)
+        const { apply } = machine
+        const all: Array<OnDiskRaft.CommandEntry> = []
+        const record: typeof apply = (...batch) => (all.push(...batch[2]), apply(...batch))
+        Object.assign(machine, { apply: record })
+        return all
+      })
+      yield* Effect.all([cluster.startAll, cluster.read("n3"), cluster.kill("n3")])
+      const expected = yield* Effect.replicateEffect(
+        Effect.gen(function* () {
+          const timestampMillis = yield* Effect.andThen(advance(1000), Clock.currentTimeMillis)
+          yield* cluster.write("n1", 1)
+          return {
+            index: (yield* cluster.raft("n1").status).lastIndex,
+            timestampMillis: Math.floor(timestampMillis)
+          }
+        }),
+        2
+      )
+      yield* Effect.all([advance(1000), cluster.start("n3"), cluster.read("n3")])
+      assert.deepStrictEqual(seen, [expected, expected])
     })
-    yield* Effect.all([cluster.startAll, cluster.read("n3"), cluster.kill("n3")])
-    const expected = yield* Effect.replicateEffect(
-      Effect.gen(function* () {
-        const timestampMillis = yield* Effect.andThen(advance(1000), Clock.currentTimeMillis)
-        yield* cluster.write("n1", 1)
-        return { index: (yield* cluster.raft("n1").status).lastIndex, timestampMillis: Math.floor(timestampMillis) }
-      }),
-      2
-    )
-    yield* Effect.all([advance(1000), cluster.start("n3"), cluster.read("n3")])
-    assert.deepStrictEqual(seen, [expected, expected])
-  })
 )
 
 it.effect("an engine that changes its commands does not change the log", () =>
@@ -168,7 +173,9 @@ it.effect("the metrics show the time in the engine's calls, also of one that is 
       Metric.value(Metric.withAttributes(metric, { node: "n1", group: "default", ...more }))
     const seconds = Effect.all([
       Effect.map(read(RaftMetrics.runningEngineCallSeconds), ({ value }) => value),
-      ...["apply", "flush"].map((call) => Effect.map(read(RaftMetrics.engineCallSeconds, { call }), ({ sum }) => sum))
+      ...["apply", "flush"].map((call) =>
+        Effect.map(read(RaftMetrics.engineCallSeconds, { call }), ({ sum }) => sum)
+      )
     ])
     cluster.engine("n1").during = () => Effect.sleep(750)
     yield* Effect.andThen(Effect.forkChild(cluster.propose("n1", "slow")), advance(500))
@@ -177,24 +184,36 @@ it.effect("the metrics show the time in the engine's calls, also of one that is 
   }).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
 )
 
-it.effect.each([0, 1])("a node that closes ends its running reads first, also during a slow flush (%i)", (slowFlushes) =>
-  Effect.gen(function* () {
-    const cluster = yield* started(1)
-    cluster.engine("n1").during = (call) =>
-      call === "flush" ? Effect.uninterruptible(Effect.sleep(slowFlushes * 15_000)) : Effect.void
-    yield* Effect.ignore(cluster.write("n1", 12))
-    const events: Array<string> = []
-    const query = Effect.onInterrupt(Effect.never, () => Effect.delay(Effect.sync(() => events.push("query ended")), 100))
-    const reading = yield* Effect.forkChild(Effect.flip(cluster.raft("n1").read(query, { consistency: "stale" })))
-    yield* advance(100)
-    const closing = yield* Effect.forkChild(Effect.map(cluster.kill("n1"), () => events.push("closed")))
-    yield* advance(200)
-    assert.isDefined(reading.pollUnsafe())
-    assert.strictEqual((yield* Fiber.join(reading)).reason._tag, "NodeStopped")
-    yield* drive(Fiber.join(closing))
-    assert.deepStrictEqual(events, ["query ended", "closed"])
-    assert.lengthOf(cluster.logs.filter((line) => line.includes("still waiting for flush")), slowFlushes)
-  })
+it.effect.each([0, 1])(
+  "a node that closes ends its running reads first, also during a slow flush (%i)",
+  (slowFlushes) =>
+    Effect.gen(function* () {
+      const cluster = yield* started(1)
+      cluster.engine("n1").during = (call) =>
+        call === "flush" ? Effect.uninterruptible(Effect.sleep(slowFlushes * 15_000)) : Effect.void
+      yield* Effect.ignore(cluster.write("n1", 12))
+      const events: Array<string> = []
+      const query = Effect.onInterrupt(Effect.never, () =>
+        Effect.delay(
+          Effect.sync(() => events.push("query ended")),
+          100
+        )
+      )
+      const reading = yield* Effect.forkChild(
+        Effect.flip(cluster.raft("n1").read(query, { consistency: "stale" }))
+      )
+      yield* advance(100)
+      const closing = yield* Effect.forkChild(Effect.map(cluster.kill("n1"), () => events.push("closed")))
+      yield* advance(200)
+      assert.isDefined(reading.pollUnsafe())
+      assert.strictEqual((yield* Fiber.join(reading)).reason._tag, "NodeStopped")
+      yield* drive(Fiber.join(closing))
+      assert.deepStrictEqual(events, ["query ended", "closed"])
+      assert.lengthOf(
+        cluster.logs.filter((line) => line.includes("still waiting for flush")),
+        slowFlushes
+      )
+    })
 )
 
 describe("a node stops if its engine", () => {
@@ -239,7 +258,10 @@ describe("a node does not start, and changes nothing, if its database", () => {
       const error = yield* Effect.flip(cluster.start("n3"))
       assert.strictEqual(error._tag, "InvalidOptions")
       assert.match(error.message, expected)
-      assert.match(error.message, /Only if the other nodes have a leader[^.]*empty both.*no leader, delete nothing/)
+      assert.match(
+        error.message,
+        /Only if the other nodes have a leader[^.]*empty both.*no leader, delete nothing/
+      )
       assert.deepStrictEqual(yield* look, before)
     })
   const withPosition =
@@ -300,7 +322,8 @@ it.effect("a second group is refused on an engine that is in use, and the first 
       Effect.scoped
     )
     // A refusal must not release the engine.
-    for (const { message } of yield* Effect.replicateEffect(Effect.flip(second), 2)) assert.include(message, "Layer.fresh")
+    for (const { message } of yield* Effect.replicateEffect(Effect.flip(second), 2))
+      assert.include(message, "Layer.fresh")
     assert.deepStrictEqual(yield* Effect.andThen(write("n1", 1), read("n1")), ["0"])
   })
 )

@@ -10,7 +10,8 @@ const runWith = Effect.fnUntraced(function* (applyMillis: ReadonlyArray<number>,
   for (const [at, millis] of applyMillis.entries()) {
     // The first call is shorter, so that the batches of the nodes end at different times.
     const first = [millis - at * shiftMillis]
-    cluster.engine(`n${at + 1}`).during = (call) => (call === "apply" ? Effect.sleep(first.pop() ?? millis) : Effect.void)
+    cluster.engine(`n${at + 1}`).during = (call) =>
+      call === "apply" ? Effect.sleep(first.pop() ?? millis) : Effect.void
   }
   let answered = 0
   yield* cluster.propose("n2", "x").pipe(

@@ -26,7 +26,11 @@ type Machine = OnDiskStateMachine["Service"]
 
 export interface Engine extends Omit<Machine, "apply"> {
   /** `from` is the number of earlier commands, which determines the indexes and timestamps. */
-  readonly apply: (commands: ReadonlyArray<Uint8Array>, position: string, from?: number) => ReturnType<Machine["apply"]>
+  readonly apply: (
+    commands: ReadonlyArray<Uint8Array>,
+    position: string,
+    from?: number
+  ) => ReturnType<Machine["apply"]>
   /** A value that is equal for equal states. It may change the position. */
   readonly state: Effect.Effect<unknown, unknown>
   /** The bytes of an export. */
@@ -93,14 +97,22 @@ export const makeSessions = ({ observe, open }: Options, prefix: string) => {
     const exported = Effect.scoped(Effect.flatMap(machine.export, collect))
     // A row may hold both data and the position, so an engine without commands must have written it too.
     const state = Effect.andThen(
-      Effect.suspend(() => (observe === undefined ? machine.apply([], positionAt(1_000_000), []) : Effect.void)),
+      Effect.suspend(() =>
+        observe === undefined ? machine.apply([], positionAt(1_000_000), []) : Effect.void
+      ),
       DataComparison.read(observe, services, opened)
     )
     return yield* use({
       position: machine.position,
       isEmpty: machine.isEmpty,
       apply: (commands, position, from = 0) =>
-        Effect.suspend(() => machine.apply(commands, position, commands.map((_, at) => entryAt(from + at + 1)))),
+        Effect.suspend(() =>
+          machine.apply(
+            commands,
+            position,
+            commands.map((_, at) => entryAt(from + at + 1))
+          )
+        ),
       flush: machine.flush,
       export: machine.export,
       install: (bytes) => Effect.suspend(() => machine.install(bytes)),

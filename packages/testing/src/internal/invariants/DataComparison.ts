@@ -1,6 +1,6 @@
 /**
- * Compares the data of storage engines. Results and exports are not enough: data that an export leaves out is missing
- * from every later export too, and no command may ever read it.
+ * Compares the data of storage engines. Results and exports are not enough: data that an export leaves out is
+ * missing from every later export too, and no command may ever read it.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
@@ -26,19 +26,33 @@ export type DataComparison = ReturnType<typeof make>
 
 export const make = (observe: Observe) => {
   /** The open engines. `index` is `undefined` while the data is changing. */
-  const engines = new Set<{ nodeId: NodeId; data: Effect.Effect<unknown, unknown>; index: string | undefined }>()
+  const engines = new Set<{
+    nodeId: NodeId
+    data: Effect.Effect<unknown, unknown>
+    index: string | undefined
+  }>()
 
   return {
     /** Tracks the position of an engine until the Scope closes. */
-    watch: Effect.fnUntraced(function* (nodeId: NodeId, machine: OnDiskStateMachine["Service"], services: Context.Context<never>, session: Session) {
-      const engine = { nodeId, data: read(observe, services, session), index: undefined as string | undefined }
+    watch: Effect.fnUntraced(function* (
+      nodeId: NodeId,
+      machine: OnDiskStateMachine["Service"],
+      services: Context.Context<never>,
+      session: Session
+    ) {
+      const engine = {
+        nodeId,
+        data: read(observe, services, session),
+        index: undefined as string | undefined
+      }
       engines.add(engine)
       yield* Effect.addFinalizer(() => Effect.sync(() => engines.delete(engine)))
       const moveTo = (position?: string) => Effect.sync(() => (engine.index = position?.split(":")[1]))
       return {
         ...machine,
         position: Effect.tap(machine.position, (position) => moveTo(String(position))),
-        apply: (...batch) => moveTo().pipe(Effect.andThen(machine.apply(...batch)), Effect.tap(moveTo(batch[1]))),
+        apply: (...batch) =>
+          moveTo().pipe(Effect.andThen(machine.apply(...batch)), Effect.tap(moveTo(batch[1]))),
         install: (bytes) => Effect.andThen(moveTo(), machine.install(bytes))
       } satisfies OnDiskStateMachine["Service"]
     }),

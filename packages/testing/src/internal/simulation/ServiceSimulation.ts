@@ -180,7 +180,8 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
     if (service.stateMachine === undefined) return
     // The followers get time to apply the last commands.
     yield* Effect.sleep("1 second")
-    for (const { comparison } of groups) yield* Run.failIf(run, yield* comparison.findDifference, "Divergence")
+    for (const { comparison } of groups)
+      yield* Run.failIf(run, yield* comparison.findDifference, "Divergence")
   })
   yield* Effect.raceFirst(work, violated).pipe(
     Effect.onError(() => Effect.forEach(targets, Nemesis.resumeAll, { discard: true }))

@@ -122,8 +122,9 @@ export interface SimulateOnDiskOptions<A, Input, Output, Engine = never> extends
    */
   readonly config?: OnDiskRaft.Options["config"]
   /**
-   * Reads a node's whole state as plain data, without the position, for the comparison at the end of each run. It can use the
-   * services of the state machine's layer. Default: the rows on the `Disk`, which must then be equal for equal states.
+   * Reads a node's whole state as plain data, without the position, for the comparison at the end of each
+   * run. It can use the services of the state machine's layer. Default: the rows on the `Disk`, which must
+   * then be equal for equal states.
    */
   readonly observe?: Effect.Effect<unknown, unknown, Engine | Disk> | undefined
 }
@@ -155,8 +156,8 @@ const onDiskSchema = OptionSchema.struct<SimulateOnDiskOptions<never, never, nev
  *
  * The nodes compact their logs often, and also crash in the middle of `apply`, `flush`, `export` and
  * `install`. The summary counts those crashes in `counters.crashesInApply` and so on. A run also fails if two
- * nodes return different results for a command or have different data at the end, or if a node refuses to start on the data that a crash left
- * behind.
+ * nodes return different results for a command or have different data at the end, or if a node refuses to
+ * start on the data that a crash left behind.
  *
  * **Example**
  *

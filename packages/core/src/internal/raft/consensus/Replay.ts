@@ -35,14 +35,19 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
 const stallInElectionTimeouts = 4
 
 /** Whether the voter that would succeed this leader has applied `index`. */
-export const hasSuccessorApplied = (state: NodeState, index: number, nowMillis: number, wallMillis: number): boolean => {
+export const hasSuccessorApplied = (
+  state: NodeState,
+  index: number,
+  nowMillis: number,
+  wallMillis: number
+): boolean => {
   const to = LeadershipTransfer.bestSuccessor(state, { nowMillis, wallMillis, jitter: 0 })
   return isLeader(state) && to !== undefined && state.role.progress.get(to)!.appliedIndex >= index
 }
 
 /**
- * The successor for a leader whose state machine has fallen `stalledMillis` behind the others: a voter
- * that has applied more (thesis, section 3.10). A command that is slow on every node must not make leadership
+ * The successor for a leader whose state machine has fallen `stalledMillis` behind the others: a voter that
+ * has applied more (thesis, section 3.10). A command that is slow on every node must not make leadership
  * bounce between nodes, so each of this node's recent `handovers` doubles the wait.
  */
 export const successorOfStalled = (

@@ -1,7 +1,7 @@
 /**
  * Enforces the guarantees that the `OnDiskStateMachine` port gives its implementer: one call at a time, and
- * no reads or exports while an install is replacing the data or after the node has closed. Any failed call other than `export` and
- * `sizeBytes` stops the node.
+ * no reads or exports while an install is replacing the data or after the node has closed. Any failed call
+ * other than `export` and `sizeBytes` stops the node.
  */
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
@@ -42,8 +42,15 @@ export const make = Effect.fnUntraced(function* (
   /** The index of the last entry applied to the engine. It may be one batch ahead of the applier. */
   let index = startIndex ?? LogIndex.zero
   const calling = Semaphore.makeUnsafe(1)
-  const durations = { apply: new Durations(), flush: new Durations(), export: new Durations(), install: new Durations(), sizeBytes: new Durations() }
+  const durations = {
+    apply: new Durations(),
+    flush: new Durations(),
+    export: new Durations(),
+    install: new Durations(),
+    sizeBytes: new Durations()
+  }
   let running: { readonly name: keyof typeof durations; readonly beganMillis: number } | undefined
+  let lastApplyMillis = 0
   const failed = Deferred.makeUnsafe<never, Failure>()
   yield* supervisor.fork("stateMachine", Deferred.await(failed))
 
@@ -67,9 +74,11 @@ export const make = Effect.fnUntraced(function* (
         return call()
       }).pipe(Effect.ensuring(endCall))
     )
-  const callSeconds = () => (running === undefined ? 0 : (nowMillis() - running.beganMillis) / 1000)
   const endCall = Effect.sync(() => {
-    if (running !== undefined) durations[running.name].add(callSeconds())
+    if (running === undefined) return
+    const millis = nowMillis() - running.beganMillis
+    durations[running.name].add(millis / 1000)
+    if (running.name === "apply") lastApplyMillis = millis
     running = undefined
   })
 
@@ -81,7 +90,10 @@ export const make = Effect.fnUntraced(function* (
         error instanceof StorageError
           ? error
           : LocalCause.attach(
-              new MachineFailure({ index: atIndex, detail: withAdvice(name, `${name} failed: ${messageOf(error)}`) }),
+              new MachineFailure({
+                index: atIndex,
+                detail: withAdvice(name, `${name} failed: ${messageOf(error)}`)
+              }),
               error
             )
       return Effect.andThen(Deferred.fail(failed, reason), Effect.never)
@@ -91,8 +103,7 @@ export const make = Effect.fnUntraced(function* (
    * An interrupted call may leave a promise running, which the next call would overlap. So calls are
    * interrupted only when the node stops.
    */
-  const detached = <A, E>(call: Effect.Effect<A, E>) =>
-    Effect.flatMap(Effect.forkIn(call, calls), Fiber.join)
+  const detached = <A, E>(call: Effect.Effect<A, E>) => Effect.flatMap(Effect.forkIn(call, calls), Fiber.join)
 
   const applyBatch = ({ commands, entries, lastIndex }: Batch) =>
     orStop("apply", LogIndex.plus(index, 1), () =>
@@ -110,13 +121,14 @@ export const make = Effect.fnUntraced(function* (
   const flushNow = Effect.suspend(() => orStop("flush", index, () => machine.flush))
 
   /**
-   * Runs `read` unless the data is being replaced, and blocks installs until the read has finished. A node that stops
-   * interrupts the read and waits for it, so that the engine is not closed under it.
+   * Runs `read` unless the data is being replaced, and blocks installs until the read has finished. A node
+   * that stops interrupts the read and waits for it, so that the engine is not closed under it.
    */
   const reading = <A, E, R, E2>(read: Effect.Effect<A, E, R>, refuse: () => Effect.Effect<never, E2>) =>
     Effect.acquireUseRelease(
       Effect.sync(() => !isReplacing && supervisor.stopped() === undefined && ++readers > 0),
-      (isAllowed): Effect.Effect<A, E | E2, R> => (isAllowed ? Effect.raceFirst(read, Effect.catch(supervisor.ended, refuse)) : refuse()),
+      (isAllowed): Effect.Effect<A, E | E2, R> =>
+        isAllowed ? Effect.raceFirst(read, Effect.catch(supervisor.ended, refuse)) : refuse(),
       (isAllowed) => Effect.sync(() => isAllowed && --readers === 0 && noReaders.openUnsafe())
     )
 
@@ -126,8 +138,9 @@ export const make = Effect.fnUntraced(function* (
   return {
     index: () => index,
     /** How long the current call has been running; 0 if there is none. */
-    callSeconds,
+    callSeconds: () => (running === undefined ? 0 : (nowMillis() - running.beganMillis) / 1000),
     callName: () => running?.name,
+    lastApplyMillis: () => lastApplyMillis,
     durations,
     reading,
 
@@ -181,14 +194,17 @@ export const make = Effect.fnUntraced(function* (
           ? Effect.forkIn(Effect.andThen(Fiber.await(fiber), Scope.close(scope, exit)), supervisor.scope)
           : Scope.close(scope, exit)
       )
-      const { bytes, description } = yield* Effect.catchCause(warnIfStuck(Fiber.join(pinning), exportIsStuck), (cause) =>
-        exportFailed(Cause.squash(cause))
+      const { bytes, description } = yield* Effect.catchCause(
+        warnIfStuck(Fiber.join(pinning), exportIsStuck),
+        (cause) => exportFailed(Cause.squash(cause))
       )
       const guarded = Stream.transformPull(
         Stream.catchCause(bytes, (cause) => Stream.fromEffect(exportFailed(Cause.squash(cause)))),
         (pull) =>
           Effect.succeed(
-            Effect.suspend(() => (scope.state._tag === "Closed" ? replaced() : reading(warnIfStuck(pull, exportIsStuck), replaced)))
+            Effect.suspend(() =>
+              scope.state._tag === "Closed" ? replaced() : reading(warnIfStuck(pull, exportIsStuck), replaced)
+            )
           )
       )
       return { bytes: guarded, description }
@@ -200,7 +216,10 @@ export const make = Effect.fnUntraced(function* (
 export const stuckSeconds = 10
 
 const warnIfStuck = <A, E, R>(wait: Effect.Effect<A, E, R>, warning: string) =>
-  Effect.raceFirst(wait, Effect.andThen(Effect.delay(Effect.logWarning(warning), stuckSeconds * 1000), Effect.never))
+  Effect.raceFirst(
+    wait,
+    Effect.andThen(Effect.delay(Effect.logWarning(warning), stuckSeconds * 1000), Effect.never)
+  )
 
 const installIsBlocked = `This node has been waiting for ${stuckSeconds} s to install a copy of the state, because a read of its state machine has not ended. It stays behind until then. Give long queries a timeout, or restart the node`
 

@@ -61,14 +61,9 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
       turned.closeUnsafe()
       return Effect.flatMap(turned.await, () => applyAhead(message))
     }
-    const batch = takeBatch(
-      message.log,
-      engine.index(),
-      Math.min(message.commitIndex, durableIndex)
-    )
-    const beganMillis = node.nowMillis()
+    const batch = takeBatch(message.log, engine.index(), Math.min(message.commitIndex, durableIndex))
     return Effect.map(engine.apply(batch), (replies) => {
-      cost.onBatch(node.nowMillis() - beganMillis, replies.length)
+      cost.onBatch(engine.lastApplyMillis(), replies.length)
       results = replies.toReversed()
     })
   }
@@ -142,12 +137,13 @@ const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: num
 const forgetMillis = 600_000
 
 /**
- * Transfers the leadership when the engine hangs or is slow (see `Replay.successorOfStalled`). Call it after each turn
- * of a leader.
+ * Transfers the leadership when the engine hangs or is slow (see `Replay.successorOfStalled`). Call it after
+ * each turn of a leader.
  *
- * It is not enough that a voter is ahead: equally slow engines take turns at that, because their batches end at
- * different times. But none of them lags less than half as much as another. So the leader's lag counts only while, at each
- * check, a voter has applied all that was committed at the previous check, a quarter of that lag ago.
+ * It is not enough that a voter is ahead: equally slow engines take turns at that, because their batches end
+ * at different times. But none of them lags less than half as much as another. So the leader's lag counts
+ * only while, at each check, a voter has applied all that was committed at the previous check, a quarter of
+ * that lag ago.
  */
 const makeHandover = ({ applier, calls, node }: Raft) => {
   let [handovers, lastMillis] = [0, Number.NEGATIVE_INFINITY]
@@ -160,7 +156,11 @@ const makeHandover = ({ applier, calls, node }: Raft) => {
     if (term !== check.term || !Replay.hasSuccessorApplied(after, check.commitIndex, nowMillis, wallMillis))
       keepsUpSinceMillis = nowMillis
     const lagMillis = node.health.current().lagMillis ?? 0
-    check = { term, commitIndex, dueMillis: nowMillis + Math.max(config.electionTimeoutMillis, lagMillis / 4) }
+    check = {
+      term,
+      commitIndex,
+      dueMillis: nowMillis + Math.max(config.electionTimeoutMillis, lagMillis / 4)
+    }
     const stalledMillis = Math.min(lagMillis, nowMillis - keepsUpSinceMillis)
     if (nowMillis - lastMillis > forgetMillis) handovers = 0
     const to = Replay.successorOfStalled(after, {

@@ -84,7 +84,8 @@ export class OnDiskStateMachine extends Context.Service<
      * Pins the current state until the Scope closes, and returns it as a stream of bytes, in a format of your
      * choice. The pin must be taken before this effect completes: commands continue to be applied while the
      * stream is read, and must not appear in it. Several exports may be open at once. If one fails, only that
-     * copy fails. It doesn't matter whether the bytes include the position. Don't reuse the buffer of a chunk: its reader may keep it while it reads later chunks.
+     * copy fails. It doesn't matter whether the bytes include the position. Don't reuse the buffer of a
+     * chunk: its reader may keep it while it reads later chunks.
      */
     readonly export: Effect.Effect<Stream.Stream<Uint8Array, unknown>, unknown, Scope.Scope>
 

@@ -121,7 +121,8 @@ export const proposalSeconds = Metric.histogram("raft_proposal_duration_seconds"
 })
 
 export const engineCallSeconds = Metric.histogram("raft_engine_call_duration_seconds", {
-  description: "Time in the calls of an OnDiskStateMachine, by call: apply, flush, export (until it has pinned the state), install or sizeBytes",
+  description:
+    "Time in the calls of an OnDiskStateMachine, by call: apply, flush, export (until it has pinned the state), install or sizeBytes",
   boundaries: boundsSeconds
 })
 
