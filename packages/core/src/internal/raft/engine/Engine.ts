@@ -12,7 +12,7 @@ import * as Latch from "effect/Latch"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import { messageOf, withSteps } from "../../util/ErrorText.ts"
+import { describeError, withSteps } from "../../util/ErrorText.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { MachineFailure } from "../errors/Stops.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -22,7 +22,6 @@ import { StorageError } from "../ports/RaftStorage.ts"
 import type { Failure } from "../snapshots/SnapshotRestorer.ts"
 import { Durations } from "../trace/Durations.ts"
 import * as Position from "./Position.ts"
-import { describeError } from "../../util/ErrorText.ts"
 
 export type Engine = Effect.Success<ReturnType<typeof make>>
 
@@ -92,7 +91,7 @@ export const make = Effect.fnUntraced(function* (
           : LocalCause.attach(
               new MachineFailure({
                 index: atIndex,
-                detail: withAdvice(name, `${name} failed: ${messageOf(error)}`)
+                detail: withAdvice(name, `${name} failed: ${describeError(error)}`)
               }),
               error
             )

@@ -7,7 +7,7 @@
  */
 import * as Effect from "effect/Effect"
 import { InvalidOptions } from "../../../RaftConfig.ts"
-import { ifOthersHaveLeader, messageOf } from "../../util/ErrorText.ts"
+import { describeError, ifOthersHaveLeader, messageOf } from "../../util/ErrorText.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { StoreId } from "../model/NodeId.ts"
