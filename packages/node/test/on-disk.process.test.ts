@@ -80,7 +80,7 @@ Command.scenario("SIGTERM ends a process whose engine hangs in a write, and its 
   Effect.gen(function* () {
     const [directory, { n1 }] = [yield* Command.temporaryDirectory, yield* Command.addresses]
     const program = join(import.meta.dirname, "support/hung-engine.ts")
-    const { error, status, stdout } = spawnSync(process.execPath, [program, n1!, directory], {
+    const { error, status, stdout } = spawnSync(process.execPath, [program, n1, directory], {
       encoding: "utf8",
       timeout: 120_000,
       killSignal: "SIGKILL"

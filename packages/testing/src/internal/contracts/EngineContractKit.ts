@@ -42,7 +42,7 @@ export interface Engine extends Omit<Machine, "apply"> {
 /** A position like those of Raft. */
 export const positionAt = (index: number): string => `${"0123456789abcdef".repeat(2)}:${index}`
 
-const entryAt = (index: number) => ({ index, timestampMillis: Date.UTC(2026, 0) + index * 1000 })
+const entryAt = (index: number) => ({ index, timestampMillis: 1_800_000_000_000 + index * 1000 })
 
 export const collect = (bytes: Stream.Stream<Uint8Array, unknown>) =>
   Effect.map(Stream.runCollect(bytes), Bytes.concat)
