@@ -25,7 +25,7 @@ const stops: Record<
   StorageFailure: [new Errors.StorageFailure(fields)],
   MachineFailure: [
     new Errors.MachineFailure(fields),
-    new Errors.MachineFailure({ index, detail: withSteps("why", "Do this", "Do that") })
+    new Errors.MachineFailure({ index, detail: withSteps("why", "Do this", "Do that"), hasAdvice: true })
   ],
   DuplicateNode: [new Errors.DuplicateNode(fields)],
   InvariantBroken: [new Errors.InvariantBroken(fields)],

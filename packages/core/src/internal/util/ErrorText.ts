@@ -82,8 +82,6 @@ export const listSteps = (...steps: ReadonlyArray<string>): string =>
 export const withSteps = (cause: string, ...steps: ReadonlyArray<string>): string =>
   `${cause}. ${listSteps(...steps)}`
 
-export const hasSteps = (message: string): boolean => message.includes(listSteps(""))
-
 /**
  * Begins all advice to give up a node's data. The same fault may have hit every node, and an operator who
  * follows the advice on each of them would lose the cluster's last copy.

@@ -1,11 +1,11 @@
 /** Decides what a caller may do, by the `allow` rules and the roles in a state machine's definition. */
 import type { Caller } from "../../../Caller.ts"
 import * as CertificateRole from "../../../CertificateRole.ts"
-import { AccessDenied, Forbidden, StorageFailure, type VersionNotActive } from "../../../RaftError.ts"
+import { AccessDenied, Forbidden, type StorageFailure, type VersionNotActive } from "../../../RaftError.ts"
 import { anonymousOperator, type Sender } from "../model/Sender.ts"
 import { sessionCall, type Tagged } from "../model/Handler.ts"
 import type { AppliedState, StateAt } from "../model/AppliedState.ts"
-import { StorageError } from "../../raft/ports/RaftStorage.ts"
+import { StorageError, toStorageFailure } from "../../raft/ports/RaftStorage.ts"
 import { isBuiltIn, type Machine } from "./Machine.ts"
 import * as Versions from "./Versions.ts"
 
@@ -111,7 +111,7 @@ export const checkProposal = (
     return isRetry?.() === true ? checkForwarding(machine, applied.current, caller) : admitted
   } catch (cause) {
     // The rules and the keys of a machine on disk read its files, which may be damaged. The node stops then.
-    if (cause instanceof StorageError) return new StorageFailure({ detail: cause.message })
+    if (cause instanceof StorageError) return toStorageFailure(cause)
     throw cause
   }
 }

@@ -21,7 +21,7 @@ import {
   type RaftError,
   type SpecificReason,
   ApiMismatch,
-  StorageFailure,
+  type StorageFailure,
   VersionNotActive
 } from "../../../RaftError.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
@@ -29,7 +29,7 @@ import type { AnyDefinition } from "../definition/Machine.ts"
 import type { Exit as MethodExit } from "../model/Handler.ts"
 import type { OpenOptions, Transition } from "../model/QuerySet.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
-import { StorageError } from "../../raft/ports/RaftStorage.ts"
+import { StorageError, toStorageFailure } from "../../raft/ports/RaftStorage.ts"
 import { describeError } from "../../util/ErrorText.ts"
 
 export interface Channel {
@@ -135,7 +135,7 @@ export class UnconfirmedRead extends Error {
 /** Why a query has thrown. After a `StorageFailure` the node stops, and a client asks another one. */
 export const toQueryFailure = (cause: unknown): SpecificReason => {
   if (cause instanceof UnconfirmedRead) return cause.reason
-  if (cause instanceof StorageError) return new StorageFailure({ detail: cause.message })
+  if (cause instanceof StorageError) return toStorageFailure(cause)
   return cause instanceof AccessDenied ||
     cause instanceof Forbidden ||
     cause instanceof Overloaded ||

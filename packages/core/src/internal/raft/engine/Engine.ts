@@ -88,13 +88,7 @@ export const make = Effect.fnUntraced(function* (
       const reason =
         error instanceof StorageError
           ? error
-          : LocalCause.attach(
-              new MachineFailure({
-                index: atIndex,
-                detail: withAdvice(name, `${name} failed: ${describeError(error)}`)
-              }),
-              error
-            )
+          : LocalCause.attach(toFailure(name, atIndex, `${name} failed: ${describeError(error)}`), error)
       return Effect.andThen(Deferred.fail(failed, reason), Effect.never)
     })
 
@@ -225,15 +219,16 @@ const installIsBlocked = `This node has been waiting for ${stuckSeconds} s to in
 const exportIsStuck = `An export of the state machine has produced no bytes for ${stuckSeconds} s, and any follower that needs the copy stays behind. Check the engine and its disk, or transfer the leadership`
 
 /** The usual advice is about a command that stops every node. A failed install concerns only this one. */
-const withAdvice = (call: string, cause: string): string =>
-  call === "install"
-    ? withSteps(
-        cause,
-        "If the cause is on this server or in the code of install, fix it and start the node again. It installs the same copy at each start",
-        "If the node was seeded with a bad copy, seed a new directory with a complete one",
-        Position.rebuild
-      )
-    : cause
+const toFailure = (call: string, index: LogIndex.LogIndex, cause: string): MachineFailure => {
+  if (call !== "install") return new MachineFailure({ index, detail: cause })
+  const detail = withSteps(
+    cause,
+    "If the cause is on this server or in the code of install, fix it and start the node again. It installs the same copy at each start",
+    "If the node was seeded with a bad copy, seed a new directory with a complete one",
+    Position.rebuild
+  )
+  return new MachineFailure({ index, detail, hasAdvice: true })
+}
 
 const isNoBytes = (value: unknown): boolean => !(value instanceof Uint8Array)
 

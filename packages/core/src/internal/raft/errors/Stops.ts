@@ -1,9 +1,12 @@
 /** The reasons why Raft stops a node. The node's calls fail with the same reason. */
 import * as Schema from "effect/Schema"
-import { hasSteps, replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
+import { replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
 import { LogIndex } from "../model/LogIndex.ts"
 import type { ReasonGroup } from "./RaftError.ts"
 import { type Outcome, Stop } from "./Reason.ts"
+
+/** Set if `detail` already says what to do, so that the general advice is left out. */
+const hasAdvice = Schema.optionalKey(Schema.Boolean)
 
 /**
  * The node is shutting down or has stopped. The call had no effect.
@@ -24,11 +27,12 @@ export class ShuttingDown extends Stop<ShuttingDown>()("ShuttingDown", {}) {
  * @category errors
  */
 export class StorageFailure extends Stop<StorageFailure>()("StorageFailure", {
-  detail: Schema.String
+  detail: Schema.String,
+  hasAdvice
 }) {
   override get message() {
     const cause = `The node stopped because its storage failed: ${this.detail}`
-    return hasSteps(cause)
+    return this.hasAdvice === true
       ? cause
       : withSteps(cause, "Fix the cause, and keep the directory as it is", "Start the node again")
   }
@@ -42,11 +46,12 @@ export class StorageFailure extends Stop<StorageFailure>()("StorageFailure", {
  */
 export class MachineFailure extends Stop<MachineFailure>()("MachineFailure", {
   index: LogIndex,
-  detail: Schema.String
+  detail: Schema.String,
+  hasAdvice
 }) {
   override get message() {
     const cause = `The state machine failed on the entry at index ${this.index}: ${this.detail}`
-    if (hasSteps(cause)) return cause
+    if (this.hasAdvice === true) return cause
     return withSteps(
       cause,
       "Keep all directories as they are, and leave any running nodes alone",

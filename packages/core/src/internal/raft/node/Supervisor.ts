@@ -12,11 +12,11 @@ import * as FiberSet from "effect/FiberSet"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
 import type { Stop } from "../errors/Reason.ts"
-import { InvariantBroken, ShuttingDown, StorageFailure } from "../errors/Stops.ts"
+import { InvariantBroken, ShuttingDown } from "../errors/Stops.ts"
 import { messageOf } from "../../util/ErrorText.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import { StorageError } from "../ports/RaftStorage.ts"
+import { StorageError, toStorageFailure } from "../ports/RaftStorage.ts"
 
 type Failure = Stop | StorageError
 
@@ -103,5 +103,5 @@ export const make = Effect.fnUntraced(function* (
 const reasonOf = (cause: Cause.Cause<Failure>): Stop =>
   Option.match(Cause.findErrorOption(cause), {
     onNone: () => new InvariantBroken({ detail: messageOf(Cause.squash(cause)) }),
-    onSome: (error) => (error instanceof StorageError ? new StorageFailure({ detail: error.message }) : error)
+    onSome: (error) => (error instanceof StorageError ? toStorageFailure(error) : error)
   })

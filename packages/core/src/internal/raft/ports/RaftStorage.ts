@@ -15,6 +15,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type { StoredIdentity } from "../model/ClusterIdentity.ts"
 import { listSteps, replaceNodeSteps } from "../../util/ErrorText.ts"
+import { StorageFailure } from "../errors/Stops.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import type { EntryId, EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -382,6 +383,10 @@ export class StorageError extends Schema.TaggedError<StorageError>()("StorageErr
     return this.reason.message
   }
 }
+
+/** The reason with which a node stops after this error. */
+export const toStorageFailure = ({ message, reason }: StorageError): StorageFailure =>
+  new StorageFailure({ detail: message, ...(reason._tag === "DamagedStore" && { hasAdvice: true }) })
 
 /**
  * The service that a storage adapter provides. It opens the store of one node of one group.
