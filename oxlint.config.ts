@@ -80,7 +80,8 @@ export default defineConfig({
       }
     },
     {
-      // What is published uses only the public modules of other packages.
+      // What is published uses no internal file of another package. Our packages and the command get what
+      // they share from `unstable`.
       files: ["packages/*/src/**", "examples/**", "docs/snippets/**"],
       rules: {
         "no-restricted-imports": [

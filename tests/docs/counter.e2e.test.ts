@@ -1,4 +1,5 @@
 /** The README's counter on three processes, operated with the `effect-raft` command through a follower. */
+import { fetchStatus } from "@effect-raft/node/unstable"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import * as Admin from "@effect-raft/node/Admin"
@@ -69,7 +70,7 @@ Command.scenario("call, status, member add, transfer, backup and restore work on
     nodes.push(...started)
     const file = NodePath.join(directory, "monday.backup")
     expect(yield* increment(100)).toBe(105)
-    yield* Effect.repeat(Effect.zip(admin.status, Admin.fetchStatus(url(1))), {
+    yield* Effect.repeat(Effect.zip(admin.status, fetchStatus(url(1))), {
       until: ([leading, own]) => own.appliedIndex >= leading.commitIndex
     })
 

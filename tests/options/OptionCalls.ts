@@ -189,7 +189,6 @@ export const calls: Calls = {
   "testing/RaftTest.makeService": (more) => RaftTest.makeService(Layer.empty, more),
   "testing/RaftTest.makeOnDisk": (more) => RaftTest.makeOnDisk(engine, Layer.empty, more),
   "testing/RaftTest.simulate": (more) => RaftTest.simulate(Counter, [], more),
-  "testing/RaftTest.simulateSeed": (more) => RaftTest.simulateSeed(Counter, [], 1, more),
   "testing/RaftTest.simulateService": (more) => RaftTest.simulateService(Layer.empty, unused, more),
   "testing/RaftTest.simulateOnDisk": (more) => RaftTest.simulateOnDisk(engine, Layer.empty, unused, more),
   "testing/RaftTest.workload": (more) => RaftTest.workload(Counter, { next: () => unused, ...more }),

@@ -14,7 +14,7 @@ import { findPublicOptions } from "./PublicOptions.ts"
 const notOptions = [
   // Sent or stored formats, and values that the library has made.
   /^core\/(Backup|LogEntry|RaftError|RaftMessage)\./,
-  /\.(describeHealth|isServing|statesOf|toDenial|render|changeToJson|addToSummary)$/,
+  /\.(toDenial|render)$/,
   // Ports and callbacks, which the library calls.
   /^core\/(RaftStorage|RaftTransport|RaftClientTransport\.[A-Z])/,
   /\.(Allow|MachineAllow\.\w+|\w*Options\.\w+|MakeDisk)$|SimulatedFiles/,

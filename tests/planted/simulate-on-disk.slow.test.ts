@@ -2,6 +2,7 @@
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
+import { addToSummary, emptySummary } from "@effect-raft/testing/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -12,7 +13,7 @@ import { Shelf } from "./Shelf.ts"
 import { workload } from "./ShelfWorkload.ts"
 
 it("recovery, marks and transfers pass all checks under faults", () => {
-  let summary = RaftTest.emptySummary(1)
+  let summary = emptySummary(1)
   const isReached = () => situations.every((name) => summary.counters[name] > 0)
   const situations = [
     "statesRecovered",
@@ -34,7 +35,7 @@ it("recovery, marks and transfers pass all checks under faults", () => {
     }))
     const report = Simulation.run(Shelf, workload, { ...plan, faults })
     assert.isUndefined(report.failure, `seed ${seed}`)
-    summary = RaftTest.addToSummary(summary, { ...report, seed, operations: report.history.length })
+    summary = addToSummary(summary, { ...report, seed, operations: report.history.length })
   }
 })
 

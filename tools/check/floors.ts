@@ -11,7 +11,7 @@ import type { OxlintOverride } from "oxlint"
 
 const floors = [
   // General utilities, which know nothing of Raft.
-  { name: "util", folders: [], publicModules: ["Monotonic", "RaftConfig"] },
+  { name: "util", folders: [], publicModules: ["RaftConfig"] },
   {
     name: "raft",
     folders: [

@@ -2,6 +2,7 @@
  * The root command. Help goes to standard output. Errors and logs go to standard error, one line each.
  */
 import * as NodeLog from "@effect-raft/node/NodeLog"
+import { withPriority } from "@effect-raft/node/unstable"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -34,7 +35,7 @@ const presenter: CliOutput.Presenter = {
 const mistake = (error: Error, commandPath: ReadonlyArray<string>): string =>
   errorText(`${error.message.replaceAll(/\s*\n\s*/g, " ")} (try: ${commandPath.join(" ")} --help)`)
 
-const errorText = (message: string): string => NodeLog.withPriority("Error", `effect-raft: ${message}`)
+const errorText = (message: string): string => withPriority("Error", `effect-raft: ${message}`)
 
 const formatter: CliOutput.Formatter = Object.assign(CliOutput.defaultFormatter(), {
   formatError: (error: Error) => errorText(error.message)

@@ -2,7 +2,7 @@
  * The exit codes of the `effect-raft` command. Errors for the user are {@link CommandFailed}, with a message
  * and an exit code.
  */
-import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
+import { errnoMessage } from "@effect-raft/storage-file/unstable"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -93,4 +93,4 @@ export const writerCodesHelp =
 
 /** The reason for a file error, in the same words as in a node's log. */
 export const fileErrorText = (error: PlatformError.PlatformError): string =>
-  FileAdmin.errnoMessage(error.reason.cause ?? error)
+  errnoMessage(error.reason.cause ?? error)

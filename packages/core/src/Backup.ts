@@ -12,7 +12,6 @@ export {
   BackupError,
   BackupHeader,
   encode,
-  open,
-  stateBytes
+  open
 } from "./internal/machines/backup/BackupFormat.ts"
 export { load } from "./internal/machines/backup/BackupCheck.ts"

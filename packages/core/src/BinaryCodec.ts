@@ -9,8 +9,6 @@
 import * as Schema from "effect/Schema"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 
-export { ByteSlab } from "./internal/util/ByteSlab.ts"
-
 /**
  * Both functions throw on invalid input. The caller owns the encoded bytes, and equal values must encode to
  * equal bytes on every node. A decoded value may contain views of the bytes: a state machine must copy any

@@ -74,7 +74,6 @@ export {
   OutcomeUnknown,
   Overloaded
 } from "./internal/raft/errors/Unavailable.ts"
-export { messageOf } from "./internal/util/ErrorText.ts"
 
 /**
  * Each of these appears in the error type of only one method: `changeMembership`, `transferLeadership` and

@@ -1,7 +1,7 @@
 /**
  * The internals that the other packages of effect-raft need. The test kit checks invariants on the state of a
- * node, replaces its rules, and runs it on a simulated network; the other packages share utilities, such as
- * option parsing.
+ * node, replaces its rules, and runs it on a simulated network; the other packages and the command share
+ * utilities, such as option parsing.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release. The
  * packages depend on exactly one version of this package for that reason.
@@ -23,6 +23,8 @@ export * as RaftLog from "./internal/raft/consensus/RaftLog.ts"
 export * as Transition from "./internal/raft/consensus/Transition.ts"
 export { AdmissionQueue, type Place } from "./internal/raft/calls/AdmissionQueue.ts"
 export { ConcurrencyLimit } from "./internal/raft/calls/ConcurrencyLimit.ts"
+export { ByteSlab } from "./internal/util/ByteSlab.ts"
+export * as Monotonic from "./internal/util/Monotonic.ts"
 export { rememberLast } from "./internal/util/RememberLast.ts"
 export { toGroup } from "./internal/raft/errors/RaftError.ts"
 export { Invalid, isStop, Permanent, Temporary, type Traits } from "./internal/raft/errors/Reason.ts"
@@ -32,6 +34,9 @@ export { isNodeFault } from "./internal/machines/errors/Reasons.ts"
 export * as EvaluatedCommand from "./internal/machines/database/EvaluatedCommand.ts"
 export * as LogReplay from "./internal/machines/backup/LogReplay.ts"
 export * as EntrySummary from "./internal/machines/backup/EntrySummary.ts"
+export { stateBytes as backupStateBytes } from "./internal/machines/backup/BackupFormat.ts"
+export { describeHealth, isServing, statesOf } from "./internal/machines/model/MachineHealth.ts"
+export { describeClock } from "./internal/raft/model/NodeStatus.ts"
 export { machineIdOf } from "./internal/machines/model/StateDigest.ts"
 export * as JsonCall from "./internal/service/http/JsonCall.ts"
 export * as Payloads from "./internal/service/http/Payloads.ts"

@@ -14,11 +14,12 @@ import type { Kv } from "@effect-raft/kv/Kv"
 import type { KvMachine } from "@effect-raft/kv/KvMachine"
 import {
   defaultMaxConnections,
+  isLoopback,
   makeListener,
   makePortQueues,
   securityFields
 } from "@effect-raft/transport-tcp/unstable"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
+import type * as Tls from "@effect-raft/transport-tcp/Tls"
 import type * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
@@ -218,7 +219,7 @@ const schema = OptionSchema.struct<Options>()({
 const check = Effect.fnUntraced(function* (given: Options) {
   const options = yield* OptionSchema.decode(schema, given)
   const listen = Host.hostPortFromStringUnsafe(options.listen)
-  if (options.tls === undefined && options.insecure !== true && !Tls.isLoopback(listen.host)) {
+  if (options.tls === undefined && options.insecure !== true && !isLoopback(listen.host)) {
     const detail = `invalid value "${options.listen}": expected a loopback address. Set tls, or insecure if the network can be trusted`
     return yield* new InvalidOptions({ option: "listen", detail })
   }

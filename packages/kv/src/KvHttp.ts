@@ -1,6 +1,5 @@
 /**
- * The store over HTTP: its routes for a node's server, for `curl` and the dashboard, and the JSON form of
- * entries.
+ * The store over HTTP: its routes for a node's server, for `curl` and the dashboard.
  *
  * Every node answers every request: it forwards writes to the leader, and asks it to confirm reads.
  *
@@ -18,12 +17,7 @@ import { KvApi } from "./internal/http/KvApi.ts"
 import * as Metrics from "./internal/http/Metrics.ts"
 import * as RangeHandlers from "./internal/http/RangeHandlers.ts"
 
-export {
-  type JsonEntry,
-  of as entryToJson,
-  ofChange as changeToJson,
-  decodeText
-} from "./internal/http/JsonEntry.ts"
+export type { JsonEntry } from "./internal/http/JsonEntry.ts"
 export { KvApi as api } from "./internal/http/KvApi.ts"
 
 /**

@@ -33,7 +33,7 @@
 import { OptionSchema } from "@effect-raft/core/unstable"
 import type * as Lease from "./Lease.ts"
 import * as Arguments from "./internal/Arguments.ts"
-import { toRequest, toTxnResult } from "./internal/TxnResults.ts"
+import { toRequest } from "./internal/TxnResults.ts"
 import type {
   Comparison,
   DeleteOperation,
@@ -42,10 +42,8 @@ import type {
   PutOperation,
   RangeOperation,
   RangeOptions,
-  Txn,
-  TxnResult
+  Txn
 } from "./internal/TxnTypes.ts"
-import type * as TxnCommand from "./internal/machine/TxnCommand.ts"
 import type { Revision } from "./internal/store/Entry.ts"
 import * as KeyRange from "./internal/store/KeyRange.ts"
 
@@ -196,13 +194,3 @@ export const txn = <
     else: txn.else ?? ([] as ReadonlyArray<Operation> as Else)
   }
 }
-
-/**
- * Decodes the reply of the command `KvMachine.Txn`, as `Kv.txn` does.
- *
- * @since 0.1.0
- * @category functions
- */
-export const fromReply: <Then extends ReadonlyArray<Operation>, Else extends ReadonlyArray<Operation>>(
-  reply: TxnCommand.TxnDone
-) => TxnResult<Then, Else> = toTxnResult

@@ -5,7 +5,6 @@
  *
  * @since 0.1.0
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type {
@@ -15,8 +14,7 @@ import type {
   ScheduleQuery,
   ScheduleSelector
 } from "@effect-raft/core/RaftNode"
-import { OptionSchema, parameters, temporaryRejections } from "@effect-raft/core/unstable"
-import * as Data from "effect/Data"
+import { Monotonic, OptionSchema, parameters, temporaryRejections } from "@effect-raft/core/unstable"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -24,31 +22,15 @@ import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { HttpClient } from "effect/http/HttpClient"
+import { AdminError } from "./internal/admin/AdminError.ts"
 import * as Endpoint from "./internal/admin/Endpoint.ts"
 import { type Answer, api, Call, type Member, type Status } from "./internal/admin/Api.ts"
+import { ask, checkSameCluster, statusTimeoutMillis } from "./internal/admin/Statuses.ts"
 import type { StopVerdict } from "./internal/autopilot/AutopilotServices.ts"
 
+export { AdminError } from "./internal/admin/AdminError.ts"
 export { Answer, api, Call, Member, Status } from "./internal/admin/Api.ts"
 export { EndpointsInvalid, RequestFailed } from "./internal/admin/Endpoint.ts"
-
-/**
- * An admin operation failed.
- *
- * @since 0.1.0
- * @category errors
- */
-export class AdminError extends Data.TaggedError("AdminError")<{
-  readonly message: string
-  /**
-   * `Invalid`: the request, the certificate or the endpoints are wrong. `Refused`: the cluster does not allow
-   * it in its current state. `Unavailable`: no leader could be reached in time; a retry is safe. In these
-   * three cases, nothing was changed. `OutcomeUnknown`: it may have taken effect; check the status to find
-   * out.
-   */
-  readonly kind: "Invalid" | "Refused" | "Unavailable" | "OutcomeUnknown"
-  /** Why the leader refused: the tag of a `MembershipRejection`, or of a `RaftError`'s reason. */
-  readonly reason?: string | undefined
-}> {}
 
 /**
  * The nodes to ask.
@@ -168,40 +150,6 @@ export type Node = Endpoint.Endpoint<typeof api>
  */
 export const makeNode = (url: string): Effect.Effect<Node, Endpoint.EndpointsInvalid, HttpClient> =>
   Endpoint.make(api, url)
-
-/**
- * The status of the node at a URL, whether or not it is the leader. `timeout` is 1 second by default.
- *
- * @since 0.1.0
- * @category functions
- */
-export const fetchStatus = (
-  url: string,
-  timeout: Duration.Input = statusTimeoutMillis
-): Effect.Effect<Status, Endpoint.EndpointsInvalid | Endpoint.RequestFailed, HttpClient> =>
-  Effect.flatMap(makeNode(url), (node) => ask(node, timeout))
-
-/**
- * The id of the cluster that these nodes belong to, if any of them has one. Fails if they belong to several,
- * or to a cluster other than `expected`.
- *
- * @since 0.1.0
- * @category functions
- */
-export const checkSameCluster = (
-  nodes: ReadonlyArray<{ readonly url: string; readonly clusterId: string | null }>,
-  expected?: string
-): Effect.Effect<string | undefined, AdminError> => {
-  const members = nodes.filter(({ clusterId }) => clusterId !== null)
-  const wanted = expected ?? members[0]?.clusterId ?? undefined
-  if (members.every(({ clusterId }) => clusterId === wanted)) return Effect.succeed(wanted)
-  const found = members.map(({ clusterId, url }) => `${url} belongs to ${clusterId}`).join(", ")
-  const problem =
-    expected === undefined ? "belong to different clusters" : `do not all belong to cluster ${expected}`
-  return Effect.fail(
-    new AdminError({ kind: "Invalid", message: `The nodes ${problem}: ${found}. Check the endpoints` })
-  )
-}
 
 /**
  * A client of the admin API. For nodes with TLS, provide `NodeHttp.layerClient`.
@@ -454,7 +402,6 @@ const checking =
 type Operator = Endpoint.Client<typeof api>["operator"]
 type OperatorFailure = Effect.Error<ReturnType<Operator["changeMembership"]>>
 
-const statusTimeoutMillis = 1_000
 const backoffMillis = 200
 
 /** The timeout of one request. Nodes answer sooner. */
@@ -465,9 +412,6 @@ const longestQuery = "121 minutes"
 
 const remainingUntil = (deadlineMillis: number) =>
   Effect.map(Monotonic.currentMillis, (nowMillis) => Math.max(1, Math.round(deadlineMillis - nowMillis)))
-
-const ask = ({ request }: Node, timeout: Duration.Input) =>
-  request<Status, never>(({ node }) => node.status({}), timeout, { preflight: false })
 
 /** The HTTP client has one error for a request that it cannot encode and an answer that it cannot decode. */
 const checkEncodable = (call: Call) =>

@@ -6,7 +6,6 @@
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
-import type * as LogLevel from "effect/LogLevel"
 import * as Predicate from "effect/Predicate"
 import * as Runtime from "effect/Runtime"
 import * as Log from "./internal/Log.ts"
@@ -65,13 +64,3 @@ const report = <E>(cause: Cause.Cause<E>): Effect.Effect<void> => {
   if (Predicate.isObjectKeyword(error)) Reflect.defineProperty(error, Runtime.errorReported, { value: false })
   return Effect.logError("The process is exiting with an error", cause)
 }
-
-/**
- * For text that goes to standard error without a `Logger`. If standard error is systemd's journal, each line
- * gets the prefix from which the journal takes its priority, such as `<3>` for an error. Otherwise the text
- * is unchanged.
- *
- * @since 0.1.0
- * @category functions
- */
-export const withPriority: (level: LogLevel.LogLevel, text: string) => string = Log.withPriority

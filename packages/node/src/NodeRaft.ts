@@ -27,7 +27,6 @@ import * as Environment from "./internal/Environment.ts"
 import * as Launch from "./internal/Launch.ts"
 import * as OptionTypes from "./internal/Options.ts"
 import type { ClientOptions, DevOptions, Options, ServiceOptions } from "./internal/Options.ts"
-import * as V8Heap from "./internal/V8Heap.ts"
 
 export type { PartialOptions } from "./internal/Environment.ts"
 export type { ClientOptions, DevOptions, Options, ServiceOptions } from "./internal/Options.ts"
@@ -298,34 +297,6 @@ export const layerDev = <const M extends StateMachine.Machines>(
     )
   ) as never
 }
-
-/**
- * Moves the data of a stopped {@link layerDev} aside, and returns the directory and the ids with which a
- * backup can be restored in its place. `effect-raft restore --dev` calls it. Fails while the node is running,
- * and for the directory of a real node.
- *
- * @since 0.1.0
- * @category functions
- */
-export const clearDev: (directory?: string) => Effect.Effect<
-  {
-    readonly directory: string
-    readonly nodeId: string
-    readonly members: Readonly<Record<string, string>>
-    /** Where the previous data is now, if there was any. */
-    readonly movedTo: string | undefined
-  },
-  RaftNode.StartError
-> = Dev.clear
-
-/**
- * V8's heap, which determines the quota of in-memory machines. {@link layer} includes it; provide it to a node
- * that you assemble from its ports.
- *
- * @since 0.1.0
- * @category layers
- */
-export const layerHeap: Layer.Layer<RaftNode.Heap> = V8Heap.layer
 
 type Security = Pick<ClientOptions, "insecure" | "tls" | "user">
 

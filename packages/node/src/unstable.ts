@@ -1,5 +1,6 @@
 /**
- * The internals that the dashboard needs to describe a node, and to pass requests on to other nodes.
+ * The internals that the dashboard needs to describe a node, and to pass requests on to other nodes, and
+ * those that the command needs to ask single nodes, to restore a development node, and to print errors.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *
@@ -8,3 +9,6 @@
 export { clusterHeader, pinned, preflight } from "./internal/admin/Endpoint.ts"
 export { redactMachine } from "./internal/admin/Machines.ts"
 export { toMembers } from "./internal/admin/Members.ts"
+export { checkSameCluster, fetchStatus } from "./internal/admin/Statuses.ts"
+export { clear as clearDev } from "./internal/Dev.ts"
+export { withPriority } from "./internal/Log.ts"

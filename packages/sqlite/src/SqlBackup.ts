@@ -8,10 +8,10 @@
  *
  * @since 0.1.0
  */
-import { type Backup, type BackupError, BackupHeader, encode, stateBytes } from "@effect-raft/core/Backup"
+import { type Backup, type BackupError, BackupHeader, encode } from "@effect-raft/core/Backup"
 import { ofVoters } from "@effect-raft/core/Membership"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
-import { OptionSchema } from "@effect-raft/core/unstable"
+import { backupStateBytes, OptionSchema } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import type { Digest } from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -76,7 +76,7 @@ export const toFile = <E>(
     const part = `${path}.${crypto.randomUUID().slice(0, 8)}.part`
     yield* Effect.addFinalizer(() => Disk.orWarn(Disk.remove(part)))
     yield* Copies.writeImage(
-      stateBytes(backup, machine),
+      backupStateBytes(backup, machine),
       part,
       (detail) => new NotADatabase({ machine, detail })
     )

@@ -11,18 +11,13 @@ import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Inspect from "./internal/admin/Inspect.ts"
-import * as Install from "./internal/admin/Install.ts"
-import * as MoveAside from "./internal/admin/MoveAside.ts"
 import * as Recover from "./internal/admin/Recover.ts"
 import * as Restore from "./internal/admin/Restore.ts"
-import * as FileErrors from "./internal/fs/FileErrors.ts"
 import * as NodeLogFileSystem from "./internal/fs/NodeLogFileSystem.ts"
-import * as StoreDirectory from "./internal/fs/StoreDirectory.ts"
 
 export { InspectionReport } from "./internal/admin/Inspect.ts"
 export { type RecoverOptions, RecoverRefused, type Recovery } from "./internal/admin/Recover.ts"
 export { ContinueAfterInvalid, DirectoryNotEmpty, type RestoreOptions } from "./internal/admin/Restore.ts"
-export { errnoMessage } from "./internal/fs/FileErrors.ts"
 
 const inspectSchema = Schema.Struct({
   verifyState: Schema.optional(OptionSchema.opaque("an Effect", Effect.isEffect))
@@ -108,66 +103,3 @@ export const restore = <E, R>(
   Effect.flatMap(OptionSchema.decode(restoreSchema, options), () =>
     Effect.provide(Restore.restore(options), NodeLogFileSystem.layer)
   )
-
-/**
- * Replaces the store of a stopped node that has no cluster with the store that {@link restore} has created in
- * `from`, on the same file system. Returns false, and changes nothing, if the node has a cluster. After a
- * crash, call it again with the same arguments.
- *
- * @since 0.1.0
- * @category functions
- */
-export const install = (directory: string, from: string): Effect.Effect<boolean, StorageError> =>
-  Effect.provide(Install.install(directory, from), NodeLogFileSystem.layer)
-
-/**
- * Renames the directory of a stopped node to `DIRECTORY.1`, and returns that path. Earlier copies become `.2`
- * and `.3`, and a fourth is deleted. Fails with `StoreLocked` while a node is running in one of them, and
- * with `NotAStore` if one has other files.
- *
- * For development: a member of a real cluster must not restart without its votes and its log.
- *
- * **Example**
- *
- * ```ts
- * import { FileAdmin } from "@effect-raft/storage-file"
- * import { Effect } from "effect"
- *
- * const program = Effect.flatMap(FileAdmin.moveAside("./data/n1"), (path) =>
- *   Effect.log(`The old data is in ${path}`)
- * )
- * ```
- *
- * @since 0.1.0
- * @category functions
- */
-export const moveAside = (directory: string): Effect.Effect<string, StorageError> =>
-  Effect.provide(MoveAside.moveAside(directory), NodeLogFileSystem.layer)
-
-/**
- * Creates a directory and its missing parents as the store does: durably, and accessible only to this user.
- * Fails with `IoFailed`.
- *
- * @since 0.1.0
- * @category constructors
- */
-export const makeDirectory = (directory: string): Effect.Effect<void, StorageError> =>
-  Effect.uninterruptible(
-    Effect.tryPromise({
-      try: () => StoreDirectory.make(directory),
-      catch: FileErrors.ioFailed("create", directory)
-    })
-  )
-
-/**
- * Makes a directory's entries durable (fsync), such as the name of a backup that was renamed into it. It does
- * nothing on Windows. Fails with `IoFailed`.
- *
- * @since 0.1.0
- * @category functions
- */
-export const syncDirectory = (directory: string): Effect.Effect<void, StorageError> =>
-  Effect.tryPromise({
-    try: () => StoreDirectory.sync(directory),
-    catch: FileErrors.ioFailed("sync", directory)
-  })

@@ -3,10 +3,10 @@
  * All checks pass, all kinds of failures occur, and a seed gives the same run again.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
+import { addToSummary, emptySummary } from "@effect-raft/testing/unstable"
 import { scale, scaled } from "../../../tools/vitest/Scale.ts"
 import * as SimulatedFiles from "../src/SimulatedFiles.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -30,7 +30,7 @@ const workload: Workload<number, StateMachine.CommandOf<typeof Total>> = {
 
 describe("the simulator on the write-ahead log", () => {
   it("all checks pass with torn, failing and full disks", () => {
-    let summary = RaftTest.emptySummary(1)
+    let summary = emptySummary(1)
     for (let seed = 1; seed <= scaled(40, 6); seed++) {
       const plan = DrawPlan.draw(`${seed}`, { durationMillis: 5_000, operationsPerSecond: 50 })
       // Few drawn plans have one, and only some of those meet an fsync.
@@ -48,7 +48,7 @@ describe("the simulator on the write-ahead log", () => {
       }
       const report = Simulation.run(Total, workload, aimed, { disks: SimulatedFiles.make })
       assert.isUndefined(report.failure, `seed ${seed}`)
-      summary = RaftTest.addToSummary(summary, { ...report, seed, operations: report.history.length })
+      summary = addToSummary(summary, { ...report, seed, operations: report.history.length })
     }
     const common = [
       "failedFsyncs",

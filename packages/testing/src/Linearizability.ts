@@ -9,7 +9,6 @@ export { make as makeRecorder, type Operation, type Recorder } from "./internal/
 export {
   decode as decodeKvHistory,
   encode as encodeKvHistory,
-  FromLine as KvOperationFromJson,
   type KvInput,
   KvModel,
   type KvOperation,

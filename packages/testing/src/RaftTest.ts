@@ -41,25 +41,14 @@ export { Disk, type DiskReader } from "./internal/disk/ServiceDisk.ts"
 export type { Invariant } from "./internal/invariants/MachineChecks.ts"
 export { Network, type Remote } from "./internal/network/Rpc.ts"
 export type { ServiceWorkload } from "./internal/simulation/ServiceSimulation.ts"
-export {
-  type RunOptions,
-  simulate,
-  type SimulateOptions,
-  simulateSeed
-} from "./internal/simulation/Simulate.ts"
+export { type RunOptions, simulate, type SimulateOptions } from "./internal/simulation/Simulate.ts"
 export {
   simulateOnDisk,
   type SimulateOnDiskOptions,
   simulateService,
   type SimulateServiceOptions
 } from "./internal/simulation/SimulateService.ts"
-export {
-  addToSummary,
-  emptySummary,
-  type Report,
-  SimulationFailed,
-  type Summary
-} from "./internal/simulation/Sweep.ts"
+export { type Report, SimulationFailed, type Summary } from "./internal/simulation/Sweep.ts"
 export {
   type Answer,
   type Call,

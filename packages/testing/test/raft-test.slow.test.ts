@@ -1,6 +1,7 @@
 /** The public cluster and simulation, with a machine that has a declared error. */
 import { StateMachine } from "@effect-raft/core"
 import { type Faults, RaftTest } from "@effect-raft/testing"
+import { simulateSeed } from "@effect-raft/testing/unstable"
 import { assert, describe, it } from "@effect/vitest"
 import { Cause, Clock, Duration, Effect, Exit, Schema, Stream } from "effect"
 
@@ -89,7 +90,7 @@ describe("RaftTest.simulate", () => {
     const length = Object.assign((list: ReadonlyArray<number>) => list.length, { label: "length" })
     const seen = new Set<string>()
     for (const seed of [1, 2, 3]) {
-      const { failure, history } = RaftTest.simulateSeed(
+      const { failure, history } = simulateSeed(
         Evens,
         RaftTest.workload(Evens, {
           next: (turn) =>

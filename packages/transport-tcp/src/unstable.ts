@@ -1,13 +1,14 @@
 /**
- * The internals that the HTTP, etcd and web servers share with the transports: the listener behind all ports
- * of a node, with its connection limit, its memory budget, its request queue and its HTTP server, and the TLS
- * credentials.
+ * The internals that the HTTP, etcd and web servers and the command share with the transports: the listener
+ * behind all ports of a node, with its connection limit, its memory budget, its request queue and its HTTP
+ * server, the TLS credentials, and the DNS lookup.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *
  * @since 0.1.0
  */
 export * as ClientServerOptions from "./internal/clients/ClientServerOptions.ts"
+export { lookupForSocket } from "./internal/net/Address.ts"
 export { makeSlots, maxConnections as defaultMaxConnections } from "./internal/net/ConnectionLimit.ts"
 export { type Accepted, type Listener, make as makeListener } from "./internal/net/Listener.ts"
 export { MemoryBudget, fitToMemory, type Share } from "./internal/net/MemoryBudget.ts"
@@ -16,6 +17,7 @@ export { make as makePortQueues, type PortQueues } from "./internal/requests/Por
 export type { EndRequest, RequestQueue, WaitingRequest } from "./internal/requests/RequestQueue.ts"
 export {
   checkServer,
+  isLoopback,
   make as makeCredentials,
   ReloadRequested,
   securityFields,

@@ -27,7 +27,7 @@ const upward = {
   "internal/machines/backup/EntrySummary.ts": "../../service/node/Wiring.ts",
   "internal/raft/node/E.ts": "../../../RaftError.ts",
   "RaftError.ts": "./internal/service/node/Wiring.ts",
-  "Monotonic.ts": "./StateMachine.ts",
+  "RaftConfig.ts": "./StateMachine.ts",
   "Raft.ts": "./RaftNode.ts"
 }
 

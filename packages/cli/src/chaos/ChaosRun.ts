@@ -1,7 +1,7 @@
 /**
  * Runs a cluster with clients and faults, and shows what happens.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

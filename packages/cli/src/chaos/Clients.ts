@@ -1,7 +1,7 @@
 /**
  * Clients that read and write a few keys through all nodes, and record their calls with the results.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import type { KvInput, KvOperation, KvOutput } from "@effect-raft/testing/Linearizability"
 import * as Effect from "effect/Effect"

@@ -2,9 +2,9 @@
  * The faults of `effect-raft chaos`. Each one hits at most a minority of the nodes, and ends before the next
  * one begins.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import { NodeId } from "@effect-raft/core/Identity"
+import { Monotonic } from "@effect-raft/core/unstable"
 import type * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"

@@ -2,6 +2,7 @@
  * What `effect-raft chaos` has found out, as sentences and as JSON.
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
+import { KvOperationFromJson } from "@effect-raft/testing/unstable"
 import * as Schema from "effect/Schema"
 import * as Table from "../output/Table.ts"
 import type { NodePlan } from "../cluster/ClusterPlan.ts"
@@ -163,9 +164,7 @@ export const toJson = ({ acknowledgedWrites, counterexample, longestOutage, run,
       faults: Object.fromEntries(run.faults),
       longestOutage,
       events: run.events,
-      counterexample: counterexample.map((operation) =>
-        Schema.encodeSync(Linearizability.KvOperationFromJson)(operation)
-      )
+      counterexample: counterexample.map((operation) => Schema.encodeSync(KvOperationFromJson)(operation))
     },
     undefined,
     2

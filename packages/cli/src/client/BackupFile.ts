@@ -2,10 +2,10 @@
  * Writes and reads backup files. A backup is written to a `.part` file, checked and fsynced, and then
  * renamed.
  */
+import { Directories } from "@effect-raft/storage-file/unstable"
 import * as NodeCrypto from "node:crypto"
 import * as Backup from "@effect-raft/core/Backup"
 import { type BackupError, BackupHeader } from "@effect-raft/core/Backup"
-import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as FileSystem from "effect/FileSystem"
@@ -98,7 +98,7 @@ export const write = <R>(
         ),
       (_, exit) => (Exit.isSuccess(exit) ? Effect.void : removePart(part))
     )
-    yield* FileAdmin.syncDirectory((yield* Path.Path).resolve(file, ".."))
+    yield* Directories.syncDirectory((yield* Path.Path).resolve(file, ".."))
     return report
   }).pipe(
     Effect.scoped,

@@ -3,6 +3,7 @@
  */
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as Admin from "@effect-raft/node/Admin"
+import { fetchStatus } from "@effect-raft/node/unstable"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Option from "effect/Option"
@@ -63,7 +64,7 @@ export const failureOf = (
 
 /** The status of the node at this URL; `undefined` if it does not answer. */
 export const statusAt = (url: string): Effect.Effect<Admin.Status | undefined> =>
-  Admin.fetchStatus(url).pipe(
+  fetchStatus(url).pipe(
     Effect.orElseSucceed(() => undefined),
     Effect.provide(FetchHttpClient.layer)
   )

@@ -7,6 +7,7 @@ import { Kv } from "@effect-raft/kv/Kv"
 import type { KvError } from "@effect-raft/kv/KvError"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Admin from "@effect-raft/node/Admin"
+import { checkSameCluster } from "@effect-raft/node/unstable"
 import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -116,7 +117,7 @@ const survey = Effect.fnUntraced(function* (
   const answers = (yield* Effect.forEach(nodes, ask, { concurrency: 16 })).flat()
   const rank = ({ url }: Admin.Node) => (answers.some((answer) => answer.url === url) ? 0 : 1)
   return {
-    clusterId: yield* Effect.mapError(Admin.checkSameCluster(answers), (error) => failureOf(error)),
+    clusterId: yield* Effect.mapError(checkSameCluster(answers), (error) => failureOf(error)),
     ordered: nodes.toSorted((one, other) => rank(one) - rank(other))
   }
 })

@@ -4,7 +4,7 @@
  * The plan is stored in the cluster's directory as `cluster.json`, so that a later start has the same nodes
  * and ports. A flag that contradicts it is an error.
  */
-import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
+import { Directories } from "@effect-raft/storage-file/unstable"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -133,7 +133,7 @@ export const keep = Effect.fnUntraced(
     const path = yield* Path.Path
     const file = path.join(directory, planFileName)
     const saved: SavedPlan = { clusterName, basePort, nodes: nodes.length }
-    yield* Effect.mapError(FileAdmin.makeDirectory(directory), ({ reason }) =>
+    yield* Effect.mapError(Directories.makeDirectory(directory), ({ reason }) =>
       unusableAs(directory, reason._tag === "IoFailed" ? reason.detail : reason.message)
     )
     yield* fs.writeFileString(

@@ -2,7 +2,7 @@
  * Runs a local cluster, shows the state of each node, and restarts nodes that have ended if `--restart` is
  * given.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"

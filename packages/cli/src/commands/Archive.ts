@@ -1,10 +1,10 @@
 /** `effect-raft archive`: reads an archive, without a cluster. */
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as NodePath from "node:path"
 import * as NodeUrl from "node:url"
 import * as Archive from "@effect-raft/archive/Archive"
 import * as ObjectStore from "@effect-raft/archive/ObjectStore"
 import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
-import { messageOf } from "@effect-raft/core/RaftError"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as ByteSize from "effect/ByteSize"
@@ -79,7 +79,7 @@ const isMachine = (value: unknown): value is { readonly key: string } =>
 const importMachines = Effect.fnUntraced(function* (file: string) {
   const exported = yield* Effect.tryPromise({
     try: () => import(NodeUrl.pathToFileURL(file).href) as Promise<Record<string, unknown>>,
-    catch: (cause) => misuse(`--module ${file} cannot be imported: ${messageOf(cause)}`)
+    catch: (cause) => misuse(`--module ${file} cannot be imported: ${ErrorText.messageOf(cause)}`)
   })
   const machines = Object.values(exported).flat().filter(isMachine)
   return machines.length > 0

@@ -1,8 +1,8 @@
 /** `effect-raft put`, `get` and `delete`. */
+import { entryToJson } from "@effect-raft/kv/unstable-json"
 import * as NodeFs from "node:fs"
 import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
 import type { Entry, KeyRange } from "@effect-raft/kv/Kv"
-import * as KvHttp from "@effect-raft/kv/KvHttp"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
@@ -188,7 +188,7 @@ export const get = Command.make(
   ])
 )
 
-const toJson = (entry: Entry): string => JSON.stringify(KvHttp.entryToJson(entry, "text"))
+const toJson = (entry: Entry): string => JSON.stringify(entryToJson(entry, "text"))
 
 const list = (nodes: Nodes, range: KeyRange, json: boolean) =>
   Store.use(nodes, (kv) =>

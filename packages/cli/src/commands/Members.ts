@@ -1,7 +1,7 @@
 /** `effect-raft member` and `transfer`: show and change the members, and transfer the leadership. */
-import { messageOf } from "@effect-raft/core/RaftError"
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
+import { ErrorText } from "@effect-raft/core/unstable"
 import type * as Admin from "@effect-raft/node/Admin"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -276,7 +276,7 @@ const replace = Command.make(
     places: Argument.String("name=host:port").pipe(
       Argument.withDescription("All voters after the change; each as in `effect-raft member add`"),
       Argument.variadic({ min: 1 }),
-      Argument.mapTryCatch((texts) => texts.map(Flags.memberPlace), messageOf)
+      Argument.mapTryCatch((texts) => texts.map(Flags.memberPlace), ErrorText.messageOf)
     ),
     named: RemoveFlag.flag
   },

@@ -3,7 +3,7 @@
  */
 import { maxCommandBytes } from "@effect-raft/kv/Kv"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
+import { isLoopback } from "@effect-raft/transport-tcp/unstable"
 import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
 import * as Redacted from "effect/Redacted"
@@ -389,5 +389,4 @@ const validatePlainText = (input: Input, node: Node.NodeOptions) => {
         `give --tls-cert, --tls-key and --tls-ca (docs/guides/operate/tls.md), or --insecure if the network can be trusted`
 }
 
-const isOnThisMachine = (address: string): boolean =>
-  Tls.isLoopback(Host.hostPortFromStringUnsafe(address).host)
+const isOnThisMachine = (address: string): boolean => isLoopback(Host.hostPortFromStringUnsafe(address).host)

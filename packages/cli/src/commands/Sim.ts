@@ -1,6 +1,7 @@
 /** `effect-raft sim`: runs the key-value store on simulated clusters with faults. */
+import { Monotonic } from "@effect-raft/core/unstable"
+import { simulateSeed } from "@effect-raft/testing/unstable"
 import * as NodeOs from "node:os"
-import * as Monotonic from "@effect-raft/core/Monotonic"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as Clock from "effect/Clock"
 import * as Console from "effect/Console"
@@ -125,7 +126,7 @@ export const sim = Command.make(
     if (failedSeed !== undefined) return yield* explain(failedSeed, settings, files)
     if (files.trace !== undefined || files.history !== undefined) {
       const options = { ...SimSettings.toOptions(settings), trace: true }
-      yield* SimOutput.write(files, RaftTest.simulateSeed(machine, workload, summary.seed, options))
+      yield* SimOutput.write(files, simulateSeed(machine, workload, summary.seed, options))
     }
     yield* Console.log(SimOutput.summaryOf(summary, tookMillis))
   })

@@ -1,6 +1,7 @@
 /** `effect-raft status`: shows the state of the nodes. */
-import { describeClock, describeHealth, statesOf } from "@effect-raft/core/RaftNode"
+import { describeClock, describeHealth, statesOf } from "@effect-raft/core/unstable"
 import * as Admin from "@effect-raft/node/Admin"
+import { checkSameCluster } from "@effect-raft/node/unstable"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as Command from "effect/cli/Command"
@@ -88,7 +89,7 @@ export const status = Command.make(
     const nodes = answers.flatMap(({ endpoint, status }) =>
       status === null ? [] : [{ url: endpoint ?? "", clusterId: status.clusterId }]
     )
-    yield* Effect.mapError(Admin.checkSameCluster(nodes, clusterId), (error) => Operator.failureOf(error))
+    yield* Effect.mapError(checkSameCluster(nodes, clusterId), (error) => Operator.failureOf(error))
     if (answers.every(({ status }) => status === null)) {
       return yield* new CommandFailed({
         message: "no node answers at these endpoints; try other nodes with --endpoint",

@@ -1,6 +1,6 @@
 /** `effect-raft watch`: prints changes as they happen. */
 import type { Changes } from "@effect-raft/kv/Kv"
-import * as KvHttp from "@effect-raft/kv/KvHttp"
+import { changeToJson } from "@effect-raft/kv/unstable-json"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
@@ -16,7 +16,7 @@ import * as Store from "../client/Store.ts"
 
 const linesOf = ({ changes, revision }: Changes, json: boolean): string =>
   json
-    ? JSON.stringify({ revision, changes: changes.map((change) => KvHttp.changeToJson(change, "text")) })
+    ? JSON.stringify({ revision, changes: changes.map((change) => changeToJson(change, "text")) })
     : changes.map((change) => `${revision}\t${EntryText.ofChange(change)}`).join("\n")
 
 export const watch = Command.make(

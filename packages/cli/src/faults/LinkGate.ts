@@ -6,7 +6,7 @@
  */
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
+import { isLoopback } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
@@ -34,7 +34,7 @@ export const make = (listeners: ReadonlyArray<Host.HostPort>): Effect.Effect<Lin
 export const requireLoopback = (
   listeners: ReadonlyArray<Host.HostPort>
 ): Effect.Effect<void, CommandFailed> => {
-  const outside = listeners.find(({ host }) => !Tls.isLoopback(host))
+  const outside = listeners.find(({ host }) => !isLoopback(host))
   return outside === undefined
     ? Effect.void
     : Effect.fail(

@@ -2,8 +2,8 @@
  * The flags of commands that ask a cluster: its endpoints, the time limit and the client's certificate. They
  * are not in `Flags`, so that the process of a node does not load the clients.
  */
-import { messageOf } from "@effect-raft/core/RaftError"
 import { ClusterId } from "@effect-raft/core/Identity"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Config from "effect/Config"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -30,7 +30,7 @@ const endpointsText = Flag.withDefault(givenEndpoints, defaultEndpoint)
 /** `--endpoint URL[,URL]`, in the order in which they are to be tried. */
 export const endpoints = endpointsText.pipe(
   Flag.withDescription(`The HTTP URL of any node, or of several, separated by commas. ${endpointsHelp}`),
-  Flag.mapTryCatch((text) => parseEndpoints(text), messageOf)
+  Flag.mapTryCatch((text) => parseEndpoints(text), ErrorText.messageOf)
 )
 
 type Endpoints = readonly [string, ...Array<string>]
@@ -87,7 +87,7 @@ export const nativeNodes = {
           ClientEndpoint.is,
           "addresses from the nodes' `clients` option, such as raft://127.0.0.1:7201"
         ),
-      messageOf
+      ErrorText.messageOf
     )
   )
 }

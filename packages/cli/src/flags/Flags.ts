@@ -2,8 +2,8 @@
  * Flags that several commands use, with their parsing. Checks that need more than one flag are in the
  * commands.
  */
-import { messageOf } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Lease from "@effect-raft/kv/Lease"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
@@ -37,11 +37,11 @@ const parsePlace = (text: string): Host.HostPort => {
 
 /** A flag with the `HOST:PORT` at which others reach this node. */
 export const place = (name: string) =>
-  Flag.String(name).pipe(Flag.withMetavar("HOST:PORT"), Flag.mapTryCatch(parsePlace, messageOf))
+  Flag.String(name).pipe(Flag.withMetavar("HOST:PORT"), Flag.mapTryCatch(parsePlace, ErrorText.messageOf))
 
 /** A flag that takes `HOST:PORT`. */
 export const hostPort = (name: string) =>
-  Flag.String(name).pipe(Flag.withMetavar("HOST:PORT"), Flag.mapTryCatch(parseAddress, messageOf))
+  Flag.String(name).pipe(Flag.withMetavar("HOST:PORT"), Flag.mapTryCatch(parseAddress, ErrorText.messageOf))
 
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
@@ -54,7 +54,7 @@ const parseName = (text: string): string => {
 
 /** A flag that takes the name of a node or cluster. */
 export const name = (flag: string) =>
-  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(parseName, messageOf))
+  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(parseName, ErrorText.messageOf))
 
 /** `--directory DIR`: an existing directory, or one that can be created. Returns its absolute path. */
 export const directory = Flag.String("directory").pipe(
@@ -91,7 +91,7 @@ const wholeNumber =
   }
 
 const numberFlag = (flag: string, metavar: string, read: (text: string) => number) =>
-  Flag.String(flag).pipe(Flag.withMetavar(metavar), Flag.mapTryCatch(read, messageOf))
+  Flag.String(flag).pipe(Flag.withMetavar(metavar), Flag.mapTryCatch(read, ErrorText.messageOf))
 
 /** A flag that takes a whole number of at least `least`. */
 export const intAtLeast = (flag: string, least: number) =>
@@ -124,7 +124,7 @@ const parseDuration = (text: string): number => {
 
 /** A flag that takes a time such as 90s, in milliseconds. */
 export const duration = (flag: string) =>
-  Flag.String(flag).pipe(Flag.withMetavar("TIME"), Flag.mapTryCatch(parseDuration, messageOf))
+  Flag.String(flag).pipe(Flag.withMetavar("TIME"), Flag.mapTryCatch(parseDuration, ErrorText.messageOf))
 
 /** `--json`, with what it prints. */
 export const json = (description: string) =>
@@ -138,7 +138,7 @@ const parseHostName = (text: string): string => {
 
 /** A flag that takes a host name. */
 export const hostName = (flag: string) =>
-  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(parseHostName, messageOf))
+  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(parseHostName, ErrorText.messageOf))
 
 /** A flag that takes the address at which others reach an HTTP server. */
 export const httpUrl = (flag: string) =>
@@ -161,7 +161,10 @@ const leaseId = (text: string): Lease.Id => {
 }
 
 /** `--lease ID` */
-export const lease = Flag.String("lease").pipe(Flag.withMetavar("ID"), Flag.mapTryCatch(leaseId, messageOf))
+export const lease = Flag.String("lease").pipe(
+  Flag.withMetavar("ID"),
+  Flag.mapTryCatch(leaseId, ErrorText.messageOf)
+)
 
 /** `--member NAME=HOST:PORT`, once for every node of the cluster, or not at all. */
 export const membersIfAny = Flag.String("member").pipe(
@@ -170,7 +173,7 @@ export const membersIfAny = Flag.String("member").pipe(
     "A node of the cluster and its peer address; repeat for each node, including this one"
   ),
   Flag.atLeast(0),
-  Flag.mapTryCatch((texts) => parseMembers(texts), messageOf)
+  Flag.mapTryCatch((texts) => parseMembers(texts), ErrorText.messageOf)
 )
 
 const parseMembers = (texts: ReadonlyArray<string>): Readonly<Record<string, string>> => {
@@ -192,7 +195,7 @@ const splitMember = (text: string): readonly [name: string, address: string] => 
   try {
     return [parseName(text.slice(0, equals)), Host.formatHostPort(parsePlace(text.slice(equals + 1)))]
   } catch (error) {
-    throw new Error(`in "${text}": ${messageOf(error)}`, { cause: error })
+    throw new Error(`in "${text}": ${ErrorText.messageOf(error)}`, { cause: error })
   }
 }
 
@@ -207,11 +210,11 @@ export const nodeName = (text: string): NodeId => parseName(text)
 
 /** A flag that takes the name of a node. */
 export const nodeIdFlag = (flag: string) =>
-  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(nodeName, messageOf))
+  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(nodeName, ErrorText.messageOf))
 
 /** An argument that is read by one of these. */
 export const argument = <A>(name: string, read: (text: string) => A) =>
-  Argument.String(name).pipe(Argument.mapTryCatch(read, messageOf))
+  Argument.String(name).pipe(Argument.mapTryCatch(read, ErrorText.messageOf))
 
 export const defaultTiming = { electionTimeout: 500, heartbeatInterval: 100, requestTimeout: 3_000 }
 

@@ -1,5 +1,5 @@
 import type { Change, Entry } from "@effect-raft/kv/Kv"
-import * as KvHttp from "@effect-raft/kv/KvHttp"
+import { decodeText } from "@effect-raft/kv/unstable-json"
 /** Entries and changes as lines of text. */
 
 /** Control characters, and the bytes of a key that are not UTF-8. */
@@ -9,7 +9,7 @@ const needsEscapes = /[\p{Cc}\p{Cs}]/u
 export const ofText = (text: string): string => (needsEscapes.test(text) ? JSON.stringify(text) : text)
 
 const shownValue = (value: Uint8Array): string => {
-  const text = KvHttp.decodeText(value)
+  const text = decodeText(value)
   return text === undefined ? `(${value.byteLength} bytes)` : ofText(text)
 }
 

@@ -2,7 +2,7 @@
  * A line with the bytes, the rate and the time left of long work. It appears only on a terminal, and is
  * erased at the end.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import * as ByteSize from "effect/ByteSize"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"

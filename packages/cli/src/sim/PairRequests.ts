@@ -5,6 +5,7 @@
  * only one of two writes returns a text that no client wrote.
  */
 import * as Txn from "@effect-raft/kv/Txn"
+import { toTxnResult } from "@effect-raft/kv/unstable"
 import * as Text from "./Text.ts"
 import type { Entry } from "@effect-raft/kv/Kv"
 import type { KvState } from "@effect-raft/kv/KvMachine"
@@ -67,7 +68,7 @@ export const inputOf = (
 
 /** The result of a transaction of this module, for the checker. */
 export const outputOf = (reply: unknown): string | boolean | null => {
-  const { results, succeeded } = Txn.fromReply(reply as Parameters<typeof Txn.fromReply>[0])
+  const { results, succeeded } = toTxnResult(reply as Parameters<typeof toTxnResult>[0])
   const [result] = results
   if (result === undefined || !("count" in result)) return succeeded
   return "entries" in result ? (foundIn(result.entries)?.text ?? null) : result.count > 0

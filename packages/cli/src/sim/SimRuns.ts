@@ -2,9 +2,10 @@
  * Runs simulations on several threads. Results are handled in the order of their seeds, so they do not depend
  * on the number of threads.
  */
+import { addToSummary, emptySummary, simulateSeed } from "@effect-raft/testing/unstable"
 import * as NodePath from "node:path"
 import { Worker } from "node:worker_threads"
-import * as RaftTest from "@effect-raft/testing/RaftTest"
+import type * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as NodeWorker from "@effect/platform-node/NodeWorker"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -37,7 +38,7 @@ export const SimRpcs = RpcGroup.make(
 
 /** Runs one simulation on this thread. */
 export const runHere = (seed: number, settings: SimSettings): Figures => {
-  const report = RaftTest.simulateSeed(machine, workload, seed, toOptions(settings))
+  const report = simulateSeed(machine, workload, seed, toOptions(settings))
   return {
     held: report.failure === undefined,
     events: report.events,
@@ -96,7 +97,7 @@ export const runAll = (options: Options): Effect.Effect<Outcome, WorkerError | R
   Effect.gen(function* () {
     const jobs = Math.min(options.jobs, options.runs)
     const run = yield* makeRun(jobs, options.settings)
-    let summary = RaftTest.emptySummary(options.firstSeed)
+    let summary = emptySummary(options.firstSeed)
     let failedSeed: number | undefined
     yield* seedsOf(options).pipe(
       Stream.mapEffect((seed) => Effect.map(run(seed), (figures) => ({ seed, figures })), {
@@ -107,7 +108,7 @@ export const runAll = (options: Options): Effect.Effect<Outcome, WorkerError | R
           failedSeed = seed
           return false
         }
-        summary = RaftTest.addToSummary(summary, { ...figures, seed })
+        summary = addToSummary(summary, { ...figures, seed })
         return options.onRun(summary)
       }),
       Stream.runDrain

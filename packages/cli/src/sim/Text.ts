@@ -1,5 +1,5 @@
+import { ByteSlab } from "@effect-raft/core/unstable"
 /** Short ASCII texts as bytes, because `TextEncoder` would take longer than a node needs for the command. */
-import { ByteSlab } from "@effect-raft/core/BinaryCodec"
 
 const slab = new ByteSlab()
 

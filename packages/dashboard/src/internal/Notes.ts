@@ -3,9 +3,8 @@
  *
  * Without a page, a node only notes elections and changes of the members.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
 import type { RaftError } from "@effect-raft/core/RaftError"
-import { Membership } from "@effect-raft/core/unstable"
+import { Membership, Monotonic } from "@effect-raft/core/unstable"
 import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"

@@ -1,6 +1,7 @@
 /** The contents of the store's backups. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Backup from "@effect-raft/core/Backup"
+import { backupStateBytes } from "@effect-raft/core/unstable"
 import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -16,7 +17,7 @@ const restored = (bytes: Stream.Stream<Uint8Array, unknown>) =>
   Effect.gen(function* () {
     const backup = yield* Backup.open(bytes)
     const instance = Fixture.make()
-    restoreFrom(instance, yield* Stream.runCollect(Backup.stateBytes(backup, KvMachine.key)))
+    restoreFrom(instance, yield* Stream.runCollect(backupStateBytes(backup, KvMachine.key)))
     return { header: backup.header, view: instance.view() }
   }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
 

@@ -7,7 +7,7 @@
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as RaftNode from "@effect-raft/core/RaftNode"
-import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
+import { Directories, errnoMessage } from "@effect-raft/storage-file/unstable"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -23,7 +23,8 @@ import { specificOf } from "@effect-raft/core/RaftError"
 const storeName = "dev-data"
 
 export const defaultDirectory = ".effect-raft-dev"
-export const identity = { nodeId: "dev", members: { dev: "none" } }
+const members: Readonly<Record<string, string>> = { dev: "none" }
+export const identity = { nodeId: "dev", members }
 
 /** The previous process may still be stopping: not every file watcher waits for its exit. */
 const whilePreviousStops = { schedule: Schedule.spaced("100 millis"), times: 30 }
@@ -41,7 +42,7 @@ export const start = Effect.fnUntraced(function* (
     const edit = describeEdit(error)
     return edit === undefined
       ? Effect.fail(error)
-      : FileAdmin.moveAside(store).pipe(
+      : Directories.moveAside(store).pipe(
           Effect.tap((copy) =>
             Effect.logWarning(`Starting empty, because ${edit}. The old data is in ${copy}`)
           ),
@@ -55,10 +56,15 @@ export const start = Effect.fnUntraced(function* (
   return context
 })
 
+/**
+ * Moves the data of a stopped development node aside, for `effect-raft restore --dev`. Returns the directory
+ * and the ids with which a backup can be restored in its place, and where the previous data is now. Fails
+ * while the node is running, and for the directory of a real node.
+ */
 export const clear = Effect.fnUntraced(function* (directory: string = defaultDirectory) {
   yield* checkDirectory(directory)
   const store = join(directory, storeName)
-  const movedTo = existsSync(store) ? yield* FileAdmin.moveAside(store) : undefined
+  const movedTo = existsSync(store) ? yield* Directories.moveAside(store) : undefined
   return { ...identity, directory: store, movedTo }
 })
 
@@ -67,7 +73,7 @@ const checkDirectory = Effect.fnUntraced(function* (directory: string) {
     new InvalidOptions({ option: "directory", detail: `${detail}. Give layerDev a directory of its own` })
   const names = yield* Effect.try({
     try: () => (existsSync(directory) ? readdirSync(directory) : []),
-    catch: (cause) => invalid(`cannot read ${directory}: ${FileAdmin.errnoMessage(cause)}`)
+    catch: (cause) => invalid(`cannot read ${directory}: ${errnoMessage(cause)}`)
   })
   const foreign = names.find(
     (name) => !name.startsWith(storeName) && !name.startsWith(".") && name !== "lost+found"

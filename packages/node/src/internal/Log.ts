@@ -28,7 +28,10 @@ export const make = (unreadBytes = () => process.stderr.writableLength): Logger.
 /** The priorities of syslog, see sd-daemon(3). */
 const priorities = { Fatal: 2, Error: 3, Warn: 4, Info: 6, Debug: 7, Trace: 7, All: 6, None: 6 } as const
 
-/** The journal makes an entry of each line, so each line needs the prefix. */
+/**
+ * If standard error is systemd's journal, adds the prefix from which the journal takes the priority, such as
+ * `<3>` for an error. The journal makes an entry of each line, so each line needs the prefix.
+ */
 export const withPriority = (level: LogLevel.LogLevel, text: string): string => {
   if (!isJournal()) return text
   const prefix = `<${priorities[level]}>`

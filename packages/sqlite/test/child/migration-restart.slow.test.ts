@@ -2,7 +2,7 @@
  * A node that restarts while a migration runs cannot pass its start check, whose `Check` entry comes after
  * the migration.
  */
-import { RaftNode, StateMachine } from "@effect-raft/core"
+import { StateMachine } from "@effect-raft/core"
 import { NodeId } from "@effect-raft/core/Identity"
 import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -15,7 +15,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { dropPages, makeClub, newBook, oldBook } from "../support/Club.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
-import { PeerMessage } from "@effect-raft/core/unstable"
+import { isServing, PeerMessage } from "@effect-raft/core/unstable"
 
 const makeCounter = (step: number) =>
   StateMachine.Service<"Counter">()("test/Counter", {
@@ -82,7 +82,7 @@ const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>
   const restart = (nodeId: NodeId, release?: keyof typeof releases) =>
     Effect.andThen(cluster.stop(nodeId), start(nodeId, release))
   const healthOf = (nodeId: NodeId) => cluster.local(nodeId).running.health.current().state
-  const isReady = (nodeId: NodeId) => RaftNode.isServing(cluster.local(nodeId).running.health.current())
+  const isReady = (nodeId: NodeId) => isServing(cluster.local(nodeId).running.health.current())
   return {
     cluster,
     start,

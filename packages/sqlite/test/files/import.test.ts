@@ -1,5 +1,6 @@
 /** An existing SQLite file becomes a backup, and its schema is compared with a machine's. */
 import * as Backup from "@effect-raft/core/Backup"
+import { backupStateBytes } from "@effect-raft/core/unstable"
 import { assert, describe, it } from "@effect/vitest"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -20,7 +21,7 @@ const importFile = Effect.fnUntraced(
     const backup = yield* Backup.open(
       yield* SqlBackup.fromFile(path, { machine: "test/Shop", migrations: 1, directory })
     )
-    return inMemory([], CopyFormat.unwrap(yield* Stream.runCollect(Backup.stateBytes(backup, "test/Shop"))))
+    return inMemory([], CopyFormat.unwrap(yield* Stream.runCollect(backupStateBytes(backup, "test/Shop"))))
   },
   Effect.scoped,
   Effect.provide(Digest.layerWebCrypto)

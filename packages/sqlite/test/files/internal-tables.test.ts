@@ -1,5 +1,6 @@
 /** The node's own tables appear nowhere among those of the machine. */
 import * as Backup from "@effect-raft/core/Backup"
+import { backupStateBytes } from "@effect-raft/core/unstable"
 import { expect, it } from "@effect/vitest"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
@@ -84,7 +85,7 @@ it.effect("the import of a node's file has its rows and no internal table", () =
     const backup = yield* Backup.open(
       yield* SqlBackup.fromFile(path, { machine: "test/Shop", migrations: 1, directory })
     )
-    const chunks = yield* Stream.runCollect(Backup.stateBytes(backup, "test/Shop"))
+    const chunks = yield* Stream.runCollect(backupStateBytes(backup, "test/Shop"))
     const imported = inMemory([], CopyFormat.unwrap(chunks))
     expect(listInternal(imported.db)).toEqual([])
     expect(imported.get`SELECT count(*) AS rows FROM orders`).toEqual({ rows })

@@ -1,5 +1,5 @@
 /** Evaluated commands and deploys in the simulator. */
-import { RaftTest } from "@effect-raft/testing"
+import { simulateSeed } from "@effect-raft/testing/unstable"
 import { assert, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { Chain } from "../support/simulation/Chain.ts"
@@ -14,8 +14,6 @@ it("nondeterministic handlers of mixed releases are linearizable under faults", 
 it("RaftTest simulates a SQL machine whose handler reads the clock and random numbers", () => {
   const { links, workload } = ChainWorkload.make()
   const options = { size: 3, duration: "2 seconds", operationsPerSecond: 30, faults: "none" } as const
-  assert.isUndefined(
-    TestStopwatch.whileStopped(() => RaftTest.simulateSeed(Chain, workload, 1, options)).failure
-  )
+  assert.isUndefined(TestStopwatch.whileStopped(() => simulateSeed(Chain, workload, 1, options)).failure)
   assert.isNotEmpty(links)
 })

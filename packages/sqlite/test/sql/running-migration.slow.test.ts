@@ -7,7 +7,6 @@ import { DiskState } from "@effect-raft/core/internal/machines/database/DiskStat
 import * as Session from "@effect-raft/core/internal/machines/sessions/Session"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
-import { describeHealth, isServing } from "@effect-raft/core/RaftNode"
 import * as ClusterControl from "@effect-raft/testing/internal/cluster/ClusterControl"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { StateDisk } from "@effect-raft/testing/internal/disk/StateDisk"
@@ -20,7 +19,7 @@ import * as Scope from "effect/Scope"
 import { First, Indexed, Unique } from "../support/Notes.ts"
 import { withLog } from "../support/Scripts.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
-import { migrationOf } from "@effect-raft/core/unstable"
+import { describeHealth, isServing, migrationOf } from "@effect-raft/core/unstable"
 
 const ids = ["n1", "n2", "n3"]
 const running = { machine: "test/Notes", name: "migration 2 (by_text)", position: 2 }

@@ -9,6 +9,7 @@ import * as FileAdmin from "../../src/FileAdmin.ts"
 import * as Install from "../../src/internal/admin/Install.ts"
 import { LogFileSystem } from "../../src/internal/fs/LogFileSystem.ts"
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
+import { Directories } from "../../src/unstable.ts"
 import { owner, temporaryDirectory, withStore } from "../support/Stores.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
@@ -66,7 +67,7 @@ if (includesSlow)
           expect([whole, "NotAStore"]).toContainEqual(
             yield* Effect.catch(open, ({ reason }) => Effect.succeed(reason._tag))
           )
-          expect(yield* FileAdmin.install(directory, from)).toBe(true)
+          expect(yield* Directories.install(directory, from)).toBe(true)
           expect(yield* open).toEqual(whole)
           if (Exit.isSuccess(exit)) return expect(step).toBeGreaterThan(10)
         }
@@ -76,7 +77,7 @@ if (includesSlow)
 it.effect("a store that has a cluster stays as it is", () =>
   Effect.gen(function* () {
     const { directory, from, open } = yield* setUp(true)
-    expect(yield* FileAdmin.install(directory, from)).toBe(false)
+    expect(yield* Directories.install(directory, from)).toBe(false)
     expect(yield* open).toEqual({ isEarlier: true, hasSnapshot: false })
   })
 )

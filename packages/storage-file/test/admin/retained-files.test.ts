@@ -10,6 +10,7 @@ import * as FileAdmin from "../../src/FileAdmin.ts"
 import * as Inspect from "../../src/internal/admin/Inspect.ts"
 import * as Recover from "../../src/internal/admin/Recover.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
+import { Directories } from "../../src/unstable.ts"
 import { retainedIn, retainEight, smallSegments } from "../support/Retaining.ts"
 import { directory, owner, temporaryDirectory, withStore } from "../support/Stores.ts"
 
@@ -62,14 +63,14 @@ it.effect("install removes the retained files and spools of the earlier store", 
     const [from, snapshot] = [join(path, ".restored"), snapshotOf(42)]
     const meta = { ...snapshot.meta, membership: ofVoters({ n1: "127.0.0.1:7001" }) }
     yield* FileAdmin.restore({ directory: from, owner, meta, contents: Stream.succeed(snapshot.bytes) })
-    assert.isTrue(yield* FileAdmin.install(path, from))
+    assert.isTrue(yield* Directories.install(path, from))
     assert.isEmpty(leftIn(path))
   })
 )
 
 it.effect("moveAside accepts retained files and spools as part of the store", () =>
   Effect.gen(function* () {
-    assert.lengthOf(leftIn(yield* FileAdmin.moveAside(yield* onDisk)), 9)
+    assert.lengthOf(leftIn(yield* Directories.moveAside(yield* onDisk)), 9)
   })
 )
 

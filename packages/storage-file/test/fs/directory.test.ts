@@ -16,7 +16,6 @@ import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
-import * as FileAdmin from "../../src/FileAdmin.ts"
 import * as FsyncPolicy from "../../src/internal/fs/FsyncPolicy.ts"
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
 import { addChecksum } from "../../src/internal/fs/StoreDirectory.ts"
@@ -25,6 +24,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import { Directories } from "../../src/unstable.ts"
 import {
   openFailure,
   owner,
@@ -254,7 +254,7 @@ describe("the directory", () => {
   it.effect("is moved aside only while no store has it", () =>
     Effect.gen(function* () {
       const directory = join(yield* temporaryDirectory, "n1")
-      const move = FileAdmin.moveAside(directory)
+      const move = Directories.moveAside(directory)
       const { reason } = yield* withStore(NodeLogFileSystem.layer, () => Effect.orDie(Effect.flip(move)), {
         directory,
         segmentBytes

@@ -1,7 +1,7 @@
 /** A simulated process that is paused, or runs a slow handler, does nothing else meanwhile. */
 import { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import * as Coverage from "@effect-raft/testing/internal/simulation/Coverage"
 import { NodeProcess } from "@effect-raft/testing/internal/simulation/NodeProcess"

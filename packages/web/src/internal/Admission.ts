@@ -2,7 +2,7 @@
  * Who may use a served contract, how much of it, and for how long. HTTP and the socket share these limits.
  */
 import type * as Caller from "@effect-raft/core/Caller"
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import type { PortQueues } from "@effect-raft/transport-tcp/unstable"
 import * as ByteSize from "effect/ByteSize"
 import * as Clock from "effect/Clock"

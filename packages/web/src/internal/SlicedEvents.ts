@@ -3,8 +3,7 @@
  * connections before any timer, so thousands that connect, ping or close together would delay the heartbeats
  * of the process's node.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
-import { startTimeSlices, subscriberSliceMillis } from "@effect-raft/core/unstable"
+import { Monotonic, startTimeSlices, subscriberSliceMillis } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type { EventEmitter } from "node:events"

@@ -10,7 +10,7 @@
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { BackupError } from "@effect-raft/core/Backup"
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"

@@ -12,12 +12,12 @@
  * 4. Only then does the node start on that store. So no write is acknowledged before the setting is spent.
  * 5. `.restored` is removed when the others are voters. Until then the node is not ready.
  */
+import { ErrorText, Monotonic } from "@effect-raft/core/unstable"
+import { Directories } from "@effect-raft/storage-file/unstable"
 import * as Fs from "node:fs/promises"
 import { join } from "node:path"
 import * as Backup from "@effect-raft/core/Backup"
 import * as Membership from "@effect-raft/core/Membership"
-import * as Monotonic from "@effect-raft/core/Monotonic"
-import { messageOf } from "@effect-raft/core/RaftError"
 import { IoFailed, StorageError, type StoreOwner } from "@effect-raft/core/RaftStorage"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import * as Clock from "effect/Clock"
@@ -51,7 +51,7 @@ const attempt = <A>(operation: string, location: string, call: () => Promise<A>)
   Effect.tryPromise({
     try: call,
     catch: (cause) =>
-      new StorageError({ reason: new IoFailed({ operation, location, detail: messageOf(cause) }) })
+      new StorageError({ reason: new IoFailed({ operation, location, detail: ErrorText.messageOf(cause) }) })
   }).pipe(Effect.uninterruptible)
 
 const remove = (path: string) => attempt("remove", path, () => Fs.rm(path, { recursive: true, force: true }))
@@ -60,7 +60,7 @@ const list = (path: string) => attempt("list", path, () => Fs.readdir(path))
 
 /** A new, empty folder until the Scope closes. An earlier process may have left one. */
 const makeScratch = (path: string) =>
-  Effect.acquireRelease(Effect.as(Effect.andThen(remove(path), FileAdmin.makeDirectory(path)), path), () =>
+  Effect.acquireRelease(Effect.as(Effect.andThen(remove(path), Directories.makeDirectory(path)), path), () =>
     Effect.catch(remove(path), ({ message }) => Effect.logWarning(message))
   )
 
@@ -120,7 +120,7 @@ export const make = (store: Service, place: Place) => {
         return yield* Reader.invalid(`Another cluster has restored ${history} in the meantime`)
       yield* remove(restored)
       yield* attempt("rename", restoring, () => Fs.rename(restoring, restored))
-      yield* FileAdmin.syncDirectory(directory)
+      yield* Directories.syncDirectory(directory)
     },
     Effect.scoped,
     Effect.provide(Digest.layerWebCrypto)
@@ -132,7 +132,7 @@ export const make = (store: Service, place: Place) => {
     const names = yield* Effect.orElseSucceed(list(directory), (): Array<string> => [])
     const [folder] = names.includes(".restored") ? yield* list(restored) : []
     if (folder === undefined) return false
-    if (yield* FileAdmin.install(directory, join(restored, folder))) {
+    if (yield* Directories.install(directory, join(restored, folder))) {
       const [history, lastIndex] = folder.split("@") as [string, string]
       const key = Keys.toContinuedKey(history)
       const mark = Requests.make(store).putAndList(key, new TextEncoder().encode(lastIndex), key)

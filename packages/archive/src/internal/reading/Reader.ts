@@ -2,9 +2,8 @@
  * What all readers of an archive share: the choice of a history and a target, the segments, and the machines'
  * code.
  */
-import { messageOf } from "@effect-raft/core/RaftError"
 import type { AnyClass } from "@effect-raft/core/unstable"
-import { OptionSchema } from "@effect-raft/core/unstable"
+import { ErrorText, OptionSchema } from "@effect-raft/core/unstable"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
@@ -184,7 +183,7 @@ export const readSegment = Effect.fnUntraced(function* (
   const bytes = Bytes.concat(yield* Stream.runCollect(readObject(store, key)))
   const segment = yield* Effect.try({
     try: () => Segment.decode(bytes),
-    catch: (cause) => new BadObject({ key, detail: messageOf(cause) })
+    catch: (cause) => new BadObject({ key, detail: ErrorText.messageOf(cause) })
   })
   if (Equal.equals(Segment.toName(segment), Keys.parse(key)?.name)) return segment
   return yield* new BadObject({ key, detail: "its entries do not match its name" })

@@ -5,8 +5,7 @@
 import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
-import { messageOf } from "@effect-raft/core/RaftError"
-import { diskReserveBytes, freeBytesOf, syncDirectory } from "@effect-raft/core/unstable"
+import { diskReserveBytes, ErrorText, freeBytesOf, syncDirectory } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -94,7 +93,7 @@ export const make = (root: string): Service => {
   const toError = (cause: unknown) =>
     new ObjectStoreError({
       reason: misconfiguredCodes.has(codeOf(cause)) ? "Misconfigured" : "Unavailable",
-      message: `The archive ${url} cannot be used: ${messageOf(cause)}. Check its path, owner and free space.`
+      message: `The archive ${url} cannot be used: ${ErrorText.messageOf(cause)}. Check its path, owner and free space.`
     })
 
   /**

@@ -5,7 +5,7 @@
  * sockets are ready before that, so it would act beside its successor. Here its fibers check the lock before
  * each step.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as EntityId from "effect/cluster/EntityId"
 import * as ShardId from "effect/cluster/ShardId"

@@ -3,7 +3,7 @@
  * between the calls. That interval can thus be short: the runner learns at once that another one has left,
  * and an idle cluster stays idle.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import { RunnerStorage } from "effect/cluster/RunnerStorage"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"

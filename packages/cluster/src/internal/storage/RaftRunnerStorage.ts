@@ -6,7 +6,7 @@
  * `AddressTaken`, and takes over when the first one has left.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import type { Runner } from "effect/cluster/Runner"
 import * as RunnerStorage from "effect/cluster/RunnerStorage"
 import type { PersistenceError } from "effect/cluster/ClusterError"

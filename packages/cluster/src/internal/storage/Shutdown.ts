@@ -6,9 +6,9 @@
  * shutting down and gets no answer **gives up**: it makes no further call. For the others that is a crash:
  * its locks expire, and its work is replayed.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
 import { RaftError, specificOf } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
+import { Monotonic } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import type { PersistenceError } from "effect/cluster/ClusterError"
 import { Abandon } from "effect/cluster/ClusterSchema"

@@ -1,6 +1,6 @@
 /** Logs what a caller can cause at any rate, and with a text of any length, without filling the disk. */
 import * as Effect from "effect/Effect"
-import * as Monotonic from "../../Monotonic.ts"
+import * as Monotonic from "./Monotonic.ts"
 import * as ErrorText from "./ErrorText.ts"
 import * as LogThrottle from "./LogThrottle.ts"
 

@@ -13,9 +13,6 @@ const chunksOfSlab = 8
 /**
  * Allocates small byte arrays as slices of a larger buffer (64 KiB by default), which in a hot codec is
  * several times faster than `new Uint8Array`. Each slice keeps its whole buffer in memory.
- *
- * @since 0.1.0
- * @category models
  */
 export class ByteSlab {
   private readonly slabBytes: number

@@ -17,9 +17,6 @@ export const escape = (text: string): string =>
 /**
  * The message of anything that was thrown. It is truncated, because it may contain a whole value and is sent
  * to callers.
- *
- * @since 0.1.0
- * @category functions
  */
 export const messageOf = (thrown: unknown): string =>
   (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 2000)

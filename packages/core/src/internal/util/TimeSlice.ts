@@ -7,7 +7,7 @@ import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
-import * as Monotonic from "../../Monotonic.ts"
+import * as Monotonic from "./Monotonic.ts"
 
 /**
  * A loop yields after this time. A single item may take longer.

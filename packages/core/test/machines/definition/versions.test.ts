@@ -3,6 +3,7 @@
  * switch itself.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
+import { simulateSeed } from "@effect-raft/testing/unstable"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
@@ -337,7 +338,7 @@ if (includesSlow)
     const firstLine = (lines: ReadonlyArray<string>) => lines[0]
     const next = ({ last }: { readonly last?: { readonly input: unknown } | undefined }) =>
       last?.input === firstLine ? ({ _tag: "Push" } as const) : firstLine
-    const { failure, history } = RaftTest.simulateSeed(V2, RaftTest.workload(V2, { next }), 1, {
+    const { failure, history } = simulateSeed(V2, RaftTest.workload(V2, { next }), 1, {
       duration: "3 seconds",
       faults: "none",
       size: 3

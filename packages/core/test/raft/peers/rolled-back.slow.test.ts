@@ -3,6 +3,7 @@
  * leader still has. The nodes are composed by hand, because a test cluster would fail at the broken
  * invariant.
  */
+import { describeHealth } from "@effect-raft/core/unstable"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import { assert, it } from "@effect/vitest"
 import * as Context from "effect/Context"
@@ -16,7 +17,7 @@ import * as TestClock from "effect/testing/TestClock"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as RaftMetrics from "../../../src/internal/raft/trace/RaftMetrics.ts"
-import { describeHealth, RaftNode } from "../../../src/RaftNode.ts"
+import { RaftNode } from "../../../src/RaftNode.ts"
 import { RaftStorage } from "../../../src/RaftStorage.ts"
 import * as RaftTransport from "../../../src/RaftTransport.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"

@@ -1,5 +1,5 @@
 /** etcd's probes `/health`, `/livez` and `/readyz`, with its parameters and its answers. */
-import { isServing } from "@effect-raft/core/RaftNode"
+import { isServing } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as EtcdError from "../protocol/EtcdError.ts"

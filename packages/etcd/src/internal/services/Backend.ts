@@ -2,8 +2,9 @@
  * What the services need of their node: the header of a response, whether there is a leader, and the store's
  * errors in etcd's words.
  */
-import { isServing, RaftNode } from "@effect-raft/core/RaftNode"
+import { RaftNode } from "@effect-raft/core/RaftNode"
 import { type AnyRaftError, type AnyReason, specificOf } from "@effect-raft/core/RaftError"
+import { isServing } from "@effect-raft/core/unstable"
 import type { KvError } from "@effect-raft/kv/KvError"
 import { KvMachine, type KvState } from "@effect-raft/kv/KvMachine"
 import { passwordsBound } from "@effect-raft/kv/unstable"

@@ -1,6 +1,5 @@
 /** The node's status, alarms, leadership transfer, and gRPC's health check. */
-import { Membership } from "@effect-raft/core/unstable"
-import { describeHealth } from "@effect-raft/core/RaftNode"
+import { describeHealth, Membership } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"

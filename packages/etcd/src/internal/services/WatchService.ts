@@ -2,7 +2,7 @@
  * Watch: many watches on one stream. One fiber handles the requests and the changes, so no response overtakes
  * another.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
+import { Monotonic } from "@effect-raft/core/unstable"
 import * as Arr from "effect/Array"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

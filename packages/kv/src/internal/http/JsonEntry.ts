@@ -33,9 +33,6 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
 
 /**
  * Decodes bytes as text. Returns `undefined` if they are not UTF-8.
- *
- * @since 0.1.0
- * @category json
  */
 export const decodeText = (value: Uint8Array): string | undefined => {
   try {
@@ -53,9 +50,6 @@ const valueOf = (value: Uint8Array, values: Values) => {
 
 /**
  * An entry as JSON, with its value as `text` or `base64`.
- *
- * @since 0.1.0
- * @category json
  */
 export const of = ({ key, lease, value, ...numbers }: Entry, values: Values): JsonEntry => ({
   key,
@@ -66,9 +60,6 @@ export const of = ({ key, lease, value, ...numbers }: Entry, values: Values): Js
 
 /**
  * A change as JSON: `{ "put": entry }` or `{ "delete": { "key": key } }`.
- *
- * @since 0.1.0
- * @category json
  */
 export const ofChange = (change: Change, values: Values) =>
   change._tag === "Put" ? { put: of(change.entry, values) } : { delete: { key: change.key } }

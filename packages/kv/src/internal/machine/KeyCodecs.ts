@@ -13,8 +13,9 @@
  *
  * Its reply is a float64. A get is the key, and its answer a record (`RecordFormat`), or empty.
  */
-import { type BinaryCodec, ByteSlab } from "@effect-raft/core/BinaryCodec"
+import type { BinaryCodec } from "@effect-raft/core/BinaryCodec"
 import * as Caller from "@effect-raft/core/Caller"
+import { ByteSlab } from "@effect-raft/core/unstable"
 import { type Entry, isRevision } from "../store/Entry.ts"
 import { reject } from "../store/Invalid.ts"
 import * as KvKey from "../store/KvKey.ts"

@@ -1,5 +1,6 @@
 /** Writes and reads the fields of hand-written codecs, little-endian and without names. */
-import { type BinaryCodec, ByteSlab } from "@effect-raft/core/BinaryCodec"
+import type { BinaryCodec } from "@effect-raft/core/BinaryCodec"
+import { ByteSlab } from "@effect-raft/core/unstable"
 import { reject } from "../store/Invalid.ts"
 import * as KeyText from "../store/KeyText.ts"
 

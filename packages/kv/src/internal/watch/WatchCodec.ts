@@ -10,7 +10,7 @@
  * - 3, compacted: the first revision after which the node has all changes, and no records.
  * - 4, part of the changes: like 0, but more items with changes of this revision follow.
  */
-import { ByteSlab } from "@effect-raft/core/BinaryCodec"
+import { ByteSlab } from "@effect-raft/core/unstable"
 import * as Schema from "effect/Schema"
 import { Range } from "../machine/RangeRequest.ts"
 import type { Entry } from "../store/Entry.ts"

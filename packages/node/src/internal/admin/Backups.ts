@@ -4,10 +4,9 @@
  * During a backup, the state machine keeps the previous state, or a copy on disk. So a backup ends if its
  * client reads nothing for {@link stallTimeoutMillis}, and its stream then fails.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
 import type * as RaftNode from "@effect-raft/core/RaftNode"
-import { messageOf } from "@effect-raft/core/RaftError"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
+import { ErrorText, Monotonic } from "@effect-raft/core/unstable"
 import type { NonEmptyReadonlyArray } from "effect/Array"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
@@ -102,7 +101,7 @@ export const make = (node: Pick<RaftNode.RaftNode["Service"], "backup">): Backup
 }
 
 /** After the response has begun, its client only sees the connection close. */
-const logFailure = (cause: unknown) => Effect.logError(`The backup failed: ${messageOf(cause)}`)
+const logFailure = (cause: unknown) => Effect.logError(`The backup failed: ${ErrorText.messageOf(cause)}`)
 
 const copyFailed = ({ message }: StorageError): typeof ApiError.Unavailable.Type => ({
   error: "Unavailable",

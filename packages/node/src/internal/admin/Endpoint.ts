@@ -2,8 +2,7 @@
  * A typed client for an `HttpApi` on one node, whose errors say whether a request may have taken effect.
  * `Admin` is built on it.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
-import { OptionSchema } from "@effect-raft/core/unstable"
+import { Monotonic, OptionSchema } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"

@@ -3,7 +3,6 @@
  * nodes that want to stop.
  */
 import type { Administration } from "@effect-raft/core/RaftNode"
-import { messageOf } from "@effect-raft/core/RaftError"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { ErrorText, OptionSchema } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
@@ -66,7 +65,7 @@ export const start = Effect.fnUntraced(function* (node: Administration, options:
 
   /** The node keeps serving. If it stopped, each next leader would meet the same defect and stop too. */
   const reportDefect = Effect.fnUntraced(function* (cause: unknown) {
-    defect ??= `a defect has stopped part of it: ${messageOf(cause)}. ${defectCure}`
+    defect ??= `a defect has stopped part of it: ${ErrorText.messageOf(cause)}. ${defectCure}`
     yield* metrics.setDefect
     yield* Effect.logError(`A defect has stopped part of the autopilot. ${defectCure}`, cause)
   })

@@ -3,8 +3,7 @@
  * weighs that evidence.
  */
 import { NodeId } from "@effect-raft/core/Identity"
-import * as Monotonic from "@effect-raft/core/Monotonic"
-import { ErrorText } from "@effect-raft/core/unstable"
+import { ErrorText, Monotonic } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"

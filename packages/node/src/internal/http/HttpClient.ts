@@ -2,8 +2,7 @@
  * HTTP clients that present a certificate.
  */
 import { RoleOf } from "@effect-raft/core/CertificateRole"
-import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import { checkServer, makeCredentials } from "@effect-raft/transport-tcp/unstable"
+import { checkServer, lookupForSocket, makeCredentials } from "@effect-raft/transport-tcp/unstable"
 import type * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Effect from "effect/Effect"
@@ -22,7 +21,7 @@ export const layer = (files: Tls.TlsFiles | undefined): Layer.Layer<HttpClient, 
       NodeHttpClient.HttpAgent,
       Effect.gen(function* () {
         const agents = yield* NodeHttpClient.makeAgent({
-          lookup: TcpTransport.lookup,
+          lookup: lookupForSocket,
           keepAlive: true,
           checkServerIdentity: checkServer(yield* RoleOf),
           // A resumed session shows no certificate, so it could not be checked again.

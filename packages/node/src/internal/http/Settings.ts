@@ -3,8 +3,8 @@
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { OptionSchema } from "@effect-raft/core/unstable"
-import * as Tls from "@effect-raft/transport-tcp/Tls"
-import { securityFields } from "@effect-raft/transport-tcp/unstable"
+import type * as Tls from "@effect-raft/transport-tcp/Tls"
+import { isLoopback, securityFields } from "@effect-raft/transport-tcp/unstable"
 import type * as ByteSize from "effect/ByteSize"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -87,7 +87,7 @@ export const resolve = Effect.fnUntraced(function* (given: Options & Security) {
   const { insecure = false, url, ...options } = yield* OptionSchema.decode(withSecurity, given, "http")
   const { tls } = options
   const listen = Host.hostPortFromStringUnsafe(options.listen)
-  if (tls === undefined && !insecure && !Tls.isLoopback(listen.host)) {
+  if (tls === undefined && !insecure && !isLoopback(listen.host)) {
     const detail = `invalid value "${options.listen}": expected a loopback address. Set tls, or insecure if the network can be trusted`
     return yield* new InvalidOptions({ option: "http.listen", detail })
   }

@@ -2,7 +2,7 @@
  * Starts a child process for long SQL. `node:sqlite` cannot interrupt a statement, and a thread cannot be
  * stopped within one, but a process can be killed.
  */
-import { messageOf } from "@effect-raft/core/RaftError"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -118,7 +118,7 @@ export const start = Effect.gen(function* () {
       return Effect.exit(Deferred.await(ended))
     })
   const started = yield* Effect.acquireRelease(
-    Effect.try({ try: open, catch: (cause) => new ChildEnded({ message: messageOf(cause) }) }),
+    Effect.try({ try: open, catch: (cause) => new ChildEnded({ message: ErrorText.messageOf(cause) }) }),
     kill
   )
   if (started.pid === undefined) return yield* Deferred.await(ended)

@@ -2,9 +2,8 @@
  * The queue in which slow queries wait for the one child process. It follows the rule of `AdmissionQueue`:
  * first come, first served while callers wait, and newer queries go first when callers give up.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
 import { Overloaded } from "@effect-raft/core/RaftError"
-import { AdmissionQueue } from "@effect-raft/core/unstable"
+import { AdmissionQueue, Monotonic } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"

@@ -3,7 +3,7 @@
  * script that ran would destroy data without an error, so whatever looks like the convention of another tool
  * is refused.
  */
-import { messageOf } from "@effect-raft/core/RaftError"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Order from "effect/Order"
 import * as Schema from "effect/Schema"
 import type * as NodeFs from "node:fs"
@@ -46,7 +46,7 @@ export const read = (
       return { name, sql: selectUpPart(file, readText(fs, `${path}/${file}`)) }
     })
   } catch (cause) {
-    throw new Error(`Cannot read the migrations in ${path}: ${messageOf(cause)}`, { cause })
+    throw new Error(`Cannot read the migrations in ${path}: ${ErrorText.messageOf(cause)}`, { cause })
   }
 }
 

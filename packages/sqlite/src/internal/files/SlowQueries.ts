@@ -6,9 +6,7 @@
  * the whole answer is from one state, which is no older than that of the first run, while commands go on in
  * the main connection.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
-import { messageOf } from "@effect-raft/core/RaftError"
-import { type QueryHost, SlowQuery, Starvation } from "@effect-raft/core/unstable"
+import { ErrorText, Monotonic, type QueryHost, SlowQuery, Starvation } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
@@ -192,7 +190,7 @@ export const make = Effect.fnUntraced(function* (
     const { path, readers } = current()
     yield* readers.pin
     const cannotOpen = (cause: unknown) =>
-      new NoChild({ because: `this node cannot open a snapshot: ${messageOf(cause)}` })
+      new NoChild({ because: `this node cannot open a snapshot: ${ErrorText.messageOf(cause)}` })
     call.freeBytes = yield* Effect.try({ try: () => QuerySpace.readFreeBytes(path), catch: cannotOpen })
     const floorBytes = QuerySpace.toFloorBytes(call.freeBytes)
     // A child that does not close its connection in time is killed, which closes it too.

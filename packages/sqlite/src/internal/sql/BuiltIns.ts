@@ -2,7 +2,8 @@
  * The methods behind `effect-raft sql`. They are ordinary handlers, so all rules and limits of those apply.
  * The core recognizes them by the prefix of their names, and admits only operators.
  */
-import { messageOf, Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
+import { Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Hex from "effect/encoding/Hex"
 import * as Schema from "effect/Schema"
 import * as Catalog from "./Catalog.ts"
@@ -37,7 +38,9 @@ const reportingMistakes = <A>(run: () => A): A | { readonly error: string } => {
     return run()
   } catch (cause) {
     if (cause instanceof QueryTooExpensive || cause instanceof Overloaded) throw cause
-    return { error: cause instanceof WriteInQuery ? "it writes, which needs --write" : messageOf(cause) }
+    return {
+      error: cause instanceof WriteInQuery ? "it writes, which needs --write" : ErrorText.messageOf(cause)
+    }
   }
 }
 

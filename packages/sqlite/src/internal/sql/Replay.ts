@@ -6,8 +6,7 @@
  * the rows is a fault here, not even an error: it is reported as a difference, and the node decides (see
  * docs/decisions/checked-replay.md).
  */
-import type { Difference } from "@effect-raft/core/unstable"
-import { messageOf } from "@effect-raft/core/RaftError"
+import { type Difference, ErrorText } from "@effect-raft/core/unstable"
 import type { Database } from "./Database.ts"
 import * as DeferredKeys from "./DeferredKeys.ts"
 import * as Errors from "./Errors.ts"
@@ -78,7 +77,7 @@ const runStatement = (database: Database, { draws, text, values }: Writes.Write)
     if (Errors.isFault(cause) || !database.db.isTransaction) throw cause
     const violation = Errors.violationOf(cause)
     return violation === 0
-      ? { error: messageOf(cause) }
+      ? { error: ErrorText.messageOf(cause) }
       : { violation, changes: database.transaction.lastChanges(), checksum: capture.checksum }
   }
 }

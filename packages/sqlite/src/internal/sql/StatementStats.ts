@@ -3,8 +3,8 @@
  * the node's monitor about each statement that is slow or comes close to a limit. No value leaves it, whether
  * bound or written in the text.
  */
-import { messageOf } from "@effect-raft/core/RaftError"
 import {
+  ErrorText,
   type ExplainedStatement,
   isBuiltIn,
   LimitExceeded,
@@ -178,7 +178,7 @@ export class StatementStats {
       return Explain.readPlan(this.currentDb(), source).join("\n") || "(it searches no table)"
     } catch (cause) {
       // A migration may have removed its table since.
-      return `(unknown: ${messageOf(cause)})`
+      return `(unknown: ${ErrorText.messageOf(cause)})`
     }
   }
 }

@@ -21,9 +21,6 @@ const explanations: Readonly<Record<string, string>> = {
 
 /**
  * Explains a Node.js system error, falling back to the error's own message.
- *
- * @since 0.1.0
- * @category functions
  */
 export const errnoMessage = (cause: unknown): string => {
   if (!(cause instanceof Error)) return String(cause)

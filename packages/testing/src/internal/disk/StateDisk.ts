@@ -6,8 +6,7 @@
  * a flush after a failed one makes nothing durable. They also report a node that breaks its side of the
  * port.
  */
-import type { Copy, Files, OnDisk } from "@effect-raft/core/unstable"
-import { messageOf } from "@effect-raft/core/RaftError"
+import { type Copy, ErrorText, type Files, type OnDisk } from "@effect-raft/core/unstable"
 import { IoFailed, StorageError } from "@effect-raft/core/RaftStorage"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -291,7 +290,7 @@ const filesOf = <State>(
         const commit = { bytes: Bytes.concat(yield* Stream.runCollect(chunks)), position }
         const replace = yield* Effect.try({
           try: () => format.decode(commit.bytes),
-          catch: (cause) => directory.error("install", messageOf(cause))
+          catch: (cause) => directory.error("install", ErrorText.messageOf(cause))
         })
         yield* attempt("install", () => (directory.installed = commit))
         yield* directory.wait(1_000)

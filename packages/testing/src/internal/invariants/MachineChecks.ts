@@ -2,7 +2,6 @@
  * The checks of a `StateMachine` in a test cluster: the mistakes of its handlers, the test's own invariant,
  * and that all nodes have the same state after the same command.
  */
-import { messageOf } from "@effect-raft/core/RaftError"
 import type { ApplyMeta, Class } from "@effect-raft/core/StateMachine"
 import {
   ErrorText,
@@ -169,7 +168,7 @@ const makeForMachine = (
       if (holds instanceof Promise || Effect.isEffect(holds))
         broken("it returned a Promise or an Effect, which is not awaited. Return a boolean, or throw")
     } catch (cause) {
-      broken(messageOf(cause))
+      broken(ErrorText.messageOf(cause))
     }
   }
 

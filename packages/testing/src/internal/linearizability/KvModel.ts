@@ -302,9 +302,6 @@ const toLine = ({ client, input, outcome, callNanos, returnNanos }: KvOperation)
 
 /**
  * Converts a line to an operation and back.
- *
- * @since 0.1.0
- * @category models
  */
 export const FromLine = Line.pipe(
   Schema.decodeTo(

@@ -114,9 +114,6 @@ export const toReport = <Entry>(
 
 /**
  * An empty summary.
- *
- * @since 0.1.0
- * @category functions
  */
 export const emptySummary = (seed: number): Summary => ({
   runs: 0,
@@ -129,9 +126,6 @@ export const emptySummary = (seed: number): Summary => ({
 
 /**
  * Adds the figures of one run to a summary. Missing counters count as 0.
- *
- * @since 0.1.0
- * @category functions
  */
 export const addToSummary = (
   summary: Summary,

@@ -72,9 +72,6 @@ export const lookupFrom =
  * The transports' DNS lookup, for the `lookup` option of `node:net` and `node:http`. It makes one call per
  * name at a time, so a dead name server cannot occupy the threads that the transports need for their own
  * lookups. The caller sets the timeout.
- *
- * @since 0.1.0
- * @category functions
  */
 export const lookupForSocket: Net.LookupFunction = (host, options, callback) =>
   void Effect.runFork(

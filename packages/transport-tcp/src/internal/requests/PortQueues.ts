@@ -1,8 +1,7 @@
 /**
  * Connects the queues of a port to Node's event loop, and tells operators about the requests that they shed.
  */
-import * as Monotonic from "@effect-raft/core/Monotonic"
-import { BoundedLog } from "@effect-raft/core/unstable"
+import { BoundedLog, Monotonic } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"

@@ -14,7 +14,6 @@ import * as NodePath from "node:path"
 import * as Tls from "node:tls"
 import * as Caller from "@effect-raft/core/Caller"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
-import { messageOf } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -290,13 +289,14 @@ const load: (files: TlsFiles) => Effect.Effect<Loaded, CredentialsInvalid> = Eff
 const read = (file: string) =>
   Effect.tryPromise({
     try: () => NodeFs.readFile(file, "utf8"),
-    catch: (error) => new CredentialsInvalid({ detail: `${file} cannot be read: ${messageOf(error)}` })
+    catch: (error) =>
+      new CredentialsInvalid({ detail: `${file} cannot be read: ${ErrorText.messageOf(error)}` })
   })
 
 const attempt = <A>(evaluate: () => A, detail: string): Effect.Effect<A, CredentialsInvalid> =>
   Effect.try({
     try: evaluate,
-    catch: (error) => new CredentialsInvalid({ detail: `${detail} (${messageOf(error)})` })
+    catch: (error) => new CredentialsInvalid({ detail: `${detail} (${ErrorText.messageOf(error)})` })
   })
 
 const invalid = (detail: string) => Effect.fail(new CredentialsInvalid({ detail }))
@@ -494,9 +494,6 @@ export const checkPlainText = (security: Security, host: Host.Host): string | un
 
 /**
  * Whether a host is guaranteed to be this machine. A name other than `localhost` may resolve to any address.
- *
- * @since 0.1.0
- * @category functions
  */
 export const isLoopback = (host: Host.Host): boolean =>
   NetAddress.isIpAddress(host) ? NetAddress.isLoopback(host) : host === "localhost"

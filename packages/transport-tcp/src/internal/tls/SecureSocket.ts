@@ -5,9 +5,9 @@
  * configured to accept every certificate, and its result is returned as a `Proof`. The caller must check the
  * proof before it reads anything, and can then send its reason for a refusal over the encrypted connection.
  */
+import { ErrorText } from "@effect-raft/core/unstable"
 import * as Net from "node:net"
 import * as Tls from "node:tls"
-import { messageOf } from "@effect-raft/core/RaftError"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
@@ -186,5 +186,5 @@ const describe = (error: unknown): string => {
   if (code === "ECONNRESET") return closedDuringHandshake
   // OpenSSL's message contains a path in its source code; `reason` has only the reason.
   if (error instanceof Error && "reason" in error && typeof error.reason === "string") return error.reason
-  return messageOf(error)
+  return ErrorText.messageOf(error)
 }

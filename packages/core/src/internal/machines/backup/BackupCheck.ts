@@ -7,7 +7,6 @@ import { constVoid } from "effect/Function"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { Digest } from "effect/crypto/Digest"
-import { messageOf } from "../../../RaftError.ts"
 import { type Backup, BackupError, Unloadable } from "./BackupFormat.ts"
 import { CommandDefect } from "../model/Handler.ts"
 import * as Signature from "../model/Signature.ts"
@@ -17,7 +16,7 @@ import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
 import { compile } from "../definition/Compiler.ts"
 import { type Machine, intercept } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
-import { describeError } from "../../util/ErrorText.ts"
+import { describeError, messageOf } from "../../util/ErrorText.ts"
 
 /**
  * Reads the entire contents of a backup and loads them as a node would, so it needs as much memory as a node.

@@ -150,9 +150,6 @@ export const open = <E, R>(
 /**
  * The bytes of one machine's state in a backup, in the format of its Structure's `snapshot`; empty if the
  * backup lacks that machine. Reads and verifies all of `contents`.
- *
- * @since 0.1.0
- * @category functions
  */
 export const stateBytes = <E>({ contents, header }: Backup<E>, machine: string): Backup<E>["contents"] =>
   selectState(contents, header.snapshot, machine)

@@ -4,8 +4,9 @@
  */
 import * as Formatter from "effect/Formatter"
 import * as Predicate from "effect/Predicate"
-import { fromReason, messageOf, QuotaExceeded } from "../../../RaftError.ts"
+import { fromReason, QuotaExceeded } from "../../../RaftError.ts"
 import type { CheckedEntry } from "../../raft/calls/Proposals.ts"
+import { messageOf } from "../../util/ErrorText.ts"
 import * as Authorization from "../definition/Authorization.ts"
 import { isBuiltIn, type Machine } from "../definition/Machine.ts"
 import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"

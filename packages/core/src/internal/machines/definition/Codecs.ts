@@ -15,14 +15,13 @@ import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import * as AST from "effect/SchemaAST"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
-import { withoutStack } from "../../util/ErrorText.ts"
+import { messageOf, withoutStack } from "../../util/ErrorText.ts"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
 import {
   AccessDenied,
   CommandFailed,
   fromReason,
   IdempotencyKeyReused,
-  messageOf,
   Overloaded,
   QuotaExceeded,
   RaftError,

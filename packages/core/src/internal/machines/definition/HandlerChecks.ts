@@ -3,7 +3,7 @@
  * command that makes them. Test layers run their machine with these checks; real nodes do not.
  */
 import * as Bytes from "effect/Bytes"
-import { messageOf } from "../../../RaftError.ts"
+import { messageOf } from "../../util/ErrorText.ts"
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import type { Tagged } from "../model/Handler.ts"
 import * as Nondeterminism from "./Nondeterminism.ts"

@@ -4,7 +4,7 @@ import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import { messageOf } from "../../../RaftError.ts"
+import { messageOf } from "../../util/ErrorText.ts"
 import * as OptionSchema from "../../util/OptionSchema.ts"
 
 /** A cron as the application writes it, without its types. */

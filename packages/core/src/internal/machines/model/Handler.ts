@@ -1,8 +1,8 @@
 /** The values and errors that pass between a node and the handlers of a state machine. */
 import type { Caller } from "../../../Caller.ts"
+import { messageOf } from "../../util/ErrorText.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import { attach } from "../../util/LocalCause.ts"
-import { messageOf } from "../../../RaftError.ts"
 
 /**
  * A command has exceeded a limit of its evaluation. Its input can cause that without a mistake in the

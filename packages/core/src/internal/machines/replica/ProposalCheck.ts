@@ -2,13 +2,13 @@
  * Checks every proposal, from this process, from a client or from another node. An entry that cannot be
  * decoded must not get into the log, because every node would stop when it applies the entry.
  */
+import { messageOf } from "../../util/ErrorText.ts"
 import type { MachineConfig } from "../model/MachineConfig.ts"
 import {
   CommandTooLarge,
   InvalidArgument,
   InvalidCommand,
   MachineNotActive,
-  messageOf,
   VersionNotActive
 } from "../../../RaftError.ts"
 import { CommandCost } from "../../raft/calls/CommandCost.ts"

@@ -1,6 +1,7 @@
 /** Encodes what a replica has returned for an entry, for a session or for a caller. */
-import { CommandFailed, messageOf } from "../../../RaftError.ts"
+import { CommandFailed } from "../../../RaftError.ts"
 import type { Applied } from "../../raft/calls/Proposals.ts"
+import { messageOf } from "../../util/ErrorText.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 import type { CommandResult } from "../model/Handler.ts"

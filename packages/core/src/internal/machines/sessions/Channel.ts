@@ -17,7 +17,6 @@ import {
   InvalidQuery,
   Overloaded,
   QueryTooExpensive,
-  messageOf,
   type RaftError,
   type SpecificReason,
   ApiMismatch,
@@ -30,7 +29,7 @@ import type { Exit as MethodExit } from "../model/Handler.ts"
 import type { OpenOptions, Transition } from "../model/QuerySet.ts"
 import * as LocalCause from "../../util/LocalCause.ts"
 import { StorageError, toStorageFailure } from "../../raft/ports/RaftStorage.ts"
-import { describeError } from "../../util/ErrorText.ts"
+import { describeError, messageOf } from "../../util/ErrorText.ts"
 
 export interface Channel {
   /**

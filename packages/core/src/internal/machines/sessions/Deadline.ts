@@ -1,7 +1,7 @@
 /** The time limit of one call in a session, which all its waits and attempts share. */
 import type * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
-import * as Monotonic from "../../../Monotonic.ts"
+import * as Monotonic from "../../util/Monotonic.ts"
 import { fromReason, NoLeader, type RaftError, Unreachable } from "../../../RaftError.ts"
 
 /**

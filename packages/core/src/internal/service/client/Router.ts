@@ -11,7 +11,7 @@ import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
-import * as Monotonic from "../../../Monotonic.ts"
+import * as Monotonic from "../../util/Monotonic.ts"
 import {
   fromReason,
   OutcomeUnknown,

@@ -19,7 +19,7 @@ import * as Random from "effect/Random"
 import * as RcRef from "effect/RcRef"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import * as Monotonic from "../../../Monotonic.ts"
+import * as Monotonic from "../../util/Monotonic.ts"
 import {
   fromReason,
   QueryStalled,

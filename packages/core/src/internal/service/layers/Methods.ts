@@ -9,14 +9,7 @@ import type * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../../Caller.ts"
-import {
-  ApiMismatch,
-  fromReason,
-  InvalidReply,
-  messageOf,
-  RaftError,
-  specificOf
-} from "../../../RaftError.ts"
+import { ApiMismatch, fromReason, InvalidReply, RaftError, specificOf } from "../../../RaftError.ts"
 import {
   type Answer,
   type Channel,
@@ -31,6 +24,7 @@ import * as Answers from "../../machines/live/Answers.ts"
 import * as RemoteState from "../../machines/live/RemoteState.ts"
 import type { CommandOptions, QueryOptions, StreamOptions } from "../../machines/definition/Definition.ts"
 import { isSuccess, restoreName } from "../../machines/definition/Codecs.ts"
+import { messageOf } from "../../util/ErrorText.ts"
 import { validate } from "./Parameters.ts"
 import { isBuiltIn, type Machine, stateQuery, withoutBuiltIns } from "../../machines/definition/Machine.ts"
 import * as RemoteStreams from "../../machines/live/RemoteStreams.ts"

@@ -1,25 +1,17 @@
 /**
  * The monotonic clock, for durations and timeouts. The wall clock may be changed at any time, so it is only
  * for timestamps.
- *
- * @since 0.1.0
  */
 import type * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 
 /**
  * The reading of a monotonic clock in milliseconds. Only differences between readings are meaningful.
- *
- * @since 0.1.0
- * @category functions
  */
 export const millisOf = (clock: Clock.Clock): number => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
 
 /**
  * The current reading in milliseconds. Only differences between readings are meaningful.
- *
- * @since 0.1.0
- * @category functions
  */
 export const currentMillis: Effect.Effect<number> = Effect.clockWith((clock) =>
   Effect.succeed(millisOf(clock))
@@ -28,9 +20,6 @@ export const currentMillis: Effect.Effect<number> = Effect.clockWith((clock) =>
 /**
  * Returns a function that returns `true` for the next `millis` milliseconds. Use it to bound `Effect.retry`,
  * because schedules use the wall clock.
- *
- * @since 0.1.0
- * @category functions
  */
 export const within = (millis: number): Effect.Effect<() => boolean> =>
   Effect.clockWith((clock) => {

@@ -1,0 +1,11 @@
+/**
+ * The internals that the command needs: `sim` runs seeds on threads of its own, and `chaos` reports
+ * operations as JSON.
+ *
+ * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
+ *
+ * @since 0.1.0
+ */
+export { FromLine as KvOperationFromJson } from "./internal/linearizability/KvModel.ts"
+export { simulateSeed } from "./internal/simulation/Simulate.ts"
+export { addToSummary, emptySummary } from "./internal/simulation/Sweep.ts"
