@@ -2,11 +2,8 @@
  * Asks the compiler which public functions take options, so that a new one cannot be forgotten. Options are
  * an object type of ours that has an optional field, or that is the type of a parameter named `options`.
  */
-import { globSync } from "node:fs"
-import * as path from "node:path"
-import { API, SignatureKind, type Symbol, SymbolFlags, type Type } from "typescript/unstable/sync"
-
-const root = path.resolve(import.meta.dirname, "../..")
+import { SignatureKind, type Symbol, SymbolFlags, type Type } from "typescript/unstable/sync"
+import { withPublicExports } from "../../tools/check/publicExports.ts"
 
 const isOurs = ({ declarations, name }: Symbol): boolean =>
   !/^(~|__@|internals$)/.test(name) && declarations.some((each) => !each.path.includes("/node_modules/"))
@@ -15,11 +12,8 @@ const isOurs = ({ declarations, name }: Symbol): boolean =>
  * Each function, such as "node/NodeRaft.layer", with the paths of the objects in its options: "", "http",
  * "config" and so on.
  */
-export const findPublicOptions = (): Map<string, ReadonlyArray<string>> => {
-  const api = new API({ cwd: root })
-  try {
-    const [project] = api.updateSnapshot({ openProject: `${root}/tools/api/tsconfig.json` }).getProjects()
-    const { checker, program } = project!
+export const findPublicOptions = (): Map<string, ReadonlyArray<string>> =>
+  withPublicExports((all, checker) => {
     const typeOf = (symbol: Symbol) => checker.getTypeOfSymbol(symbol)!
     const signaturesOf = (type: Type) => checker.getSignaturesOfType(type, SignatureKind.Call)
     const membersOf = (type: Type): ReadonlyArray<Type> => {
@@ -67,17 +61,11 @@ export const findPublicOptions = (): Map<string, ReadonlyArray<string>> => {
         }
       }
     }
-    for (const file of globSync("!(cli)/src/[A-Z]*.ts", { cwd: `${root}/packages` }).toSorted()) {
-      const module = checker.getSymbolAtLocation(program.getSourceFile(path.join(root, "packages", file))!)!
-      for (const exported of checker.getExportsOfModule(module)) {
-        const symbol = exported.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported
-        const name = `${file.replace(/.src./, "/").slice(0, -3)}.${exported.name}`
-        if (symbol.flags & SymbolFlags.Value) visit(name, typeOf(symbol), 0)
-        if (symbol.flags & SymbolFlags.Type) visit(name, checker.getDeclaredTypeOfSymbol(symbol), 1)
-      }
+    for (const { exported, module } of all) {
+      const symbol = exported.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported
+      const name = `${module}.${exported.name}`
+      if (symbol.flags & SymbolFlags.Value) visit(name, typeOf(symbol), 0)
+      if (symbol.flags & SymbolFlags.Type) visit(name, checker.getDeclaredTypeOfSymbol(symbol), 1)
     }
     return found
-  } finally {
-    api.close()
-  }
-}
+  })

@@ -16,6 +16,7 @@ const checks: ReadonlyArray<{ readonly name: string; readonly command: string }>
   { name: "links", command: "node tools/check/links.ts" },
   { name: "test files", command: "node tools/check/test-files.ts" },
   { name: "packages", command: "node tools/check/packages.ts" },
+  { name: "public names", command: "node tools/check/public-names.ts --check" },
   { name: "format", command: "node tools/check/format/main.ts --check" }
 ]
 
