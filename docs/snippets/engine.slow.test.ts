@@ -1,4 +1,5 @@
-import { OnDiskRaft, OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
+import { OnDiskRaft } from "@effect-raft/core"
+import { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
 import { Linearizability, OnDiskStateMachineContract, RaftTest } from "@effect-raft/testing"
 import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
 import { assert, it } from "@effect/vitest"
@@ -39,7 +40,7 @@ class Tickets extends Context.Service<Tickets, { readonly take: () => Effect.Eff
 
 const service = Layer.effect(
   Tickets,
-  OnDiskRaft.useSync((raft) => ({
+  OnDiskRaft.OnDiskRaft.useSync((raft) => ({
     take: () => Effect.map(raft.propose(encode("take")), (result) => Number(decode(result)))
   }))
 )
@@ -85,7 +86,7 @@ it.effect("the tickets are in order under random faults", () =>
 )
 
 const whileLeader = <E, R>(task: Effect.Effect<void, E, R>) =>
-  OnDiskRaft.use((raft) =>
+  OnDiskRaft.OnDiskRaft.use((raft) =>
     raft.statusChanges.pipe(
       Stream.map(({ role }) => role === "Leader"),
       Stream.changes,
@@ -97,7 +98,7 @@ const whileLeader = <E, R>(task: Effect.Effect<void, E, R>) =>
 it.effect("a task runs only on the leader, and moves with the leadership", () =>
   Effect.gen(function* () {
     const running = new Set<string>()
-    const task = OnDiskRaft.use(({ nodeId }) =>
+    const task = OnDiskRaft.OnDiskRaft.use(({ nodeId }) =>
       Effect.sync(() => running.add(nodeId)).pipe(
         Effect.andThen(Effect.never),
         Effect.ensuring(Effect.sync(() => running.delete(nodeId)))
@@ -117,7 +118,7 @@ it.effect("a task runs only on the leader, and moves with the leadership", () =>
 )
 
 const backUp = Effect.fnUntraced(function* (path: string) {
-  const [raft, fs] = [yield* OnDiskRaft, yield* FileSystem.FileSystem]
+  const [raft, fs] = [yield* OnDiskRaft.OnDiskRaft, yield* FileSystem.FileSystem]
   yield* Stream.run(raft.export, fs.sink(`${path}.part`))
   yield* Effect.scoped(Effect.flatMap(fs.open(`${path}.part`, { flag: "r+" }), (file) => file.sync))
   yield* fs.rename(`${path}.part`, path)
@@ -128,7 +129,7 @@ it.effect("a backup that fails leaves the previous copy as it is", () =>
     const [cluster, fs] = [yield* RaftTest.makeOnDisk(engine, service), yield* FileSystem.FileSystem]
     const path = `${yield* fs.makeTempDirectoryScoped()}/orders.copy`
     const run = cluster.drive(
-      RaftTest.holdClock(Effect.provideService(backUp(path), OnDiskRaft, cluster.node("n1")))
+      RaftTest.holdClock(Effect.provideService(backUp(path), OnDiskRaft.OnDiskRaft, cluster.node("n1")))
     )
     yield* run
     yield* cluster.isolate("n1")

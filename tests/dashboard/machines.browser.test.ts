@@ -1,7 +1,7 @@
 /** What the dashboard shows of an application's state machines. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Caller, RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
-import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"
+import { DatabaseFiles } from "@effect-raft/core/internal/machines/database/DatabaseFiles"
 import { NodeHttp } from "@effect-raft/node"
 import { SqlMachine } from "@effect-raft/sqlite"
 import { FileStorage } from "@effect-raft/storage-file"
@@ -257,9 +257,9 @@ it("after a rollback, the page says which migration is running and for how long,
 
   const mayFinish = Latch.makeUnsafe()
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
-  const { prepareMigration } = DiskState.prototype
-  const spy = vi.spyOn(DiskState.prototype, "prepareMigration").mockImplementation(function (
-    this: DiskState,
+  const { prepareMigration } = DatabaseFiles.prototype
+  const spy = vi.spyOn(DatabaseFiles.prototype, "prepareMigration").mockImplementation(function (
+    this: DatabaseFiles,
     plan
   ) {
     return mayFinish.whenOpen(prepareMigration.call(this, plan))

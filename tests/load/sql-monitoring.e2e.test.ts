@@ -30,7 +30,7 @@ const start = Effect.fnUntraced(function* (Ledger: ReturnType<typeof makeLedger>
     ledger: Context.get(context, Ledger),
     logged: (pattern: RegExp) => log.filter((line) => pattern.test(line)),
     readMetric,
-    top: () => machine.onDisk!.statements!.list(replica.view().state, Infinity)
+    top: () => machine.databasePort!.statements!.list(replica.view().state, Infinity)
   }
 })
 

@@ -2,7 +2,7 @@
 import { EtcdClient, EtcdImport, EtcdServer } from "@effect-raft/etcd"
 import { Election, KeyValueStore, KvSchema, Lock, Txn } from "@effect-raft/kv"
 import { Auth } from "@effect-raft/kv/Auth"
-import { getText, Kv, putText } from "@effect-raft/kv/Kv"
+import { getText, Kv, layerWith, putText } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -43,6 +43,7 @@ export const storeCalls: Readonly<Record<string, (more: object) => unknown>> = {
   "kv/Kv.Kv.follow, first argument": (more) => withKv((kv) => Stream.runHead(kv.follow(more))),
   "kv/Kv.Kv.entries": (more) => withKv((kv) => Stream.runHead(kv.entries(more))),
   "kv/Kv.Kv.layerWith": (more) => Kv.layerWith(more),
+  "kv/Kv.layerWith": (more) => layerWith(more),
   "kv/Kv.getText": (more) => inStore(getText("a", more)),
   "kv/Kv.putText": (more) => inStore(putText("a", "", more)),
   "kv/KvSchema.KvSchema.put": (more) => inStore(KvSchema.make(texts).put("a", "", more)),

@@ -1,8 +1,8 @@
-/** Bugs of a state on disk beside machines in memory, and of the schedule. */
+/** Bugs of a database beside machines in memory, and of the schedule. */
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
-const common = { machine: "Alarms", stateOnDisk: true } as const
+const common = { machine: "Alarms", withDatabase: true } as const
 const oneCut = "a snapshot has all machines as of its last index (docs/ARCHITECTURE.md)"
 const exactlyOnce = "a scheduled command runs exactly once, and never early (the module StateMachine)"
 
@@ -12,7 +12,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "the files are committed beyond the durable log",
     seed: 43,
     claim: "the machines in memory reach the position of the files through the log (docs/ARCHITECTURE.md)",
-    file: "machines/database/DiskSnapshots.ts",
+    file: "machines/database/DatabaseSnapshots.ts",
     find: "node.state().durability.durableIndex >= index()",
     replace: "index() >= 0",
     aim: Aims.all(Aims.powerCuts, Aims.slowDisks, Aims.busy)
@@ -32,8 +32,8 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "a copy has the files of a later commit than its other machines",
     seed: 1,
     claim: oneCut,
-    file: "machines/database/DiskState.ts",
-    find: "this.files.export(onPinned),\n          ({ position }) => DiskPosition.codec.decode(position).meta.lastIndex === index,",
+    file: "machines/database/DatabaseFiles.ts",
+    find: "this.files.export(onPinned),\n          ({ position }) => DatabasePosition.codec.decode(position).meta.lastIndex === index,",
     replace: "Effect.andThen(onPinned, this.files.export(Effect.void)),\n          () => true,",
     aim: Aims.all(Aims.backingUp, Aims.compacting, Aims.slowDisks, Aims.busy)
   },
@@ -42,7 +42,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     name: "a copy has the machines in memory of a later entry than its files",
     seed: 2,
     claim: oneCut,
-    file: "machines/database/DiskSnapshots.ts",
+    file: "machines/database/DatabaseSnapshots.ts",
     find: "return { snapshot, files: hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles }",
     replace:
       "const files = hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles\n" +

@@ -21,7 +21,7 @@ export interface Bug {
    */
   readonly machine?: "Leases" | "Alarms" | "Chain" | "Agenda" | "Journals" | "SqlJournals" | "Autopilot"
   /** Whether the nodes keep their state in simulated files. */
-  readonly stateOnDisk?: true
+  readonly withDatabase?: true
   /**
    * The seed at which the hunt begins; default 1. Only a hint: after a change of the code a later one may
    * detect it.

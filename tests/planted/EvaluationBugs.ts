@@ -2,7 +2,7 @@
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
-const common = { machine: "Chain", stateOnDisk: true } as const
+const common = { machine: "Chain", withDatabase: true } as const
 
 export const evaluationBugs: ReadonlyArray<Bug> = [
   {

@@ -32,7 +32,7 @@ const durationMillis = 5_000
 const drawPlan = (bug: Bug | undefined, seed: number): Plan.Plan => {
   const drawn = DrawPlan.draw(String(seed), {
     durationMillis,
-    stateOnDisk: bug?.stateOnDisk ?? false,
+    withDatabase: bug?.withDatabase ?? false,
     wrongClocks: false
   })
   return bug?.aim?.(drawn) ?? drawn

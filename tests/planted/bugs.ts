@@ -12,7 +12,7 @@ import { membershipBugs } from "./MembershipBugs.ts"
 import { messageBugs } from "./MessageBugs.ts"
 import { migrationBugs } from "./MigrationBugs.ts"
 import { nodeBugs } from "./NodeBugs.ts"
-import { onDiskBugs } from "./OnDiskBugs.ts"
+import { databaseBugs } from "./DatabaseBugs.ts"
 import { overloadBugs } from "./OverloadBugs.ts"
 import { pageBugs } from "./PageBugs.ts"
 import { repairBugs } from "./RepairBugs.ts"
@@ -27,7 +27,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...messageBugs,
   ...nodeBugs,
   ...snapshotBugs,
-  ...onDiskBugs,
+  ...databaseBugs,
   ...applicationBugs,
   ...evaluationBugs,
   ...sessionBugs,

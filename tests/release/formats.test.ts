@@ -233,7 +233,7 @@ describe("the rules that every node applies", () => {
     for (const [file, pinned] of Object.entries(ReplicatedRules.constants))
       for (const [name, value] of Object.entries(pinned))
         expect(constantOf(file, name), `${name} in ${file}`).toBe(value)
-    expect({ inMemory: KeyTable.inMemory, inDatabase: KeyTable.onDisk }).toEqual(
+    expect({ inMemory: KeyTable.inMemory, inDatabase: KeyTable.inDatabase }).toEqual(
       ReplicatedRules.keyAllowances
     )
   })
@@ -241,7 +241,7 @@ describe("the rules that every node applies", () => {
   it("accept and refuse the same migrations as 0.1.0", () => {
     const { accepted, first, refused } = ReplicatedRules.migrations
     for (const script of accepted) Database.inMemory([first, script])
-    for (const script of refused) expect(() => Database.inMemory([first, script]), script).toThrow()
+    for (const script of refused) expect(() => Database.inMemory([first, script]), script).toThrow(Error)
   })
 })
 

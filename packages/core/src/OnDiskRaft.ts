@@ -77,7 +77,8 @@ export class OnDiskRaft extends Context.Service<
      * your engine.
      *
      * Fails with `NoLeader` if the read is not confirmed, or this node has not caught up, within
-     * `requestTimeout`. If the node stops, it interrupts `query`, and the read fails with `NodeStopped`.
+     * `requestTimeout`. If the node stops, it interrupts `query`, and the read fails with `NodeStopped`. Make
+     * a query that awaits a promise uninterruptible, so that the engine is not closed under it.
      */
     readonly read: <A, E, R>(
       query: Effect.Effect<A, E, R>,

@@ -106,15 +106,14 @@ export interface RaftConfig {
    */
   readonly maxMachineVersion?: number | undefined
   /**
-   * The quota for on-disk state, such as a SQLite database. Above it, commands that grow the state fail. Only
-   * the leader's setting and size matter, so use the same value on all nodes. Default: a quarter of the
-   * disk.
+   * The quota for a SQL machine's database. Above it, commands that grow the state fail. Only the leader's
+   * setting and size matter, so use the same value on all nodes. Default: a quarter of the disk.
    */
   readonly diskQuotaBytes?: ByteSize.Input | undefined
   /**
    * The heap size above which in-memory machines reject commands without `freesSpace`. Only the leader's
-   * setting and heap matter. It needs a `RaftNode.Heap`, which `NodeRaft` provides. Default: 40 % of the
-   * heap's limit.
+   * setting and heap matter. It needs a `RaftNode.Heap`, which `NodeRaft.layer` and `NodeRaft.layerHeap`
+   * provide. Default: 40 % of the heap's limit.
    */
   readonly memoryQuotaBytes?: ByteSize.Input | undefined
   /**

@@ -200,8 +200,8 @@ type WithNode<Self> = Self extends unknown ? Self | RaftNode.Of<Self> : never
  * layer's Scope closes, a leader hands over its leadership, and all pending calls are answered.
  *
  * The machines share the log, so one backup contains all of them at the same index. Each has its own version,
- * sessions and schedule; no command changes two of them. At most one keeps its state on disk. If one stops,
- * the node stops.
+ * sessions and schedule; no command changes two of them. At most one has a database. If one stops, the node
+ * stops.
  *
  * A machine added to a running cluster is created once every member lists it. A node refuses to start if it
  * has data for a machine that is not in its list: remove that machine first, with `RaftNode.removeMachine`.

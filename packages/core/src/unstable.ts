@@ -56,12 +56,12 @@ export type {
   MigrationFailure,
   Migrations,
   Observer,
-  OnDisk,
+  DatabasePort,
   Row,
   StatementSummary,
   StoredRow,
   Table
-} from "./internal/machines/model/OnDisk.ts"
+} from "./internal/machines/model/DatabasePort.ts"
 export type { KeptKey, KeyStore } from "./internal/machines/model/KeyStore.ts"
 export { warningShare } from "./internal/machines/model/Monitor.ts"
 export { Drains } from "./internal/service/ports/Drains.ts"

@@ -2,7 +2,7 @@
  * What went wrong in other stores, according to public bug reports, tried here. Each test names one or two of
  * them.
  */
-import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
+import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"

@@ -462,7 +462,7 @@ const ofOperation = (
 }
 
 /**
- * A state on disk is copied before the first chunk is sent. Meanwhile the node must answer other requests.
+ * A database is copied before the first chunk is sent. Meanwhile the node must answer other requests.
  */
 const firstChunkTimeout = "5 minutes"
 /** The timeout between two chunks. */

@@ -27,6 +27,7 @@ import * as Environment from "./internal/Environment.ts"
 import * as Launch from "./internal/Launch.ts"
 import * as OptionTypes from "./internal/Options.ts"
 import type { ClientOptions, DevOptions, Options, ServiceOptions } from "./internal/Options.ts"
+import * as V8Heap from "./internal/V8Heap.ts"
 
 export type { PartialOptions } from "./internal/Environment.ts"
 export type { ClientOptions, DevOptions, Options, ServiceOptions } from "./internal/Options.ts"
@@ -433,3 +434,12 @@ export const launch = <A, E, R, E2 = never>(
   main?: Effect.Effect<never, E2, NoInfer<A>>
 ): Effect.Effect<never, E | E2 | RaftError, R> =>
   Launch.run<A, E | E2, R>(app as Layer.Layer<A | Raft.Raft, E, R>, main)
+
+/**
+ * V8's heap, which determines the quota of in-memory machines. {@link layer} includes it; provide it to a node
+ * that you assemble from its ports.
+ *
+ * @since 0.1.0
+ * @category layers
+ */
+export const layerHeap: Layer.Layer<RaftNode.Heap> = V8Heap.layer

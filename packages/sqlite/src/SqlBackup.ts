@@ -67,7 +67,7 @@ export const toFile = <E>(
   path: string
 ): Effect.Effect<void, NotADatabase | StorageError | BackupError | E, Digest> =>
   Effect.gen(function* () {
-    // A state on disk comes last.
+    // A database comes last.
     const machine = backup.header.snapshot.machines?.at(-1)?.name
     if (machine === undefined)
       return yield* new NotADatabase({ machine: "an unused cluster", detail: "it has no data" })

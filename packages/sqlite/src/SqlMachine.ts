@@ -150,7 +150,7 @@ export const Service =
         CO,
         CN,
         StateMachine.Items<JN, JP>,
-        "Disk",
+        "Database",
         ReadSql
       >
       /** Side effects that commands can start with `meta.schedule`, as in `StateMachine.Service`. */
@@ -159,7 +159,7 @@ export const Service =
        * Answered from the database of one node, without a log entry. `read` returns the answer, or `{ error
        * }`.
        */
-      readonly queries?: StateMachine.Queries<ReadSql, QP, QA, QE, QO, "Disk">
+      readonly queries?: StateMachine.Queries<ReadSql, QP, QA, QE, QO, "Database">
       /** Commands and jobs that run periodically, as in `StateMachine.Service`. */
       readonly crons?: NoInfer<StateMachine.Crons<StateMachine.Items<CN, CP> | StateMachine.Items<JN, JP>>>
       /**

@@ -60,8 +60,8 @@ export const inspect = (
   directory: string,
   options?: {
     /**
-     * Checks the files of an on-disk state, such as `SqlAdmin.verify(directory)`. Any damage is reported in
-     * the verdict. Default: no check.
+     * Checks the files of a database, such as `SqlAdmin.verify(directory)`. Any damage is reported in the
+     * verdict. Default: no check.
      */
     readonly verifyState?: Effect.Effect<void, StorageError> | undefined
   }

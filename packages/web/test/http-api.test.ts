@@ -58,7 +58,8 @@ class Names extends StateMachine.Service<Names>()("test/Names", {
       apply: (names, { from, to }) => ({ state: names.slice(from, to) })
     },
     Touch: { allow: () => true, apply: (names) => ({ state: names }) },
-    Clear: { apply: () => ({ state: [] }) }
+    Clear: { apply: () => ({ state: [] }) },
+    Wipe: { role: "operator", allow: () => true, apply: () => ({ state: [] }) }
   },
   queries: {
     All: { success: Schema.Array(Schema.String), allow: () => true, read: (names) => names },
@@ -299,6 +300,7 @@ it("OpenAPI has the exposed methods with their parameters and statuses", () => {
 
 it.effect.each([
   [{ commands: { Clear: {} } }, {}, "Clear of test/Names has no `allow`"],
+  [{ commands: { Wipe: {} } }, {}, "Wipe of test/Names needs the role operator"],
   [{ commands: { All: {} } }, {}, "expected one of: Add, Keep, Touch, Clear"],
   [{ queries: { state: {} } }, {}, "expected one of: All, At, Echo"],
   [{}, { origins: ["https://example.com/"] }, "without a path"],

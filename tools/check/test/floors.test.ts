@@ -19,10 +19,10 @@ const upward = {
   "internal/machines/host/A.ts": "../../service/node/Wiring.ts",
   "internal/machines/host/B.ts": "../../../RaftNode.ts",
   "internal/service/node/A.ts": "../../../index.ts",
-  "internal/machines/replica/A.ts": "../database/DiskState.ts",
-  "internal/machines/backup/A.ts": "../database/DiskState.ts",
-  "internal/service/node/B.ts": "../../machines/database/DiskState.ts",
-  "RaftNode.ts": "./internal/machines/database/DiskState.ts",
+  "internal/machines/replica/A.ts": "../database/DatabaseFiles.ts",
+  "internal/machines/backup/A.ts": "../database/DatabaseFiles.ts",
+  "internal/service/node/B.ts": "../../machines/database/DatabaseFiles.ts",
+  "RaftNode.ts": "./internal/machines/database/DatabaseFiles.ts",
   // A file that may import the database still obeys its floor.
   "internal/machines/backup/EntrySummary.ts": "../../service/node/Wiring.ts",
   "internal/raft/node/E.ts": "../../../RaftError.ts",
@@ -38,8 +38,8 @@ const downward = {
   "internal/service/ports/Z.ts": "../../raft/node/Node.ts",
   "internal/service/node/Z.ts": "../../../RaftNode.ts",
   "internal/machines/database/Z.ts": "../host/Machines.ts",
-  "internal/machines/backup/LogReplay.ts": "../database/DiskState.ts",
-  "unstable.ts": "./internal/machines/database/DiskState.ts",
+  "internal/machines/backup/LogReplay.ts": "../database/DatabaseFiles.ts",
+  "unstable.ts": "./internal/machines/database/DatabaseFiles.ts",
   "Caller.ts": "./CertificateRole.ts"
 }
 

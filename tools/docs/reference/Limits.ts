@@ -1,6 +1,6 @@
 /** The limits that have no setting of their own, from their constants. */
 import { maxMillis, maxPartBytes } from "../../../packages/core/src/internal/machines/database/Limits.ts"
-import { inMemory, onDisk } from "../../../packages/core/src/internal/machines/sessions/KeyTable.ts"
+import { inMemory, inDatabase } from "../../../packages/core/src/internal/machines/sessions/KeyTable.ts"
 import { MachineConfig } from "../../../packages/core/src/internal/machines/model/MachineConfig.ts"
 import { defaultMaxValueBytes } from "../../../packages/kv/src/Kv.ts"
 import { constantOf } from "./Source.ts"
@@ -19,8 +19,8 @@ const limit = (module: string, name: string): string => {
   return name.endsWith("Bytes") ? formatBytes(value) : format(value)
 }
 
-const describeAllowance = (name: keyof typeof onDisk): string =>
-  `${formatBytes(inMemory[name])}; in a SQL machine ${formatBytes(onDisk[name])}`
+const describeAllowance = (name: keyof typeof inDatabase): string =>
+  `${formatBytes(inMemory[name])}; in a SQL machine ${formatBytes(inDatabase[name])}`
 
 const settings = MachineConfig.make({})
 

@@ -26,7 +26,9 @@ const Header = Schema.Struct({
    * The leader's state machines. An entry has only a hash of the name, and a backup lacks a machine that has
    * had no entry.
    */
-  machines: Schema.Array(Schema.Struct({ name: Schema.String, kind: Schema.Literals(["Memory", "Disk"]) })),
+  machines: Schema.Array(
+    Schema.Struct({ name: Schema.String, kind: Schema.Literals(["Memory", "Database"]) })
+  ),
   /**
    * What a majority has confirmed since the previous segment. The entries of these digests may be in earlier
    * segments.
@@ -148,4 +150,4 @@ export const decode = (encoded: Uint8Array): Segment => {
 
 /** How a segment lists a machine. */
 export const describeMachine = (machine: { readonly name: string; readonly isDatabase: boolean }) =>
-  ({ name: machine.name, kind: machine.isDatabase ? "Disk" : "Memory" }) as const
+  ({ name: machine.name, kind: machine.isDatabase ? "Database" : "Memory" }) as const

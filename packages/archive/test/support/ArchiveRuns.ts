@@ -154,11 +154,11 @@ const runSeed = (seed: number) => {
     Effect.provide(layerDigest),
     Effect.orDie
   )
-  // A simulated state on disk is no database, which an export would need.
+  // An export needs a real database.
   const drawn = DrawPlan.draw(String(seed), {
     operationsPerSecond: 10,
     durationMillis: 20_000,
-    stateOnDisk: false
+    withDatabase: false
   })
   const plan = { ...drawn, config: { ...drawn.config, consistencyCheckIntervalMillis: 500 } }
   const { failure } = Simulation.runApplication(

@@ -111,10 +111,10 @@ const of = (report: InspectionReport): string =>
       report.snapshots.map(({ name, meta, sizeBytes, problem }) => [
         name,
         meta === null ? "unreadable" : `up to ${meta.lastIndex} of term ${meta.lastTerm}`,
-        meta?.onDiskBytes !== undefined
+        meta?.ownFileBytes !== undefined
           ? report.stateFiles.length === 0
             ? "the state is in the application's storage engine"
-            : `${meta.onDiskBytes} bytes in the state's own files`
+            : `${meta.ownFileBytes} bytes in the state's own files`
           : sizeBytes === null
             ? ""
             : `${sizeBytes} bytes`,
@@ -130,7 +130,7 @@ const of = (report: InspectionReport): string =>
       report.retainedFiles.map((name) => [name])
     ),
     ...section(
-      "state on disk (the application's rows are not checked)",
+      "database (the application's rows are not checked)",
       report.stateFiles.map((name) => [name])
     ),
     `verdict: ${ofVerdict(report)}`

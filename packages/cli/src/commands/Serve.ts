@@ -6,6 +6,7 @@ import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { isLoopback } from "@effect-raft/transport-tcp/unstable"
 import * as Config from "effect/Config"
 import * as Effect from "effect/Effect"
+import * as Predicate from "effect/Predicate"
 import * as Redacted from "effect/Redacted"
 import * as Stdio from "effect/Stdio"
 import * as Stream from "effect/Stream"
@@ -207,7 +208,7 @@ export const serve = Command.make(
   Command.withDescription(
     "Run one node of a cluster. It needs --node-id, --directory, --listen, --http, and --member or --join. The variable RAFT_OPTIONS " +
       "can hold these and all other options of a node as JSON, and flags override it (docs/guides/operate/run-a-cluster.md). " +
-      "The node prints a line when it is ready, logs to standard error, and stops on Ctrl-C or " +
+      "The node prints a line when it accepts connections (/readyz says when it can serve), logs to standard error, and stops on Ctrl-C or " +
       "SIGTERM. SIGHUP reloads the certificates; SIGUSR1, SIGUSR2 and SIGALRM are ignored. Exit codes: 0 stopped; 1 failed, and a restart " +
       "may help; 2 wrong usage or an invalid setting, so a restart will not help; 5 its state differs from the majority's, so do not " +
       "restart it with the same data."
@@ -286,7 +287,7 @@ const readOptions = Effect.fnUntraced(
       return yield* misuse(
         "RAFT_OPTIONS has a groupId, but the store's clients expect the default group. Remove it"
       )
-    if ((options as NodeRaft.Options).http === false)
+    if (Predicate.isBoolean(options.http))
       return yield* misuse("RAFT_OPTIONS turns http off, but the store needs it. Give it an address")
     const listen = options.listen ?? options.address ?? options.members?.[options.nodeId]
     if (listen === undefined)

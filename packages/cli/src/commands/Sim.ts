@@ -69,7 +69,7 @@ const flags = {
   ),
   state: Flag.Literals("state", SimSettings.stateKinds).pipe(
     Flag.withDescription(
-      "Where the nodes keep their state: in memory, in simulated files (disk), or on disk in a quarter of the runs with " +
+      "Where the nodes keep their state: in memory, in a simulated database, or in such a database in a quarter of the runs with " +
         "faults (mixed); mixed by default"
     ),
     Flag.withDefault("mixed" as const)

@@ -17,7 +17,7 @@ const disksOf =
       ? SimulatedFiles.make(options)
       : Faults.makeMemoryDisk()
 
-export const stateKinds = ["memory", "disk", "mixed"] as const
+export const stateKinds = ["memory", "database", "mixed"] as const
 
 export const faultKinds = ["swarm", "overload", "none"] as const
 
@@ -42,7 +42,7 @@ export const toOptions = (settings: SimSettings): RunOptions => ({
   heartbeatInterval: settings.heartbeatIntervalMillis,
   faults: settings.faults,
   disks: disksOf(settings.storage),
-  stateOnDisk: settings.state === "mixed" ? undefined : settings.state === "disk"
+  withDatabase: settings.state === "mixed" ? undefined : settings.state === "database"
 })
 
 /** The flags of `effect-raft sim` for these settings. */

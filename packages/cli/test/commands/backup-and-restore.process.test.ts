@@ -140,7 +140,7 @@ describe("a restore", () => {
         [/lastTerm in its header/, { lastTerm: 2 ** 53 - 1 }],
         [/lastTimestampMillis in its header/, { lastTimestampMillis: 1e300 }],
         [/the sessions and the schedule have \d{7}/, withSection({ sessionBytes: 1_000_000 })],
-        [/the state is in other files/, { onDiskBytes: 1 }],
+        [/the state is in other files/, { ownFileBytes: 1 }],
         [/version 7/, withSection({ version: 7 })],
         [/different Schemas/, withSection({ signatureHash: 1 })],
         [/is incomplete/, {}, edited((bytes) => bytes.writeDoubleLE(2, state))],

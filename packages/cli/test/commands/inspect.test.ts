@@ -11,7 +11,7 @@ import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/ra
 import * as ClusterIdentity from "@effect-raft/core/internal/raft/model/ClusterIdentity"
 import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
-import { onDisk } from "@effect-raft/sqlite/internal/files/Files"
+import { databasePort } from "@effect-raft/sqlite/internal/files/Files"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import { InspectionReport } from "@effect-raft/storage-file/internal/admin/Inspect"
 import { describe, expect, it } from "@effect/vitest"
@@ -124,7 +124,7 @@ describe("inspect", () => {
   it.live("reports a flipped bit in the position record of a database", () =>
     Effect.gen(function* () {
       const directory = yield* storeDirectory
-      const open = onDisk().open(directory)
+      const open = databasePort().open(directory)
       yield* Effect.scoped(Effect.map(open, (files) => files.commit(Buffer.from("a timer"))))
       expect((yield* inspect(directory)).code).toBe(0)
 

@@ -24,5 +24,15 @@ it.each([
   ["the wrapper of Effect.tryPromise", new Cause.UnknownError(full, "An error occurred"), "ENOSPC"],
   ["a wrapper that quotes its cause", new Error("no put: ENOSPC", { cause: full }), "no put: ENOSPC"],
   ["an error that is its own cause", circular, "again"],
+  [
+    "one with much data",
+    new DbError({ rows: Array(1e5).fill(0), bytes: new Uint8Array(1e6) }),
+    'DbError {"rows":[0,0,0,0,0,0,0,0],"bytes":"…"}'
+  ],
+  [
+    "one whose getter throws",
+    Object.defineProperty(new DbError({}), "row", { enumerable: true, get: () => expect.fail() }),
+    "an error whose fields cannot be read"
+  ],
   ["a plain object", { code: 28 }, '{"code":28}']
 ])("%s is described", (_, thrown, text) => expect(describeError(thrown)).toBe(text))

@@ -43,7 +43,7 @@ const measure = Effect.fnUntraced(function* ({ machine, node, replica }: Machine
     }
     size = { bytes: Math.min(bytes, maxEncodedBytes), isPartial: bytes >= maxEncodedBytes, quotaBytes: null }
   }
-  for (const table of machine.onDisk?.countRows?.(replica.view().state) ?? []) {
+  for (const table of machine.databasePort?.countRows?.(replica.view().state) ?? []) {
     tables.set(table.name, table)
     yield* Effect.yieldNow
   }
@@ -123,7 +123,7 @@ const shownStatements = 20
 const listStatements = ({ machine, replica }: MachineService): MachineActivity["statements"] =>
   replica.lifecycle() === "Removed"
     ? []
-    : (machine.onDisk?.statements?.list(replica.view().state, shownStatements) ?? [])
+    : (machine.databasePort?.statements?.list(replica.view().state, shownStatements) ?? [])
 
 /**
  * `isRedacted` leaves out the application's data: payloads, statements, the keys of scheduled items, and

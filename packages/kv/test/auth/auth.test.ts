@@ -1,7 +1,7 @@
 /** Users, roles and key ranges on a cluster in virtual time, with nodes that are behind. */
 import { specificOf } from "@effect-raft/core/RaftError"
 import * as Caller from "@effect-raft/core/Caller"
-import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
+import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import * as Envelope from "@effect-raft/core/internal/machines/model/Envelope"
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"

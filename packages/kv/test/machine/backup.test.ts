@@ -2,7 +2,7 @@
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Backup from "@effect-raft/core/Backup"
 import { backupStateBytes } from "@effect-raft/core/unstable"
-import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
+import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"

@@ -1,5 +1,5 @@
 /** The binary form of commands and replies, invalid bytes, and the limits of keys. */
-import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
+import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import { sample, scaled } from "../../../../tools/vitest/Scale.ts"

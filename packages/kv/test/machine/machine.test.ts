@@ -1,6 +1,6 @@
 /** The key-value machine: replies compared with a plain Map, and snapshots. */
 import { makeRng } from "@effect-raft/testing/Faults"
-import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
+import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"

@@ -177,6 +177,7 @@ export const make = (name = "n1", historyBytes?: number): FakeRaft => {
     "~archive": undefined as never,
     "~autopilot": undefined as never,
     "~logging": undefined as never,
+    "~quorumLost": Effect.never,
     "~machines": [],
     config: {
       electionTimeout: Duration.millis(config.electionTimeoutMillis),

@@ -198,7 +198,7 @@ export const run = (seeds: { readonly first: number; readonly last: number }): S
     const drawn = DrawPlan.draw(String(seed), {
       durationMillis: 10_000,
       operationsPerSecond: 5,
-      stateOnDisk: false
+      withDatabase: false
     })
     // Leases rely on clocks that run at most 1 % fast.
     const plan = { ...drawn, driftPerMille: drawn.driftPerMille.map((drift) => Math.sign(drift) * 10) }

@@ -1,6 +1,6 @@
 /** Random commands, reads, snapshots and restores of the machine, compared with the `StoreModel`. */
 import { makeRng } from "@effect-raft/testing/Faults"
-import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
+import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import { assert } from "@effect/vitest"
 import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"

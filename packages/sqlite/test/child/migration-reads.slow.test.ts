@@ -1,6 +1,6 @@
 /** Which reads a node answers while it runs a migration. */
 import { Caller, RaftNode, StateMachine } from "@effect-raft/core"
-import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"
+import { DatabaseFiles } from "@effect-raft/core/internal/machines/database/DatabaseFiles"
 import * as MigrationHistory from "@effect-raft/core/internal/machines/database/MigrationHistory"
 import * as MigrationReads from "@effect-raft/core/internal/machines/database/MigrationReads"
 import * as RaftLog from "@effect-raft/core/internal/raft/consensus/RaftLog"
@@ -40,9 +40,9 @@ const startSlowFollower = Effect.gen(function* () {
 
   const finished = yield* Latch.make()
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
-  const { prepareMigration } = DiskState.prototype
-  const spy = vi.spyOn(DiskState.prototype, "prepareMigration").mockImplementation(function (
-    this: DiskState,
+  const { prepareMigration } = DatabaseFiles.prototype
+  const spy = vi.spyOn(DatabaseFiles.prototype, "prepareMigration").mockImplementation(function (
+    this: DatabaseFiles,
     plan
   ) {
     const isSlow = (this.files.state as Database).db.location()!.split(/[\\/]/).includes(slowId)

@@ -4,9 +4,9 @@
  */
 import { StateMachine } from "@effect-raft/core"
 import { NodeId } from "@effect-raft/core/Identity"
-import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"
+import { DatabaseFiles } from "@effect-raft/core/internal/machines/database/DatabaseFiles"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { StateDisk } from "@effect-raft/testing/internal/disk/StateDisk"
+import { DatabaseDisk } from "@effect-raft/testing/internal/disk/DatabaseDisk"
 import { expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -38,9 +38,9 @@ const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>
   const finished = yield* Latch.make()
   let migrating = 0
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
-  const { prepareMigration } = DiskState.prototype
-  const spy = vi.spyOn(DiskState.prototype, "prepareMigration").mockImplementation(function (
-    this: DiskState,
+  const { prepareMigration } = DatabaseFiles.prototype
+  const spy = vi.spyOn(DatabaseFiles.prototype, "prepareMigration").mockImplementation(function (
+    this: DatabaseFiles,
     plan
   ) {
     const run = Effect.acquireUseRelease(
@@ -61,7 +61,7 @@ const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>
     {
       size: 3,
       seed: "restart",
-      states: new StateDisk({
+      states: new DatabaseDisk({
         seed: "1",
         flakiness: 0,
         onEvent: () => {},

@@ -1,7 +1,7 @@
 /** A migration of a database in files runs in a child process. */
 import { RaftNode } from "@effect-raft/core"
 import { position } from "@effect-raft/core/internal/machines/database/DatabaseReplicas"
-import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"
+import { DatabaseFiles } from "@effect-raft/core/internal/machines/database/DatabaseFiles"
 import { Replicas } from "@effect-raft/core/internal/machines/replica/Replicas"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import { FileAdmin } from "@effect-raft/storage-file"
@@ -12,7 +12,7 @@ import * as Fiber from "effect/Fiber"
 import * as fs from "node:fs"
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
-import { onDisk } from "../../src/internal/files/Files.ts"
+import { databasePort } from "../../src/internal/files/Files.ts"
 import * as Position from "../../src/internal/files/Position.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as FileCluster from "../support/FileCluster.ts"
@@ -185,7 +185,7 @@ it.live("a node that joins runs the migrations from before it knows the members,
 it.live("the child commits the position that the node has after the entry", () =>
   Effect.gen(function* () {
     const { deploy } = yield* start("n1")
-    const prepare = vi.spyOn(DiskState.prototype, "prepareMigration")
+    const prepare = vi.spyOn(DatabaseFiles.prototype, "prepareMigration")
     const route = vi.spyOn(Replicas.prototype, "routeEntry")
     onTestFinished(() => void vi.restoreAllMocks())
     yield* (yield* deploy("n1", dropPages)).club.Look()
@@ -213,7 +213,7 @@ it.live(
 )
 
 const openFiles = Effect.gen(function* () {
-  const files = yield* withSchema(onDisk()).open(yield* temporaryDirectory)
+  const files = yield* withSchema(databasePort()).open(yield* temporaryDirectory)
   yield* commitRow(files)
   return files
 })
@@ -252,7 +252,7 @@ it.live("a disk that refuses the child's writes is a fault of the node, and no f
 it.live("a start waits for an orphan that has the write lock, and finds the position of its commit", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
-    const open = withSchema(onDisk()).open(directory)
+    const open = withSchema(databasePort()).open(directory)
     yield* Effect.scoped(Effect.flatMap(open, commitRow))
     const orphan = new DatabaseSync(NodePath.join(directory, "state.0.db"))
     orphan.exec("BEGIN IMMEDIATE")

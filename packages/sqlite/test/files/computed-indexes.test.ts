@@ -16,7 +16,7 @@ import * as Structure from "../../src/internal/sql/Structure.ts"
 import { temporaryDirectory } from "../support/Files.ts"
 
 const position = Uint8Array.of(7)
-const { open } = Files.onDisk()
+const { open } = Files.databasePort()
 const quietly = Effect.provideService(References.MinimumLogLevel, "None")
 const check = ({ db }: Database) => db.prepare("PRAGMA integrity_check(1)").get()!["integrity_check"]
 

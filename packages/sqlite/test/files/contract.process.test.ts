@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as OnDiskContract from "../../../../tests/support/on-disk/OnDiskContract.ts"
+import * as DatabaseContract from "../../../../tests/support/database/DatabaseContract.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as Structure from "../../src/internal/sql/Structure.ts"
@@ -8,10 +8,10 @@ import { command } from "../support/Commands.ts"
 import { addRow, commitRow, countRows, schema, temporaryDirectory, withSchema } from "../support/Files.ts"
 
 const empty = Structure.make([])
-const structure = { ...empty, onDisk: withSchema(empty.onDisk!) }
+const structure = { ...empty, databasePort: withSchema(empty.databasePort!) }
 
-describe("the files of a database meet OnDiskContract", () => {
-  const cases = OnDiskContract.cases({
+describe("the files of a database meet DatabaseContract", () => {
+  const cases = DatabaseContract.cases({
     structure,
     initial: () => inMemory([schema]),
     add: (database, item) =>
@@ -24,10 +24,10 @@ describe("the files of a database meet OnDiskContract", () => {
   for (const { name, run } of cases) it.live(name, () => run)
 })
 
-it.effect("a snapshot of a database on disk has the uncommitted changes, and does not commit them", () =>
+it.effect("a snapshot of a database in files has the uncommitted changes, and does not commit them", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
-    const open = structure.onDisk.open(directory)
+    const open = structure.databasePort.open(directory)
     const chunks = yield* Effect.gen(function* () {
       const files = yield* open
       yield* commitRow(files)

@@ -8,7 +8,7 @@ import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import * as TestClock from "effect/testing/TestClock"
 import * as NodeFs from "node:fs"
-import { onDisk } from "../../src/internal/files/Files.ts"
+import { databasePort } from "../../src/internal/files/Files.ts"
 import * as BuiltIns from "../../src/internal/sql/BuiltIns.ts"
 import type { Database } from "../../src/internal/sql/Database.ts"
 import { QueryRuns } from "../../src/internal/sql/QueryRuns.ts"
@@ -47,7 +47,7 @@ const shrinkDisk = (firstBytes: number, lostBytes: number) => {
 
 const openFiles = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
-  return { directory, files: yield* withSchema(onDisk()).open(directory) }
+  return { directory, files: yield* withSchema(databasePort()).open(directory) }
 })
 
 describe("on the event loop", () => {

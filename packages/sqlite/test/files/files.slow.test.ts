@@ -10,7 +10,7 @@ import { DatabaseSync } from "node:sqlite"
 import { vi } from "vitest"
 import * as SqlAdmin from "../../src/SqlAdmin.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
-import { onDisk } from "../../src/internal/files/Files.ts"
+import { databasePort } from "../../src/internal/files/Files.ts"
 import { command } from "../support/Commands.ts"
 import {
   bytesOf,
@@ -24,7 +24,7 @@ import {
 } from "../support/Files.ts"
 
 const limits = { checkpointFrames: 16, maxFramesDuringCopy: 64 }
-const { open } = withSchema(onDisk(limits))
+const { open } = withSchema(databasePort(limits))
 
 const withRows = Effect.fnUntraced(function* (count: number) {
   const directory = yield* temporaryDirectory
@@ -246,7 +246,7 @@ describe("the files", () => {
   it.effect("stay empty as long as nothing was committed", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      yield* Effect.scoped(withSchema(onDisk(), "CREATE TABLE draft (a)").open(directory))
+      yield* Effect.scoped(withSchema(databasePort(), "CREATE TABLE draft (a)").open(directory))
       assert.strictEqual(countRows(yield* open(directory)), 0)
     })
   )

@@ -19,7 +19,7 @@ import { namesIn, temporaryDirectory } from "../support/Files.ts"
 const schema = `CREATE TABLE orders (id INTEGER PRIMARY KEY AUTOINCREMENT, up REFERENCES orders DEFERRABLE INITIALLY DEFERRED);
   CREATE VIRTUAL TABLE words USING fts5(text)`
 const structure = Structure.make([{ sql: schema }])
-const onDisk = structure.onDisk!
+const databasePort = structure.databasePort!
 const rows = 2_500
 
 const listInternal = (db: DatabaseSync) =>
@@ -36,7 +36,7 @@ const makeUsedDatabase = () => {
     return {}
   })
   database.schedule.insert({ id: "a", key: "k", group: "g", dueMillis: 1, value: Buffer.from("a secret") })
-  onDisk.scrub!(database)
+  databasePort.scrub!(database)
   database.db.exec(Position.create)
   database.commit()
   expect(listInternal(database.db)).toEqual([
@@ -50,11 +50,11 @@ const makeUsedDatabase = () => {
 }
 
 it("a node that starts on a used database finds no difference from its schema", () => {
-  expect(onDisk.migrations!.compareSchema(makeUsedDatabase(), 1)).toEqual([])
+  expect(databasePort.migrations!.compareSchema(makeUsedDatabase(), 1)).toEqual([])
 })
 
 it("the dashboard counts only the rows of the machine's tables", () => {
-  const counts = Array.from(onDisk.countRows!(makeUsedDatabase()), (table) => [table.name, table.rows])
+  const counts = Array.from(databasePort.countRows!(makeUsedDatabase()), (table) => [table.name, table.rows])
   expect(Object.fromEntries(counts)).toEqual({ orders: rows })
 })
 

@@ -1,4 +1,4 @@
-/** A state on disk beside machines in memory, in the simulator. */
+/** A database beside machines in memory, in the simulator. */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { scaled } from "../../../../tools/vitest/Scale.ts"

@@ -3,13 +3,13 @@
  * when it ends.
  */
 import { RaftClientTransport, RaftError } from "@effect-raft/core"
-import { DiskState } from "@effect-raft/core/internal/machines/database/DiskState"
+import { DatabaseFiles } from "@effect-raft/core/internal/machines/database/DatabaseFiles"
 import * as Session from "@effect-raft/core/internal/machines/sessions/Session"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
 import * as ClusterControl from "@effect-raft/testing/internal/cluster/ClusterControl"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { StateDisk } from "@effect-raft/testing/internal/disk/StateDisk"
+import { DatabaseDisk } from "@effect-raft/testing/internal/disk/DatabaseDisk"
 import { expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -28,7 +28,7 @@ const within = { within: "1 minute" } as const
 /** n1 leads. n3 has brought a migration, and was rolled back while all nodes were running it. */
 const rollBack = Effect.fnUntraced(function* (release: TestCluster.Version = Indexed) {
   const deployed = new Map<string, TestCluster.Version>()
-  const states = new StateDisk({
+  const states = new DatabaseDisk({
     seed: "1",
     flakiness: 0,
     onEvent: () => {},
@@ -60,9 +60,9 @@ const rollBack = Effect.fnUntraced(function* (release: TestCluster.Version = Ind
 
   const mayFinish = new Map(ids.map((id) => [id, Latch.makeUnsafe()]))
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
-  const { prepareMigration } = DiskState.prototype
-  const spy = vi.spyOn(DiskState.prototype, "prepareMigration").mockImplementation(function (
-    this: DiskState,
+  const { prepareMigration } = DatabaseFiles.prototype
+  const spy = vi.spyOn(DatabaseFiles.prototype, "prepareMigration").mockImplementation(function (
+    this: DatabaseFiles,
     plan
   ) {
     return Effect.flatMap(Metric.CurrentMetricAttributes, ({ node }) =>

@@ -1,4 +1,4 @@
-import type { Copy, Files, OnDisk } from "@effect-raft/core/unstable"
+import type { Copy, Files, DatabasePort } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as NodeFs from "node:fs"
@@ -9,10 +9,13 @@ import type { Database } from "../../src/internal/sql/Database.ts"
 export const schema = "CREATE TABLE rows (id INTEGER PRIMARY KEY, value BLOB)"
 
 /** Gives new files a schema, which their first commit stores. */
-export const withSchema = (onDisk: OnDisk<Database>, script = schema): OnDisk<Database> => ({
-  ...onDisk,
+export const withSchema = (
+  databasePort: DatabasePort<Database>,
+  script = schema
+): DatabasePort<Database> => ({
+  ...databasePort,
   open: (directory) =>
-    Effect.tap(onDisk.open(directory), ({ recovered, state }) =>
+    Effect.tap(databasePort.open(directory), ({ recovered, state }) =>
       Effect.sync(() => {
         if (recovered !== undefined) return
         state.begin()

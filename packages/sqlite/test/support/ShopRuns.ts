@@ -36,7 +36,7 @@ export const simulate = (
 ) =>
   RaftTest.simulate(machines, workloads, {
     app,
-    stateOnDisk: true,
+    withDatabase: true,
     duration: "8 seconds",
     operationsPerSecond: 30,
     ...options

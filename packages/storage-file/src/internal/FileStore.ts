@@ -18,7 +18,7 @@ export interface Options {
   readonly directory: string | ((owner: StoreOwner) => string)
   readonly segmentBytes?: number | undefined
   readonly snapshotChunkBytes?: number | undefined
-  /** Whether a state on disk can open the directory. It does not use `LogFileSystem`. */
+  /** Whether a database can open the directory. It does not use `LogFileSystem`. */
   readonly hasRealFiles?: boolean
 }
 

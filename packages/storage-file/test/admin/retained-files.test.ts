@@ -26,7 +26,7 @@ const inMemory = Effect.gen(function* () {
 })
 
 /** The same store in real files, with a spool file that a crash has left. */
-const onDisk = Effect.gen(function* () {
+const inFiles = Effect.gen(function* () {
   const [files, path] = [yield* inMemory, join(yield* temporaryDirectory, "n1")]
   mkdirSync(path, { mode: 0o700 })
   for (const name of [...files.namesOf(directory), "copy-1.spool"])
@@ -59,7 +59,7 @@ it.effect("recover removes retained files, except in a dry run", () =>
 
 it.effect("install removes the retained files and spools of the earlier store", () =>
   Effect.gen(function* () {
-    const path = yield* onDisk
+    const path = yield* inFiles
     const [from, snapshot] = [join(path, ".restored"), snapshotOf(42)]
     const meta = { ...snapshot.meta, membership: ofVoters({ n1: "127.0.0.1:7001" }) }
     yield* FileAdmin.restore({ directory: from, owner, meta, contents: Stream.succeed(snapshot.bytes) })
@@ -70,7 +70,7 @@ it.effect("install removes the retained files and spools of the earlier store", 
 
 it.effect("moveAside accepts retained files and spools as part of the store", () =>
   Effect.gen(function* () {
-    assert.lengthOf(leftIn(yield* Directories.moveAside(yield* onDisk)), 9)
+    assert.lengthOf(leftIn(yield* Directories.moveAside(yield* inFiles)), 9)
   })
 )
 

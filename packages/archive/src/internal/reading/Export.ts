@@ -216,11 +216,11 @@ const selectMachines = Effect.fnUntraced(function* (
       names.get(id) ?? needed.get(id) ?? { name: `the machine with the id ${id}`, kind: "Memory" }
     )
   for (const { name, stateName } of meta.machines ?? [])
-    needed.set(machineIdOf(name), { name, kind: stateName === undefined ? "Memory" : "Disk" })
+    needed.set(machineIdOf(name), { name, kind: stateName === undefined ? "Memory" : "Database" })
   for (const { name } of meta.removed ?? []) needed.delete(machineIdOf(name))
 
   const all = Array.from(needed.values())
-  const hasDatabase = all.some(({ kind }) => kind === "Disk")
+  const hasDatabase = all.some(({ kind }) => kind === "Database")
   if (options.sqlOnly === true && !hasDatabase)
     return yield* Reader.invalid("sqlOnly (--sql-only): the cluster had no SQL database at that time")
   const omitted = all.filter(({ kind }) => options.sqlOnly === true && kind === "Memory")
@@ -256,7 +256,7 @@ const replay = Effect.fnUntraced(
         error._tag === "BadObject" ? toUnreachable(history, target, [error]) : error
       )
     )
-    const { checkedIndex, chunks, meta, onDiskBytes } = yield* LogReplay.run<
+    const { checkedIndex, chunks, meta, ownFileBytes } = yield* LogReplay.run<
       ArchiveError | Backup.BackupError | BadObject | ObjectStore.ObjectStoreError
     >({
       machines,
@@ -271,7 +271,7 @@ const replay = Effect.fnUntraced(
       groupId,
       nodeId: NodeId.make("archive"),
       takenAtMillis: meta.lastTimestampMillis,
-      estimatedBytes: onDiskBytes ?? backup.sizeBytes,
+      estimatedBytes: ownFileBytes ?? backup.sizeBytes,
       snapshot: meta
     }
     const replayedEntries = meta.lastIndex - backup.lastIndex

@@ -201,7 +201,7 @@ export const findCode = (
   { kind, name }: MachineName,
   version = Infinity
 ): AnyClass["internals"] | undefined =>
-  kind === "Disk" && makeDatabase !== undefined
+  kind === "Database" && makeDatabase !== undefined
     ? internalsOf(makeDatabase(name))
     : machines
         .map(internalsOf)

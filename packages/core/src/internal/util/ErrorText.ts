@@ -1,6 +1,9 @@
 /** Turns errors into text for the log. Their messages may quote what a caller has sent. */
 import * as Cause from "effect/Cause"
 import * as Formatter from "effect/Formatter"
+import * as Predicate from "effect/Predicate"
+import * as Redacted from "effect/Redacted"
+import * as Result from "effect/Result"
 
 /** Control characters, line separators, and the marks that reverse the direction of text. */
 const unprintable = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu
@@ -21,14 +24,29 @@ export const escape = (text: string): string =>
 export const messageOf = (thrown: unknown): string =>
   (thrown instanceof Error ? thrown.message : String(thrown)).slice(0, 2000)
 
+const maxItems = 8
+
+/** Only the beginning of a value, because an error may refer to a whole state. */
+const abridge = (value: unknown, depth: number): unknown => {
+  if (typeof value === "string") return value.slice(0, 200)
+  if (!Predicate.isObjectKeyword(value) || Redacted.isRedacted(value) || value instanceof Date) return value
+  if (depth > 0 && Array.isArray(value))
+    return value.slice(0, maxItems).map((item) => abridge(item, depth - 1))
+  if (depth === 0 || (Object.getPrototypeOf(value) ?? Object.prototype) !== Object.prototype) return "…"
+  const keys = Object.keys(value).slice(0, maxItems)
+  return Object.fromEntries(keys.map((key) => [key, abridge(Reflect.get(value, key), depth - 1)]))
+}
+
 /** An error without its causes. A tagged error often has no message, but only fields. */
 const describeAlone = (error: unknown): string => {
-  if (!(error instanceof Error)) return typeof error === "string" ? error : Formatter.format(error)
-  const { _tag: tag, cause: _, ...fields } = error as Error & { readonly _tag?: unknown }
-  const message = typeof error.message === "string" ? error.message : ""
+  if (!(error instanceof Error))
+    return typeof error === "string" ? error : Formatter.format(abridge(error, 2))
+  const tag = (error as { readonly _tag?: unknown })._tag
   const name = typeof tag === "string" ? tag : error.name
-  if (message !== "") return typeof tag === "string" ? `${name}: ${message}` : message
-  return Object.keys(fields).length === 0 ? name : `${name} ${Formatter.format(fields)}`
+  if (typeof error.message === "string" && error.message !== "")
+    return typeof tag === "string" ? `${name}: ${error.message}` : error.message
+  const { _tag, cause: _, ...fields } = error as Error & { readonly _tag?: unknown }
+  return Object.keys(fields).length === 0 ? name : `${name} ${Formatter.format(abridge(fields, 3))}`
 }
 
 const maxCauses = 4
@@ -43,7 +61,13 @@ export const describeError = (thrown: unknown): string => {
   for (let depth = 0; depth <= maxCauses; depth++) {
     const cause = error instanceof Error ? error.cause : undefined
     // The wrapper of `Effect.tryPromise` says nothing, and other wrappers often quote their cause.
-    const text = Cause.isUnknownError(error) && cause !== undefined ? undefined : describeAlone(error)
+    const text =
+      Cause.isUnknownError(error) && cause !== undefined
+        ? undefined
+        : Result.getOrElse(
+            Result.try(() => describeAlone(error)),
+            () => "an error whose fields cannot be read"
+          )
     if (text !== undefined && !parts.some((part) => part.includes(text))) parts.push(text)
     if (cause === undefined) break
     error = cause

@@ -4,10 +4,10 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { StateDisk } from "@effect-raft/testing/internal/disk/StateDisk"
+import { DatabaseDisk } from "@effect-raft/testing/internal/disk/DatabaseDisk"
 import { NodeId } from "../../../src/Identity.ts"
 import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
-import { DiskState } from "../../../src/internal/machines/database/DiskState.ts"
+import { DatabaseFiles } from "../../../src/internal/machines/database/DatabaseFiles.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
 import { specificOf } from "../../../src/RaftError.ts"
@@ -148,7 +148,12 @@ describe("one node", () => {
 })
 
 const inFiles = () => ({
-  states: new StateDisk({ seed: "1", flakiness: 0, onEvent: () => {}, onMisuse: (what) => assert.fail(what) })
+  states: new DatabaseDisk({
+    seed: "1",
+    flakiness: 0,
+    onEvent: () => {},
+    onMisuse: (what) => assert.fail(what)
+  })
 })
 const inMemory = () => ({})
 
@@ -226,13 +231,13 @@ describe("a restarted follower that keeps lagging by more than a request timeout
     yield* cluster.awaitLeader()
     yield* cluster.kill(n3)
     const change = yield* Effect.acquireRelease(
-      Effect.sync(() => vi.spyOn(DiskState.prototype, "change")),
+      Effect.sync(() => vi.spyOn(DatabaseFiles.prototype, "change")),
       (spy) => Effect.sync(() => spy.mockRestore())
     )
     yield* deposit(3)
     const fast = new Set(change.mock.contexts)
     assert.strictEqual(fast.size, 2)
-    change.mockImplementation(function (this: DiskState, batch) {
+    change.mockImplementation(function (this: DatabaseFiles, batch) {
       return this.betweenEntries(fast.has(this) ? batch : Effect.delay(batch, "4 seconds"))
     })
     yield* start(n3, binary)

@@ -14,7 +14,7 @@ import { type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as RaftStorage from "../../../src/RaftStorage.ts"
 import * as RaftTransport from "../../../src/RaftTransport.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
-import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
+import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
 
 type Methods = Record<"Add" | "Slip" | "Total" | "state", () => Effect.Effect<unknown, RaftError>> & {

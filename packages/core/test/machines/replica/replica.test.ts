@@ -2,7 +2,7 @@
  * The machine and the sessions beside it, as one snapshot.
  */
 import { assert, describe, it } from "@effect/vitest"
-import { restoreFrom } from "@effect-raft/testing/internal/disk/StatesOnDisk"
+import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import type { LogEntry } from "../../../src/internal/raft/model/LogEntry.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import * as Membership from "../../../src/internal/raft/model/Membership.ts"

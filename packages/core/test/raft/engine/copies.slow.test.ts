@@ -27,7 +27,7 @@ describe("a follower that is far behind", () => {
         [1, 1]
       )
       for (const nodeId of ["n1", "n3"])
-        assert.isDefined((yield* cluster.disk.durable(cluster.ownerOf(nodeId))).snapshot?.onDiskBytes)
+        assert.isDefined((yield* cluster.disk.durable(cluster.ownerOf(nodeId))).snapshot?.ownFileBytes)
     })
   )
 

@@ -159,8 +159,8 @@ it.effect("a peer that reports more bytes than the snapshot has receives the sna
 )
 
 /**
- * Sends copies of a state on disk to n2, and counts those that were made and that exist. The first `failing`
- * ones fail.
+ * Sends copies of an application's files to n2, and counts those that were made and that exist. The first
+ * `failing` ones fail.
  */
 const sendCopies = Effect.fnUntraced(function* (node: ReturnType<typeof makeLeader>, failing = 0) {
   const copies = { made: 0, existing: 0 }
@@ -191,7 +191,7 @@ const answer = (node: ReturnType<typeof makeLeader>) =>
   node.receives("n2", Build.rejected({ term: 3, prev: 5, conflict: at(2, 0) }))
 
 it.effect(
-  "a copy of a state on disk is made only for a peer that responds, and given up after a long silence",
+  "a copy of an application's files is made only for a peer that responds, and given up after a long silence",
   () =>
     Effect.gen(function* () {
       const node = makeLeader().waits(1000)

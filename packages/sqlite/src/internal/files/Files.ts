@@ -1,11 +1,11 @@
 /**
- * The port `OnDisk` on SQLite.
+ * The port `DatabasePort` on SQLite.
  *
  * The database is `state.N.db` in the group's directory. An installed snapshot gets the next generation N
  * once it is complete and durable, so the highest one is valid after a crash, and no database can be paired
  * with the WAL of another. All other files whose names begin with `state` are removed at the start.
  */
-import type { Files, OnDisk } from "@effect-raft/core/unstable"
+import type { Files, DatabasePort } from "@effect-raft/core/unstable"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -24,7 +24,9 @@ import * as Migrations from "./Migrations.ts"
 import * as Position from "./Position.ts"
 import * as SlowQueries from "./SlowQueries.ts"
 
-export const onDisk = (limits: Generation.WalLimits = Generation.defaultLimits): OnDisk<Database> => ({
+export const databasePort = (
+  limits: Generation.WalLimits = Generation.defaultLimits
+): DatabasePort<Database> => ({
   // The child process has a different working directory.
   open: (directory) => open(process.getBuiltinModule("node:path").resolve(directory), limits)
 })

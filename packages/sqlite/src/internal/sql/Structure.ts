@@ -17,8 +17,8 @@ export const make = (
   migrations: ReadonlyArray<Migration>,
   functions: Functions.Own = new Map()
 ): StateMachine.Structure<Database> => ({
-  onDisk: {
-    ...Files.onDisk(),
+  databasePort: {
+    ...Files.databasePort(),
     usedBytes: (database) => database.usedBytes(),
     countRows,
     statements: {

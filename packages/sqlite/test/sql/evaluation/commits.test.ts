@@ -1,12 +1,12 @@
-/** How often a node commits its state on disk. */
-import { StateDisk } from "@effect-raft/testing/internal/disk/StateDisk"
+/** How often a node commits its database. */
+import { DatabaseDisk } from "@effect-raft/testing/internal/disk/DatabaseDisk"
 import { assert, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { start } from "../../support/EvaluatedNotes.ts"
 
 it.effect("the commit of few entries waits for a second, and that of many for 100 ms", () =>
   Effect.gen(function* () {
-    const states = new StateDisk({
+    const states = new DatabaseDisk({
       seed: "1",
       flakiness: 0,
       onEvent: () => {},

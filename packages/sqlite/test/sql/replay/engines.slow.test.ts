@@ -5,7 +5,7 @@
 import type { Evaluation } from "@effect-raft/core/unstable"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
-import { StateDisk } from "@effect-raft/testing/internal/disk/StateDisk"
+import { DatabaseDisk } from "@effect-raft/testing/internal/disk/DatabaseDisk"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -63,7 +63,7 @@ const start = Effect.gen(function* () {
       spares: 1,
       disk: { ...disk, storage },
       seed: "engines",
-      states: new StateDisk({
+      states: new DatabaseDisk({
         seed: "engines",
         flakiness: 0,
         onEvent: () => {},

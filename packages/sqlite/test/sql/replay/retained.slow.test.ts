@@ -9,7 +9,7 @@ import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
 import type { StoredEntries } from "@effect-raft/core/RaftStorage"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
-import { StateDisk } from "@effect-raft/testing/internal/disk/StateDisk"
+import { DatabaseDisk } from "@effect-raft/testing/internal/disk/DatabaseDisk"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { Seats, SeatsV0 } from "../../../../../tests/support/fixtures/SeatVersions.ts"
@@ -42,7 +42,7 @@ const start = Effect.gen(function* () {
       spares: 1,
       seed: "retained",
       disk: { ...disk, storage: { open } },
-      states: new StateDisk({
+      states: new DatabaseDisk({
         seed: "retained",
         flakiness: 0,
         onEvent: () => {},

@@ -78,7 +78,7 @@ export const run = (plan: Plan, trace = false) => {
 const drawPlan = (seed: number): Plan => {
   const bounds = { durationMillis: 5_000, clients: 5, operationsPerSecond: 30 }
   if (seed % 4 === 0) return DrawPlan.draw(`chain ${seed}`, bounds)
-  const plan = DrawPlan.draw(`chain ${seed}`, { ...bounds, size: 3, stateOnDisk: seed % 4 !== 1 })
+  const plan = DrawPlan.draw(`chain ${seed}`, { ...bounds, size: 3, withDatabase: seed % 4 !== 1 })
   return {
     ...plan,
     requestTimeoutMillis: 1_500,

@@ -229,7 +229,7 @@ export const run = (kind: Kind, plan: Plan, trace = false) => {
 export const drawPlan = (seed: number): Plan => {
   const bounds = { durationMillis: 5_000, clients: 8, operationsPerSecond: 80 }
   if (seed % 4 === 0) return DrawPlan.draw(`callers ${seed}`, bounds)
-  const plan = DrawPlan.draw(`callers ${seed}`, { ...bounds, size: 3, stateOnDisk: seed % 2 === 0 })
+  const plan = DrawPlan.draw(`callers ${seed}`, { ...bounds, size: 3, withDatabase: seed % 2 === 0 })
   return {
     ...plan,
     requestTimeoutMillis: 400,

@@ -139,8 +139,8 @@ const judge = (directory: ReadableDirectory, { ids, log, names, newest }: Findin
   if (detail !== undefined) return damaged(directory.path, 0, detail)
   // Without state machines, the state is in an engine of the user's, which may be anywhere.
   const hasMachines = ids.found?.machines?.length !== 0
-  if (hasMachines && newest?.report.meta?.onDiskBytes !== undefined && !names.some(StoreDirectory.isOfState))
-    return damaged(directory.path, 0, "the state is on disk, but its files (state*) are missing")
+  if (hasMachines && newest?.report.meta?.ownFileBytes !== undefined && !names.some(StoreDirectory.isOfState))
+    return damaged(directory.path, 0, "the state is a database, but its files (state*) are missing")
   const fileOf = (number: number) => join(directory.path, SegmentHeader.nameOf(number))
   if (ahead !== undefined && ahead.tornBytes > 0) {
     const offset = SegmentHeader.headerBytes
@@ -397,8 +397,8 @@ export const InspectionReport = Schema.Struct({
    */
   retainedFiles: Schema.Array(Schema.String),
   /**
-   * The files of an on-disk state. They are not opened, because closing them would release the locks of a
-   * node in this process.
+   * The files of a database. They are not opened, because closing them would release the locks of a node in
+   * this process.
    */
   stateFiles: Schema.Array(Schema.String),
   verdict: Verdict

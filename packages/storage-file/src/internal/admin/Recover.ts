@@ -98,7 +98,7 @@ export const recover = (
     const plan = yield* planOf(store.recovered, owner, options)
     // First, so that the previous members refuse this node from now on. If the log were written first and
     // this failed, the node could lead alone, beside a majority of the others. The store keeps its id,
-    // because a state on disk has it, and the new membership names it. A leader that has contradicted this
+    // because a database has it, and the new membership names it. A leader that has contradicted this
     // node belongs to the previous cluster.
     const { contradiction: _, ...identity } = store.recovered.identity!
     const membership = identity.cluster?.membership ?? plan.membership

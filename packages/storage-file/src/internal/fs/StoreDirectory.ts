@@ -66,7 +66,7 @@ export const lostLogIn = (path: string, names: Names): DamagedStore | undefined 
 const isOfSnapshot = (name: string): boolean =>
   SnapshotFormat.isSnapshotName(name) || SnapshotFormat.isPartName(name)
 
-/** The files of a state on disk (see the core's module `OnDisk`). */
+/** The files of a database (see the core's module `DatabasePort`). */
 export const isOfState = (name: string): boolean => name.startsWith("state")
 
 /** Hidden files, and `lost+found` at the root of a file system. */

@@ -173,8 +173,8 @@ export const nameOf = ({ id, lastIndex }: SnapshotMeta): string =>
 
 /**
  * A name that is not among `names`, and sorts after those with the same index and id. Such snapshots are
- * common: a leader repeats one if the answer was lost, and a state on disk replaces one with its mark. The
- * earlier file may still be read, and Windows refuses a rename over an open file.
+ * common: a leader repeats one if the answer was lost, and an application with its own files replaces one
+ * with its mark. The earlier file may still be read, and Windows refuses a rename over an open file.
  */
 export const chooseName = (meta: SnapshotMeta, names: ReadonlyArray<string>): string => {
   const first = nameOf(meta)

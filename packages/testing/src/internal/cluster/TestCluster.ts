@@ -16,8 +16,8 @@ import {
   toContext
 } from "@effect-raft/core/unstable"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
-import type { StateDisk } from "../disk/StateDisk.ts"
-import * as StatesOnDisk from "../disk/StatesOnDisk.ts"
+import type { DatabaseDisk } from "../disk/DatabaseDisk.ts"
+import * as SimulatedDatabases from "../disk/SimulatedDatabases.ts"
 import * as Divergence from "../invariants/Divergence.ts"
 import { Violation } from "../invariants/Invariant.ts"
 import * as MachineChecks from "../invariants/MachineChecks.ts"
@@ -32,10 +32,10 @@ export interface Version {
 
 export interface Options extends TestNodes.Options {
   /**
-   * The files in which the nodes keep a state: of the machine that has `onDisk`, or else of the first.
+   * The files in which the nodes keep a state: of the machine that has `databasePort`, or else of the first.
    * Default: none.
    */
-  readonly states?: StateDisk | undefined
+  readonly states?: DatabaseDisk | undefined
   /**
    * Whether replies and states are compared between nodes, and a difference fails the test. Default: true.
    * Use `false` for a machine that differs on purpose.
@@ -80,7 +80,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
     yield* checkSameCore(toList(machines))
     const listed = toList<Any>(machines).map(({ internals }) => internals)
     const { disk: logs = MemoryDisk.make(), states } = options
-    const disk = states === undefined ? logs : StatesOnDisk.disks(logs, states)
+    const disk = states === undefined ? logs : SimulatedDatabases.disks(logs, states)
 
     const started = yield* TestNodes.make<LocalNode.LocalNode>({ ...options, disk }, (violate) => {
       const compare = Divergence.makeTracer(listed, (found) =>
@@ -91,7 +91,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
         const running = toList(versionOf(nodeId))
           .map(({ internals }) => checks?.withChecks(internals.machine, nodeId) ?? internals.machine)
           .map((machine) => options.around?.(machine, nodeId) ?? machine)
-        return states === undefined ? running : StatesOnDisk.machines(running, states)
+        return states === undefined ? running : SimulatedDatabases.machines(running, states)
       }
       return {
         start: (nodeOptions, nodeId) =>

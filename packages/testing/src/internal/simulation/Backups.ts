@@ -29,8 +29,8 @@ import * as NodeLives from "../cluster/NodeLives.ts"
 import type { Nodes } from "../cluster/Nodes.ts"
 import type { FaultyDisk } from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
-import type { StateDisk } from "../disk/StateDisk.ts"
-import * as StatesOnDisk from "../disk/StatesOnDisk.ts"
+import type { DatabaseDisk } from "../disk/DatabaseDisk.ts"
+import * as SimulatedDatabases from "../disk/SimulatedDatabases.ts"
 import { digestOf } from "../invariants/MachineChecks.ts"
 import { makeRng } from "../network/LinkFaults.ts"
 import type { Plan } from "./Plan.ts"
@@ -54,7 +54,7 @@ export interface RestoreOptions {
   readonly machines: ReadonlyArray<Machine>
   readonly appliedAt: Nodes["appliedAt"]
   readonly plan: Plan
-  readonly states: StateDisk | undefined
+  readonly states: DatabaseDisk | undefined
   readonly clock: Clock.Clock
 }
 
@@ -67,7 +67,7 @@ export const restore = Effect.fnUntraced(function* (backup: Backup, number: numb
   const nodeId = NodeId.make(`restored${number}`)
   const owner = { clusterName: ClusterName.make("restored"), groupId: defaultGroup, nodeId }
   const members = { [nodeId]: `memory:${nodeId}` }
-  const disk = states === undefined ? MemoryDisk.make() : StatesOnDisk.disks(MemoryDisk.make(), states)
+  const disk = states === undefined ? MemoryDisk.make() : SimulatedDatabases.disks(MemoryDisk.make(), states)
   const lastIndex = LogIndex.plus(backup.meta.lastIndex, indexGap)
   yield* write(disk, owner, {
     ...backup,
@@ -83,7 +83,7 @@ export const restore = Effect.fnUntraced(function* (backup: Backup, number: numb
 
   const lives = NodeLives.make({
     startNode: () =>
-      LocalNode.start(states === undefined ? machines : StatesOnDisk.machines(machines, states), {
+      LocalNode.start(states === undefined ? machines : SimulatedDatabases.machines(machines, states), {
         ...owner,
         members,
         config: plan.config

@@ -2,7 +2,7 @@
 import { type Action, type NodeState, RaftLog, type RaftTrace } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { DiskEvent } from "../disk/FaultyDisk.ts"
-import type { StateEvent } from "../disk/StateDisk.ts"
+import type { StateEvent } from "../disk/DatabaseDisk.ts"
 
 /** Number of occurrences of each situation. */
 export interface Counters extends Record<DiskEvent | StateEvent, number> {
@@ -68,7 +68,7 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
    */
   staleEvaluations: number
   /**
-   * Starts at which a state on disk was ahead of the snapshot, so that the log was replayed for the other
+   * Starts at which a database was ahead of the snapshot, so that the log was replayed for the other
    * machines.
    */
   replays: number

@@ -22,7 +22,7 @@ export interface Bounds {
   /**
    * Whether the nodes keep their states in simulated files. Default: in a quarter of the runs with faults.
    */
-  readonly stateOnDisk?: boolean | undefined
+  readonly withDatabase?: boolean | undefined
   /** Whether wall clocks are wrong by up to a year. Default: in a tenth of the runs with faults. */
   readonly wrongClocks?: boolean | undefined
   /** The number of nodes that are in no cluster until an operator adds them. */
@@ -89,7 +89,7 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
     config: { ...drawConfig(rng), ...drawRetention(seed) },
     driftPerMille: nodes.map(() => rng.oneOf([0, 0, 0, -20, 20, 100])),
     diskMillis: drawDisks(rng, nodes),
-    stateOnDisk: drawStateOnDisk(seed, bounds),
+    withDatabase: drawDatabase(seed, bounds),
     notifyLost: rng.happens(0.5),
     faults: drawFaults(rng, nodes, durationMillis)
   }
@@ -149,10 +149,10 @@ const drawSessions = (seed: string): Plan["sessions"] => {
   }
 }
 
-const drawStateOnDisk = (seed: string, { stateOnDisk }: Bounds): Plan["stateOnDisk"] => {
+const drawDatabase = (seed: string, { withDatabase }: Bounds): Plan["withDatabase"] => {
   const rng = makeRng(`${seed}/state`)
   const isDrawn = rng.happens(0.25)
-  return (stateOnDisk ?? isDrawn) ? { flakiness: rng.oneOf([0, 0.05, 0.3]) } : undefined
+  return (withDatabase ?? isDrawn) ? { flakiness: rng.oneOf([0, 0.05, 0.3]) } : undefined
 }
 
 /** In half of the runs the disks are slow, so that a crash can lose writes in progress. */
@@ -304,7 +304,7 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
   },
   driftPerMille: [],
   diskMillis: [],
-  stateOnDisk: bounds.stateOnDisk === true ? { flakiness: 0 } : undefined,
+  withDatabase: bounds.withDatabase === true ? { flakiness: 0 } : undefined,
   notifyLost: true,
   faults: []
 })

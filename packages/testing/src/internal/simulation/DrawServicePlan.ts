@@ -32,7 +32,7 @@ export const draw = (
     operationsPerSecond: bounds.operationsPerSecond ?? drawn.operationsPerSecond,
     // The clerks know only the first nodes, so the members change among those.
     spares: 0,
-    stateOnDisk: false
+    withDatabase: false
   })
 
   const clients = Array.from({ length: plan.clients }, (_, client) => clientName(client))

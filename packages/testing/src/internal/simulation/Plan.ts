@@ -211,8 +211,8 @@ export const Plan = Schema.Struct({
   driftPerMille: Schema.Array(Schema.Int),
   /** Duration of a write on each node's disk. */
   diskMillis: Schema.Array(Schema.Int),
-  /** If present, the nodes keep their states in simulated files (see `StateDisk`). */
-  stateOnDisk: Schema.optional(Schema.Struct({ flakiness: Schema.Finite })),
+  /** If present, the nodes keep their states in simulated files (see `DatabaseDisk`). */
+  withDatabase: Schema.optional(Schema.Struct({ flakiness: Schema.Finite })),
   /**
    * If true, a node keeps the machines at version 0 until it restarts, so that they are upgraded during the
    * run.

@@ -50,7 +50,7 @@ const simplifications: ReadonlyArray<(plan: Plan.Plan) => Plan.Plan | undefined>
       ? { ...plan, operationsPerSecond: Math.floor(plan.operationsPerSecond / 2) }
       : undefined,
   (plan) => (plan.sessions === null ? undefined : { ...plan, sessions: null }),
-  (plan) => plan.stateOnDisk && { ...plan, stateOnDisk: undefined },
+  (plan) => plan.withDatabase && { ...plan, withDatabase: undefined },
   (plan) => (plan.interleave ? { ...plan, interleave: false } : undefined),
   (plan) =>
     plan.preemptAfterSteps < defaultPreemptAfterSteps

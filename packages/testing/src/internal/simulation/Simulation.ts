@@ -18,7 +18,7 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type { Nodes } from "../cluster/Nodes.ts"
 import * as TestCluster from "../cluster/TestCluster.ts"
-import { StateDisk } from "../disk/StateDisk.ts"
+import { DatabaseDisk } from "../disk/DatabaseDisk.ts"
 import * as History from "../linearizability/History.ts"
 import { makeRng } from "../network/LinkFaults.ts"
 import * as Backups from "./Backups.ts"
@@ -113,12 +113,12 @@ const simulate = Effect.fnUntraced(function* (
   )
   const schedules = new ScheduleCheck(counters, failWith("Schedule"))
   const states =
-    plan.stateOnDisk &&
-    new StateDisk({
-      ...plan.stateOnDisk,
+    plan.withDatabase &&
+    new DatabaseDisk({
+      ...plan.withDatabase,
       seed: plan.seed,
       onEvent: (event) => void (counters[event] += 1),
-      onMisuse: failWith("OnDisk")
+      onMisuse: failWith("DatabasePort")
     })
   const invariants = workloads.flatMap(({ machine, workload }) =>
     workload.invariant === undefined ? [] : [{ machine, holds: workload.invariant }]

@@ -236,7 +236,7 @@ const checkRanges = ({ snapshot, takenAtMillis }: BackupHeader): string | undefi
     if (value < 0 || value > max) return `${name} in its header is ${value}, expected 0 to ${max}`
   const names = [...(snapshot.machines ?? []), ...(snapshot.removed ?? [])].map(({ name }) => name)
   if (new Set(names).size < names.length) return "its header names a state machine twice"
-  return snapshot.onDiskBytes === undefined ? undefined : "its header says that the state is in other files"
+  return snapshot.ownFileBytes === undefined ? undefined : "its header says that the state is in other files"
 }
 
 const damaged = (atByte: number, detail: string) =>

@@ -18,9 +18,9 @@ export interface EntrySummary {
   /** The name of a command, or in parentheses what else the entry does. */
   readonly command: string
   readonly caller?: Pick<Caller, "id" | "kind">
-  /** Only for a state on disk. Includes the rows that triggers and foreign keys have changed. */
+  /** Only for a database. Includes the rows that triggers and foreign keys have changed. */
   readonly changedRows?: number
-  /** Only for a state on disk: the tag of the command's error, or "Defect". */
+  /** Only for a database: the tag of the command's error, or "Defect". */
   readonly error?: string
 }
 

@@ -7,7 +7,7 @@ import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import type { Files } from "../model/OnDisk.ts"
+import type { Files } from "../model/DatabasePort.ts"
 import type { EngineMismatch } from "../../../RaftError.ts"
 import { describeError } from "../../util/ErrorText.ts"
 import * as Configurations from "../../raft/consensus/Configurations.ts"
@@ -21,7 +21,7 @@ import * as DatabaseReplica from "../database/DatabaseReplica.ts"
 import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
 import { completeMeta, type Replicas } from "../replica/Replicas.ts"
 import type { SnapshotMeta } from "../model/SnapshotMeta.ts"
-import { bytesOf } from "../database/DiskState.ts"
+import { bytesOf } from "../database/DatabaseFiles.ts"
 import * as Sections from "../model/Sections.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import { checkSignature } from "./BackupCheck.ts"
@@ -42,7 +42,7 @@ export interface Options<E> {
     readonly machine: Machine
     readonly makeReplica: typeof DatabaseReplica.make
   }>
-  /** An empty directory for a state on disk. Without it, that state is in memory. */
+  /** An empty directory for a database. Without it, that state is in memory. */
   readonly directory: string | undefined
   readonly meta: SnapshotMeta
   readonly contents: Stream.Stream<Uint8Array, E>
@@ -75,8 +75,9 @@ const describeFailure = (cause: unknown): string => {
 export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   const { directory, meta } = options
   const machines = options.machines.map(({ machine }) => machine)
-  const onDisk = machines.find((machine) => machine.isDatabase)?.onDisk
-  const files = onDisk === undefined || directory === undefined ? undefined : yield* onDisk.open(directory)
+  const databasePort = machines.find((machine) => machine.isDatabase)?.databasePort
+  const files =
+    databasePort === undefined || directory === undefined ? undefined : yield* databasePort.open(directory)
   const makeReplica: typeof DatabaseReplica.make = (machine, open) =>
     options.machines[machines.indexOf(machine)]!.makeReplica(machine, open)
   const replicas = yield* attempt(meta.lastIndex, () =>
@@ -151,7 +152,7 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
       Stream.fromIterable(taken.chunks, { chunkSize: 1 }),
       copy === undefined ? Stream.empty : bytesOf(copy, 0, copy.sizeBytes)
     ),
-    onDiskBytes: copy?.sizeBytes,
+    ownFileBytes: copy?.sizeBytes,
     checkedIndex
   }
 })

@@ -249,7 +249,7 @@ export const startRecording = Effect.fnUntraced(function* (
   node: CheckedNode,
   replicas: Replicas,
   scope: Scope.Scope,
-  /** Commits a state on disk. */
+  /** Commits a database. */
   commit: Effect.Effect<void, StorageError>
 ) {
   const { recovered, v8 } = node
@@ -279,7 +279,7 @@ export const startRecording = Effect.fnUntraced(function* (
   // its own fiber.
   const recordLast = Effect.gen(function* () {
     const { index, term } = replicas.clock
-    // The next start replays only the durable log. And during a replay, a state on disk is ahead of the
+    // The next start replays only the durable log. And during a replay, a database is ahead of the
     // others.
     const isReplayable =
       index <= node.state().durability.durableIndex &&

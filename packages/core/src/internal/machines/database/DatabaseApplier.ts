@@ -17,7 +17,7 @@ import type { Machines } from "../host/Machines.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import * as DatabaseReplica from "./DatabaseReplica.ts"
 import * as DatabaseReplicas from "./DatabaseReplicas.ts"
-import type { DiskSnapshots } from "./DiskSnapshots.ts"
+import type { DatabaseSnapshots } from "./DatabaseSnapshots.ts"
 import * as MigrationPlan from "./MigrationPlan.ts"
 import * as MigrationReads from "./MigrationReads.ts"
 import * as MigrationReport from "./MigrationReport.ts"
@@ -26,7 +26,7 @@ import { Kind } from "../model/EntryKinds.ts"
 export const wrap = (
   node: Host,
   { applier: inner, checks: { consistencyCheck, startCheck } }: Machines,
-  snapshots: DiskSnapshots | undefined,
+  snapshots: DatabaseSnapshots | undefined,
   expireWrites: MigrationReport.ExpireWrites
 ): Pick<Application<Reply>, "apply" | "recover" | "restore" | "withBatch"> => {
   const { replicas } = node

@@ -18,8 +18,8 @@ import { completeMeta } from "../replica/Replicas.ts"
 import * as DatabaseApplier from "./DatabaseApplier.ts"
 import * as DatabaseReplica from "./DatabaseReplica.ts"
 import { snapshotWithoutFiles } from "./DatabaseReplicas.ts"
-import * as DiskSnapshots from "./DiskSnapshots.ts"
-import type { DiskState } from "./DiskState.ts"
+import * as DatabaseSnapshots from "./DatabaseSnapshots.ts"
+import type { DatabaseFiles } from "./DatabaseFiles.ts"
 import * as EngineCheck from "./EngineCheck.ts"
 import { fireEvaluated } from "./EvaluatedTimers.ts"
 import * as Evaluator from "./Evaluator.ts"
@@ -31,11 +31,11 @@ import { withMigration } from "../errors/Migrations.ts"
 import { Kind } from "../model/EntryKinds.ts"
 import * as PeerMessage from "../model/PeerMessage.ts"
 
-export const make = Effect.fnUntraced(function* (node: Host, disk: DiskState | undefined) {
+export const make = Effect.fnUntraced(function* (node: Host, disk: DatabaseFiles | undefined) {
   if (disk !== undefined) disk.storeId = node.state().storeId
   const replica = DatabaseReplica.find(node.replicas)
   const evaluation = replica && (yield* startEvaluation(node, replica, disk))
-  const snapshots = disk && DiskSnapshots.make(node, disk)
+  const snapshots = disk && DatabaseSnapshots.make(node, disk)
   if (snapshots !== undefined) yield* node.supervisor.fork("committer", snapshots.run)
 
   const inner = yield* Machines.make(node, evaluation?.steps, snapshots?.commit)
@@ -52,7 +52,7 @@ export const make = Effect.fnUntraced(function* (node: Host, disk: DiskState | u
 /** The default quota. A node also needs room for its log, and for two copies while it installs a snapshot. */
 const defaultShareOfDisk = 1 / 4
 
-const makeQuota = (node: Host, disk: DiskState | undefined, calls: MachineCalls.MachineCalls) => {
+const makeQuota = (node: Host, disk: DatabaseFiles | undefined, calls: MachineCalls.MachineCalls) => {
   const replica = node.replicas.all.find(({ machine }) => machine.usedBytes !== undefined)
   if (replica === undefined) return []
   const { keys, machine, view } = replica
@@ -70,7 +70,7 @@ const makeQuota = (node: Host, disk: DiskState | undefined, calls: MachineCalls.
 const withFiles = (
   node: Host,
   inner: Machines.Machines,
-  snapshots: DiskSnapshots.DiskSnapshots
+  snapshots: DatabaseSnapshots.DatabaseSnapshots
 ): Machines.Machines => {
   const { files } = snapshots.disk
   return {
@@ -84,7 +84,7 @@ const withFiles = (
       },
       snapshotHints: () => ({
         ...inner.application.snapshotHints!(),
-        onDiskBytes: files.sizeBytes()
+        ownFileBytes: files.sizeBytes()
       }),
       copyForPeer: snapshots.copyForPeer,
       onTurn: snapshots.onTurn
@@ -101,7 +101,7 @@ const withFiles = (
 const startEvaluation = Effect.fnUntraced(function* (
   node: Host,
   replica: DatabaseReplica.DatabaseReplica,
-  disk: DiskState | undefined
+  disk: DatabaseFiles | undefined
 ) {
   const { calls, config, nowMillis, supervisor } = node
   const inner = MachineCalls.makeSteps(node)

@@ -12,10 +12,10 @@ import { type MigrationHistory as History, nameStateAt, type StateName } from ".
 import * as Replica from "../replica/Replica.ts"
 import type { Replicas } from "../replica/Replicas.ts"
 import { ScheduleTable } from "../schedule/ScheduleTable.ts"
-import * as DiskBackend from "./DiskBackend.ts"
+import * as DatabaseBackend from "./DatabaseBackend.ts"
 import * as EvaluatedCommand from "./EvaluatedCommand.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
-import type { Position } from "./DiskPosition.ts"
+import type { Position } from "./DatabasePosition.ts"
 import { ReplayCheck } from "./ReplayCheck.ts"
 import { RowStore } from "./RowStore.ts"
 import { Kind } from "../model/EntryKinds.ts"
@@ -30,7 +30,7 @@ export interface DatabaseReplica extends Replica.Replica {
   readonly migrationIndex: () => LogIndex | undefined
 }
 
-/** The open files of the machine that has `onDisk`. */
+/** The open files of the machine that has `databasePort`. */
 export interface OpenFiles {
   readonly files: { readonly state: unknown }
   readonly position: Position | undefined
@@ -53,7 +53,7 @@ export const make = (
   const options = { liveQueryLimits, openedIndex: open && (position?.meta.lastIndex ?? 0) }
   const complete: Complete = (inner) => {
     const backend = Replica.makeBackend(machine, inner)
-    return files === undefined ? backend : DiskBackend.inFiles(backend, files.state)
+    return files === undefined ? backend : DatabaseBackend.inFiles(backend, files.state)
   }
   const replica = machine.isDatabase
     ? makeEvaluated(machine, options, complete)
@@ -73,7 +73,7 @@ const makeEvaluated = (machine: Machine, options: Replica.Options, complete: Com
   const schedule = new ScheduleTable(
     scheduleRows && (() => new RowStore(() => scheduleRows(backend.applied.state)))
   )
-  const initial = () => (backend = complete(DiskBackend.make(machine, schedule, stateName, replayCheck)))
+  const initial = () => (backend = complete(DatabaseBackend.make(machine, schedule, stateName, replayCheck)))
   const replica = Replica.make(machine, { ...options, schedule, initial })
   const { applyEntry, restore, snapshot } = replica
   let migrations = MigrationHistory.empty

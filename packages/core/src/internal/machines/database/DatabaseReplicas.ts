@@ -8,20 +8,20 @@ import { constVoid } from "effect/Function"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import { readMeta, type SnapshotMeta, withoutTables } from "../model/SnapshotMeta.ts"
 import type { SnapshotStore } from "../../raft/ports/RaftStorage.ts"
-import type { DiskState } from "./DiskState.ts"
+import type { DatabaseFiles } from "./DatabaseFiles.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import { Replicas, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as DatabaseReplica from "./DatabaseReplica.ts"
-import type { Position } from "./DiskPosition.ts"
+import type { Position } from "./DatabasePosition.ts"
 import type * as Snapshot from "../../raft/model/Snapshot.ts"
 
-/** The machine that has `onDisk` continues with the `open` files, if there are any. */
+/** The machine that has `databasePort` continues with the `open` files, if there are any. */
 export const make = (
   machines: ReadonlyArray<Machine>,
   open?: DatabaseReplica.OpenFiles,
   makeReplica = DatabaseReplica.make
-): Replicas => new Replicas(machines, (machine) => makeReplica(machine, machine.onDisk && open))
+): Replicas => new Replicas(machines, (machine) => makeReplica(machine, machine.databasePort && open))
 
 export const findInFiles = ({ all }: Replicas) => all.find(({ isInFiles }) => isInFiles)
 
@@ -48,7 +48,11 @@ export const snapshotWithoutFiles = (replicas: Replicas): ReplicasSnapshot =>
     return replica.isInFiles ? { section: withoutTables(part.section), chunks: [] } : part
   })
 
-export const restore = (replicas: Replicas, disk: DiskState | undefined, ofRaft: Snapshot.SnapshotMeta) => {
+export const restore = (
+  replicas: Replicas,
+  disk: DatabaseFiles | undefined,
+  ofRaft: Snapshot.SnapshotMeta
+) => {
   const meta = readMeta(ofRaft)
   const restoration = replicas.restore(meta)
   const last = meta.machines?.at(-1)
@@ -75,7 +79,7 @@ export const restore = (replicas: Replicas, disk: DiskState | undefined, ofRaft:
 /** Restores the newest snapshot of the store, which must reach at least to `index`. */
 export const restoreFromStore = (
   replicas: Replicas,
-  disk: DiskState | undefined,
+  disk: DatabaseFiles | undefined,
   snapshots: Pick<SnapshotStore, "reader">,
   index: LogIndex,
   onReplaced: (restored: SnapshotRestorer.Restored) => void = constVoid

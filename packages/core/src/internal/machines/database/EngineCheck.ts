@@ -1,9 +1,9 @@
 /**
- * Compares the engine of this node's database with those of its peers (see `OnDisk.Engine`). A peer with a
- * different one is not refused, because engines must differ for a while during a rolling upgrade.
+ * Compares the engine of this node's database with those of its peers (see `DatabasePort.Engine`). A peer
+ * with a different one is not refused, because engines must differ for a while during a rolling upgrade.
  */
 import * as Effect from "effect/Effect"
-import type { Engine } from "../model/OnDisk.ts"
+import type { Engine } from "../model/DatabasePort.ts"
 import { EngineMismatch } from "../../../RaftError.ts"
 import type { NodeState } from "../../raft/consensus/NodeState.ts"
 import type { Machine } from "../definition/Machine.ts"

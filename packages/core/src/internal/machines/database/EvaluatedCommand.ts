@@ -101,7 +101,7 @@ const open = (body: Uint8Array): Reader => {
   const reader = new Reader(body, 0, body.byteLength)
   if (reader.uint32() !== evaluatedMarker)
     throw new Error(
-      "the entry belongs to an in-memory state machine, but this binary keeps that machine on disk"
+      "the entry belongs to an in-memory state machine, but this binary has a database for that machine"
     )
   return reader
 }

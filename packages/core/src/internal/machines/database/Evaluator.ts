@@ -1,6 +1,6 @@
 /**
- * The evaluator: the fiber that runs the handlers of a state on disk while this node leads, and proposes what
- * they wrote.
+ * The evaluator: the fiber that runs the handlers of a database while this node leads, and proposes what they
+ * wrote.
  *
  * It takes the next batch only when the entries of the previous one are applied. So the state never shows
  * anything that is not committed, and a caller gets its reply, also an error, from the applier. Safety does
@@ -17,7 +17,7 @@ import type { CheckedEntry, Outcome, PendingProposal } from "../../raft/calls/Pr
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
-import type { DiskState } from "./DiskState.ts"
+import type { DatabaseFiles } from "./DatabaseFiles.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as Batch from "./Batch.ts"
 import type { Offer } from "../../raft/node/LogAdmission.ts"
@@ -31,7 +31,7 @@ const maxBatchCommands = 512
 export const make = Effect.fnUntraced(function* (
   node: Host,
   replica: DatabaseReplica,
-  disk: DiskState | undefined,
+  disk: DatabaseFiles | undefined,
   offerEvaluated: Offer
 ) {
   const { calls, nowMillis, proposals, replicas } = node

@@ -7,7 +7,7 @@ import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import { hasEntry } from "../checks/SchemaCheck.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as DatabaseReplicas from "./DatabaseReplicas.ts"
-import type { DiskState } from "./DiskState.ts"
+import type { DatabaseFiles } from "./DatabaseFiles.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
 import { type Store, toDamageError } from "../model/Store.ts"
 
@@ -15,7 +15,7 @@ import { type Store, toDamageError } from "../model/Store.ts"
 export const checkMigrations = (
   { snapshot }: Store["recovered"],
   machines: ReadonlyArray<Machine>,
-  disk: DiskState | undefined
+  disk: DatabaseFiles | undefined
 ) => {
   const section = (disk?.position?.meta ?? snapshot)?.machines?.find((each) => each.migrations !== undefined)
   if (section === undefined || snapshot?.removed?.some(({ name }) => name === section.name)) return undefined
@@ -31,7 +31,7 @@ export const checkImported = Effect.fnUntraced(function* (
   snapshots: SnapshotStore,
   snapshot: SnapshotMeta | undefined,
   machines: ReadonlyArray<Machine>,
-  disk: DiskState
+  disk: DatabaseFiles
 ) {
   const { migrations, name } = machines.find((each) => each.name === disk.machine)!
   if (migrations === undefined) return

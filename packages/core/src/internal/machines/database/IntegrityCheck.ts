@@ -1,6 +1,6 @@
 /**
- * Checks the copy that a backup has made of a state on disk. No digest covers an index, so this finds a
- * damaged one before a command does.
+ * Checks the copy that a backup has made of a database. No digest covers an index, so this finds a damaged
+ * one before a command does.
  *
  * The check can take much longer than the backup, so it runs in the background and keeps the copy until it
  * ends. A finding never stops the node: all nodes may have it, for example after they were restored from the
@@ -11,7 +11,7 @@ import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
 import * as Scope from "effect/Scope"
-import type { Copy } from "../model/OnDisk.ts"
+import type { Copy } from "../model/DatabasePort.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import * as MachineMetrics from "../model/MachineMetrics.ts"
 

@@ -1,6 +1,6 @@
 /**
- * The migrations that a state on disk has had. The history is replicated state: only `Migration` entries
- * change it, and snapshots contain it.
+ * The migrations that a database has had. The history is replicated state: only `Migration` entries change
+ * it, and snapshots contain it.
  *
  * An entry carries the texts of all pending migrations of a release, so a binary whose list lacks them
  * applies them too. They are one transaction: no command of an older release falls between two of them, and a
@@ -11,7 +11,7 @@
  */
 import * as Arr from "effect/Array"
 import * as Schema from "effect/Schema"
-import type { Migration, MigrationFailure } from "../model/OnDisk.ts"
+import type { Migration, MigrationFailure } from "../model/DatabasePort.ts"
 import { MigrationChanged } from "../../../RaftError.ts"
 import type { Machine } from "../definition/Machine.ts"
 import { describeMigration, maxBatchBytes, measureBytes } from "../definition/MigrationList.ts"

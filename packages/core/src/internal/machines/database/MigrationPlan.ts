@@ -5,7 +5,7 @@
  */
 import * as Bytes from "effect/Bytes"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
-import type { PlannedMigration } from "./DiskState.ts"
+import type { PlannedMigration } from "./DatabaseFiles.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
 import type { MigrationBatch } from "../model/PeerMessage.ts"
 import { nameStateAt } from "../model/SnapshotMeta.ts"

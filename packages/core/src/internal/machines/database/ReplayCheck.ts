@@ -13,7 +13,7 @@
  * engine that the log named last.
  */
 import * as Struct from "effect/Struct"
-import type { Difference, Engine } from "../model/OnDisk.ts"
+import type { Difference, Engine } from "../model/DatabasePort.ts"
 import { EngineMismatch } from "../../../RaftError.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"

@@ -1,7 +1,7 @@
 /**
- * The items of a state on disk, as rows of that state. So they are committed, copied and scrubbed with it.
+ * The items of a database, as rows of that state. So they are committed, copied and scrubbed with it.
  */
-import type { StoredRow, Table } from "../model/OnDisk.ts"
+import type { StoredRow, Table } from "../model/DatabasePort.ts"
 import { decodeItem, encodeItem, type Group, type Item, sizeOf } from "../schedule/Item.ts"
 import { type Cursor, type ItemStore, type StoredItem, toGroupKey, toStored } from "../schedule/ItemStore.ts"
 

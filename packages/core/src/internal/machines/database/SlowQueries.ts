@@ -6,7 +6,7 @@ import type { ReadingNode } from "../../raft/calls/Reads.ts"
 import { AppliedState } from "../model/AppliedState.ts"
 import type { FinishSlowQuery } from "../host/Machines.ts"
 import { toQueryFailure } from "../sessions/Channel.ts"
-import type { DiskSnapshots } from "./DiskSnapshots.ts"
+import type { DatabaseSnapshots } from "./DatabaseSnapshots.ts"
 import type { Host } from "../host/Host.ts"
 import type { SpecificReason } from "../../../RaftError.ts"
 
@@ -15,7 +15,7 @@ const optionalCommitMillis = 500
 
 export const make = (
   node: Host,
-  { commitAgain, disk, replica }: DiskSnapshots,
+  { commitAgain, disk, replica }: DatabaseSnapshots,
   readApplied: ReadingNode<SpecificReason>["readApplied"]
 ): FinishSlowQuery => {
   const { config, supervisor } = node

@@ -110,7 +110,7 @@ export const checkProposal = (
     if (!(admitted instanceof Error)) return undefined
     return isRetry?.() === true ? checkForwarding(machine, applied.current, caller) : admitted
   } catch (cause) {
-    // The rules and the keys of a machine on disk read its files, which may be damaged. The node stops then.
+    // The rules and the keys of a SQL machine read its files, which may be damaged. The node stops then.
     if (cause instanceof StorageError) return toStorageFailure(cause)
     throw cause
   }

@@ -189,7 +189,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   }
 
   const structure = isSchema(definition.state) ? undefined : definition.state
-  const onDisk = structure?.onDisk
+  const databasePort = structure?.databasePort
   const restrictsOperators = allow !== undefined || previous?.restrictsOperators === true
   const needsCaller = restrictsOperators || Object.keys(commands).some(isBuiltIn)
   const hasRoles = Object.values(commands).some(({ role }) => role !== undefined)
@@ -206,7 +206,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     runQuery,
     openStream,
     ...codecs,
-    api: onDisk && makeApi(variants, () => makeCodecs(JsonFormat.exact)),
+    api: databasePort && makeApi(variants, () => makeCodecs(JsonFormat.exact)),
     replicated,
     payloadMaker,
     encodeReply: (result) => replies.get(result.tag)!.encode(result),
@@ -229,13 +229,13 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     isDatabase: isDatabase(definition),
     hasSchema: structure === undefined,
     hasMemoryQuota: hasMemoryQuota(definition),
-    onDisk,
-    migrations: onDisk?.migrations,
-    evaluation: onDisk?.evaluation,
-    usedBytes: onDisk?.usedBytes,
-    scrub: onDisk?.scrub,
-    scheduleRows: onDisk?.schedule,
-    keyRows: onDisk?.keys,
+    databasePort,
+    migrations: databasePort?.migrations,
+    evaluation: databasePort?.evaluation,
+    usedBytes: databasePort?.usedBytes,
+    scrub: databasePort?.scrub,
+    scheduleRows: databasePort?.schedule,
+    keyRows: databasePort?.keys,
     validate: () => {
       structure?.validate?.()
       if (format === Codecs.binary) checkEncodable(definition)
@@ -249,7 +249,11 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
 const refuseOptions = (fields: object, payload: unknown, names: ReadonlyArray<string>): void => {
   for (let at = 0; at < names.length; at++) {
     const name = names[at]!
-    if ((payload as Record<string, unknown> | null)?.[name] !== undefined && !(name in fields))
+    if (
+      (payload as Record<string, unknown> | null)?.[name] !== undefined &&
+      Object.hasOwn(payload as object, name) &&
+      !(name in fields)
+    )
       throw new Error(
         `${name} is an option, and not a field of this payload. Pass the options as a separate argument after the payload, which may be {}`
       )
@@ -260,8 +264,8 @@ const hasMemoryQuota = (definition: AnyDefinition): boolean =>
   isSchema(definition.state) || (!isDatabase(definition) && definition.state.hasOwnQuota !== true)
 
 /**
- * Returns the `meta` for a command while the alarm is raised, or throws. Only a state on disk can tell
- * whether it has grown.
+ * Returns the `meta` for a command while the alarm is raised, or throws. Only a database can tell whether it
+ * has grown.
  */
 const admitOverQuota = (definition: AnyDefinition, command: string, meta: HandlerMeta): HandlerMeta => {
   if (definition.commands[command]!.freesSpace === true) return { ...meta, overQuota: "Allow" }
@@ -270,8 +274,7 @@ const admitOverQuota = (definition: AnyDefinition, command: string, meta: Handle
 }
 
 /**
- * Each release of a state on disk may have different Schemas. It only must not be taken for a state in
- * memory.
+ * Each release of a database may have different Schemas. It only must not be taken for a state in memory.
  */
 const diskSignature: Signature.Signature = { state: formatWords.database }
 
@@ -288,7 +291,7 @@ const toSignature = ({ commands, jobs = {}, state }: AnyDefinition): Signature.S
   )
 
 /**
- * A machine on disk has no versions. Its API is the set of methods and jobs that this binary has, with their
+ * A SQL machine has no versions. Its API is the set of methods and jobs that this binary has, with their
  * Schemas.
  */
 const makeApi = (variants: Machine["variants"], makeExactCodecs: () => Pick<Machine, MethodKind>): Api => {

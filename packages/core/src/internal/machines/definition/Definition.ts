@@ -8,7 +8,7 @@ import type * as Schema from "effect/Schema"
 import type * as Stream from "effect/Stream"
 import type { Caller } from "../../../Caller.ts"
 import type { CertificateRole } from "../../../CertificateRole.ts"
-import type { OnDisk } from "../model/OnDisk.ts"
+import type { DatabasePort } from "../model/DatabasePort.ts"
 import type { AccessDenied, RaftError } from "../../../RaftError.ts"
 import type { ApplyMeta, CommandMeta, EvaluationMeta, QueryMeta } from "../model/ApplyMeta.ts"
 import type { SnapshotOrigin } from "../model/Handler.ts"
@@ -57,9 +57,9 @@ export interface Structure<State> {
   readonly trackReads?: (state: State, read: () => void, onChange: () => void) => () => void
   /**
    * Not for applications: `@effect-raft/sqlite` sets it to keep the state in files, and its type may change
-   * in any release. For a state on disk, use `SqlMachine`.
+   * in any release. For a database, use `SqlMachine`.
    */
-  readonly onDisk?: OnDisk<State>
+  readonly databasePort?: DatabasePort<State>
   /**
    * The handlers track the size of the state and limit it themselves, so `memoryQuotaBytes` does not apply.
    * Default: `false`.
@@ -352,7 +352,7 @@ export type Commands<
   Out,
   Names extends string,
   Item extends { readonly _tag: string },
-  Kind extends "Memory" | "Disk" = "Memory",
+  Kind extends "Memory" | "Database" = "Memory",
   ReadState = State,
   Replaced = {}
 > = Record<Names, unknown> &
@@ -363,7 +363,7 @@ export type Commands<
 
 interface MetaByKind<Item extends { readonly _tag: string }> {
   readonly Memory: CommandMeta<Item>
-  readonly Disk: EvaluationMeta<Item>
+  readonly Database: EvaluationMeta<Item>
 }
 
 /**
@@ -413,7 +413,7 @@ type CronOf<Item extends { readonly _tag: string }> = Item extends unknown
  * @since 0.1.0
  * @category models
  */
-export type Queries<State, P, A, E, Out, Kind extends "Memory" | "Disk" = "Memory"> = Payloads<P> &
+export type Queries<State, P, A, E, Out, Kind extends "Memory" | "Database" = "Memory"> = Payloads<P> &
   Successes<A> &
   Errors<E> &
   Readers<State, P, A, Out, Kind>
@@ -458,7 +458,7 @@ type Errors<E> = {
 type Appliers<State, P, A, Out, Meta, Kind, ReadState, Replaced> = {
   readonly [K in keyof Out]: {
     /** For an in-memory machine: binary codecs that replace the encoding derived from the Schemas. */
-    readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
+    readonly codecs?: Kind extends "Database" ? never : CodecsAt<P, A, K>
     /**
      * The role that a client's certificate needs for this command. Default: the role in the previous version,
      * or `writer`.
@@ -497,7 +497,7 @@ type Appliers<State, P, A, Out, Meta, Kind, ReadState, Replaced> = {
 type Readers<State, P, A, Out, Kind> = {
   readonly [K in keyof Out]: {
     /** For an in-memory machine: binary codecs that replace the encoding derived from the Schemas. */
-    readonly codecs?: Kind extends "Disk" ? never : CodecsAt<P, A, K>
+    readonly codecs?: Kind extends "Database" ? never : CodecsAt<P, A, K>
     /** Decides who may call this method. Without it, only operators may. */
     readonly allow?: NoInfer<Allow<State, Payload<At<P, K>>>>
     /**

@@ -95,13 +95,13 @@ export const checkShape = (
 const checkState = (name: string, definition: AnyDefinition): void => {
   const { initial, previous, state } = definition
   if (!isSchema(state)) {
-    const where = `${name}: the state is not a Schema, so it must be a Structure`
+    const where = `${name}: the state is not a Schema (wrap fields in Schema.Struct), so it must be a Structure`
     for (const key of ["snapshot", "restore"]) checkFunction(where, state, key)
     checkTypes(`${name}: state`, state, {
       digest: "function",
       trackReads: "function",
       validate: "function",
-      onDisk: "object",
+      databasePort: "object",
       hasOwnQuota: "boolean",
       signature: "string"
     })
@@ -127,7 +127,7 @@ const checkMethod = (where: string, kind: keyof typeof methodKeys, method: AnySc
   const { codecs = {}, role, success } = method as Partial<AnyCommand>
   if (role !== undefined && !CertificateRole.literals.includes(role))
     throw new Error(
-      `${where}: role is ${JSON.stringify(role)}; ${suggest(String(role), CertificateRole.literals)}`
+      `${where}: role is ${JSON.stringify(role)}; expected the role that a client's certificate needs: ${CertificateRole.literals.join(", ")}`
     )
   checkKeys(`${where}: codecs`, codecs, ["payload", "success"])
   for (const [part, codec] of Object.entries<object | undefined>({ ...codecs }))
@@ -229,15 +229,15 @@ export const checkDefinition = (name: string, definition: AnyDefinition): void =
     (isDatabase(definition) && (previous ?? version) !== undefined)
   )
     throw new Error(
-      `${name}: a state on disk has migrations instead of versions. To move a state to or from disk, copy it to a new machine`
+      `${name}: a SQL machine has migrations instead of versions. To move a state into or out of SQL, copy it to a new machine`
     )
-  if (!isSchema(state)) checkOnDisk(name, state)
+  if (!isSchema(state)) checkDatabasePort(name, state)
   const methods = [commands, jobs, queries, streams].flatMap((kind) => Object.entries<AnySchemas>(kind ?? {}))
   for (const [tag, schemas] of methods) {
     checkSchemas(`${name}: "${tag}"`, schemas)
     if (isDatabase(definition) && schemas.codecs !== undefined)
       throw new Error(
-        `${name}: "${tag}" has codecs, but a machine on disk sends the JSON of its Schemas; remove them`
+        `${name}: "${tag}" has codecs, but a SQL machine sends the JSON of its Schemas; remove them`
       )
     if ("~caller" in Codecs.payloadOf(schemas).fields)
       throw new Error(
@@ -315,15 +315,15 @@ export const checkEncodable = ({ commands, jobs, queries, state, streams }: AnyD
   }
 }
 
-const checkOnDisk = (name: string, { digest, onDisk }: Structure<unknown>): void => {
-  if (onDisk === undefined) return
-  if (onDisk.evaluation === undefined)
+const checkDatabasePort = (name: string, { digest, databasePort }: Structure<unknown>): void => {
+  if (databasePort === undefined) return
+  if (databasePort.evaluation === undefined)
     throw new Error(
-      `${name}: a Structure with onDisk needs an evaluation, because several releases run at once`
+      `${name}: a Structure with databasePort needs an evaluation, because several releases run at once`
     )
-  if (onDisk.migrations !== undefined) checkMigrations(name, onDisk.migrations.list)
+  if (databasePort.migrations !== undefined) checkMigrations(name, databasePort.migrations.list)
   if (digest === undefined)
     throw new Error(
-      `${name}: a Structure with onDisk needs a digest, because its snapshot may not fit in memory`
+      `${name}: a Structure with databasePort needs a digest, because its snapshot may not fit in memory`
     )
 }

@@ -1,7 +1,7 @@
 /**
- * The payloads, replies and answers of a machine on disk are their Schema's JSON. Such a machine has no
- * versions, so the reader may have different Schemas than the writer. JSON names its fields and types, where
- * the binary format would be misread.
+ * The payloads, replies and answers of a SQL machine are their Schema's JSON. Such a machine has no versions,
+ * so the reader may have different Schemas than the writer. JSON names its fields and types, where the binary
+ * format would be misread.
  */
 import { identity, memoize } from "effect/Function"
 import * as Predicate from "effect/Predicate"

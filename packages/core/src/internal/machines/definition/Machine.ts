@@ -19,7 +19,7 @@ import type {
 } from "./Definition.ts"
 import type { BinaryCodec } from "../../../BinaryCodec.ts"
 import type { Envelope } from "../model/Envelope.ts"
-import type { Migrations, OnDisk } from "../model/OnDisk.ts"
+import type { Migrations, DatabasePort } from "../model/DatabasePort.ts"
 import type { MachineId } from "../../raft/model/MachineId.ts"
 import type { Signature } from "../model/Signature.ts"
 import type { StateBackend } from "./StateBackend.ts"
@@ -138,13 +138,13 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
    * Opens the files in which a node with a directory keeps the state. The simulator replaces them, for any
    * machine.
    */
-  readonly onDisk: OnDisk<unknown> | undefined
-  readonly scheduleRows: OnDisk<unknown>["schedule"]
-  readonly keyRows: OnDisk<unknown>["keys"]
+  readonly databasePort: DatabasePort<unknown> | undefined
+  readonly scheduleRows: DatabasePort<unknown>["schedule"]
+  readonly keyRows: DatabasePort<unknown>["keys"]
   readonly migrations: Migrations<unknown> | undefined
-  readonly evaluation: OnDisk<unknown>["evaluation"]
-  readonly usedBytes: OnDisk<unknown>["usedBytes"] | undefined
-  readonly scrub: OnDisk<unknown>["scrub"] | undefined
+  readonly evaluation: DatabasePort<unknown>["evaluation"]
+  readonly usedBytes: DatabasePort<unknown>["usedBytes"] | undefined
+  readonly scrub: DatabasePort<unknown>["scrub"] | undefined
   /** Throws if this process cannot run the machine. A node calls it before it starts. */
   readonly validate: () => void
   /** See {@link intercept}. */
@@ -262,7 +262,7 @@ export const isSchema = (state: AnyDefinition["state"]): state is PlainSchema =>
 
 /** {@link Machine.isDatabase}, for a definition that is not compiled yet. */
 export const isDatabase = ({ state }: AnyDefinition): boolean =>
-  !isSchema(state) && state.onDisk !== undefined
+  !isSchema(state) && state.databasePort !== undefined
 
 /** The codec of all methods of one kind. */
 export interface CallCodec extends BinaryCodec<Tagged> {

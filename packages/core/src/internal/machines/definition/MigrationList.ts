@@ -1,5 +1,5 @@
-/** The list of migrations in the definition of a state on disk. */
-import type { Migration } from "../model/OnDisk.ts"
+/** The list of migrations in the definition of a database. */
+import type { Migration } from "../model/DatabasePort.ts"
 import type { MigrationBatch } from "../model/PeerMessage.ts"
 
 /** The metadata of every snapshot has a hash for each migration. */

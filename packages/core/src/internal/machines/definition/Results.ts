@@ -154,7 +154,11 @@ export const prepareHandler = (tag: string, command: AnyCommand, form: AnyDefini
     if (error !== undefined) {
       if (isError(error)) return outcome
       const fix = "Add its Schema to the command's error, or return an error that matches"
-      throw new CommandDefect(explain(`${where} returned { error } with`, error, fix))
+      throw new CommandDefect(
+        error instanceof Error
+          ? `${where} returned the undeclared error ${error.name}. ${fix}`
+          : explain(`${where} returned { error } with`, error, fix)
+      )
     }
     if (next !== state && !isNextState(state, next))
       throw failure(" { state } with", next, "Put the whole next state there")
@@ -242,8 +246,7 @@ type Rule<Args extends Array<unknown>> = (...args: Args) => boolean | AccessDeni
 
 /**
  * A mistake denies access, because any client can make a node call the rule. An exception that may occur on
- * this node only, such as one of a state on disk, is passed on: the other nodes may have applied the
- * command.
+ * this node only, such as one of a database, is passed on: the other nodes may have applied the command.
  */
 const failingClosed = <Args extends Array<unknown>>(
   where: string,
@@ -288,9 +291,9 @@ const returningState = <Args extends Array<unknown>>(
 
 /** A wrong snapshot would be found only when it is restored, after the log that it replaces was deleted. */
 const checkedStructure = (name: string, structure: Structure<unknown>): Structure<unknown> => {
-  const { hasOwnQuota, onDisk, signature, trackReads, validate } = structure
+  const { hasOwnQuota, databasePort, signature, trackReads, validate } = structure
   return {
-    ...(onDisk && { onDisk }),
+    ...(databasePort && { databasePort }),
     ...(hasOwnQuota && { hasOwnQuota }),
     ...(signature !== undefined && { signature }),
     ...(trackReads && { trackReads }),

@@ -1,9 +1,9 @@
 /**
- * What differs between a state in memory and a state on disk: how an entry changes it, and how it is saved. A
+ * What differs between a state in memory and a database: how an entry changes it, and how it is saved. A
  * `Replica` does everything else. The implementations are `replica/MemoryBackend.ts` and
- * `database/DiskBackend.ts`.
+ * `database/DatabaseBackend.ts`.
  */
-import type { MigrationFailure } from "../model/OnDisk.ts"
+import type { MigrationFailure } from "../model/DatabasePort.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { ApplyMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"
@@ -39,8 +39,8 @@ export interface StateBackend {
    */
   readonly upgrade: (to: number, clock: LogClock) => void
   /**
-   * Runs migrations of a state on disk in one transaction. After a failure, which all nodes have alike,
-   * nothing has changed.
+   * Runs migrations of a database in one transaction. After a failure, which all nodes have alike, nothing
+   * has changed.
    */
   readonly migrate?: (batch: MigrationBatch, clock: LogClock) => MigrationFailure | undefined
   /**

@@ -37,9 +37,9 @@ export interface ApplyMeta {
   readonly machineVersion: number
 
   /**
-   * Set only while the machine is over its quota. With "Refuse", a command that makes a state on disk grow
-   * must throw `QuotaExceeded`. A scheduled command gets "Allow", because it would not be retried, and so
-   * does one with `freesSpace`.
+   * Set only while the machine is over its quota. With "Refuse", a command that makes a database grow must
+   * throw `QuotaExceeded`. A scheduled command gets "Allow", because it would not be retried, and so does one
+   * with `freesSpace`.
    */
   readonly overQuota?: "Refuse" | "Allow"
 }
@@ -107,9 +107,8 @@ export interface CommandMeta<
 }
 
 /**
- * The third argument of `apply` for a state on disk, as in a `SqlMachine`. The leader runs that handler
- * before the command is in the log, so there is no index or term yet, and the times refer to when the handler
- * ran.
+ * The third argument of `apply` in a `SqlMachine`. The leader runs that handler before the command is in the
+ * log, so there is no index or term yet, and the times refer to when the handler ran.
  *
  * @since 0.1.0
  * @category models

@@ -13,6 +13,6 @@ export const Kind = {
   Check: 6,
   /** The alarm of a quota (see `Quotas`). */
   Alarm: 7,
-  /** Migrations of a state on disk (see `MigrationHistory`). */
+  /** Migrations of a database (see `MigrationHistory`). */
   Migration: 8
 } as const

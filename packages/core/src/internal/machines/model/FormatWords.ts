@@ -19,7 +19,7 @@ export const formatWords = {
   union: "Union",
   oneOf: "Union oneOf",
   structure: "Structure",
-  database: "a state on disk",
+  database: "a database",
   method: "a method",
   beforeCodec: "with a",
   afterCodec: "codec",

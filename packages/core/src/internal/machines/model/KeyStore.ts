@@ -1,5 +1,5 @@
 /**
- * Where a machine keeps its idempotency keys: in memory, or in rows of its state on disk. `KeyTable` has the
+ * Where a machine keeps its idempotency keys: in memory, or in rows of its database. `KeyTable` has the
  * rules.
  */
 
@@ -24,7 +24,10 @@ export interface KeyStore {
   insert(kept: KeptKey): void
   /** Removes at most `limit` of the oldest keys whose time is over. */
   removeExpired(uptimeMillis: number, limit: number): Removal
-  /** What a key counts towards the allowances. On disk, this is an upper bound on the space that it takes. */
+  /**
+   * What a key counts towards the allowances. In a database, this is an upper bound on the space that it
+   * takes.
+   */
   sizeOf(kept: KeptKey): number
   /** The sum of {@link sizeOf} for the keys of an owner. */
   usedBytes(owner: string): number

@@ -61,7 +61,7 @@ export const machineVersion = Metric.gauge("raft_machine_version", {
 })
 
 export const quotaUsedBytes = Metric.gauge("raft_quota_used_bytes", {
-  description: "Size that counts toward a machine's quota: its data on disk, or the heap"
+  description: "Size that counts toward a machine's quota: its database, or the heap"
 })
 
 export const quotaBytes = Metric.gauge("raft_quota_bytes", {

@@ -14,7 +14,7 @@ import * as Spans from "../../raft/model/Spans.ts"
 import { Durations } from "../../raft/trace/Durations.ts"
 import * as MachineMetrics from "./MachineMetrics.ts"
 import * as BoundedLog from "../../util/BoundedLog.ts"
-import type { Observer, OnDisk } from "./OnDisk.ts"
+import type { Observer, DatabasePort } from "./DatabasePort.ts"
 import { SlowQuery } from "./SlowQuery.ts"
 
 /** A call that uses this share of a limit causes a warning. */
@@ -51,7 +51,7 @@ export interface Monitor extends Observer {
   readonly queries: ReadonlyMap<string, QueryStats>
   /** Runs a query, and counts it. A slow one is counted once, when it has finished. */
   readonly measure: <A>(query: string, run: () => A) => A
-  /** Has a state on disk report to this monitor. */
+  /** Has a database report to this monitor. */
   readonly observe: (state: unknown) => void
 }
 
@@ -60,11 +60,14 @@ export const make = (
     nowMillis: nodeMillis,
     runFork
   }: { readonly nowMillis: () => number; readonly runFork: (effect: Effect.Effect<void>) => unknown },
-  { name: machine, onDisk }: { readonly name: string; readonly onDisk: OnDisk<unknown> | undefined },
+  {
+    name: machine,
+    databasePort
+  }: { readonly name: string; readonly databasePort: DatabasePort<unknown> | undefined },
   queryNames: ReadonlyArray<string>
 ): Monitor => {
   const queries = new Map(queryNames.map((name) => [name, new QueryStats()]))
-  const nowMillis = onDisk?.statements?.nowMillis ?? nodeMillis
+  const nowMillis = databasePort?.statements?.nowMillis ?? nodeMillis
   const warn = BoundedLog.make("Warn", 2)
 
   const record = (stats: QueryStats, outcome: Outcome, beganMillis: number | undefined): void => {
@@ -92,7 +95,7 @@ export const make = (
       const stats = queries.get(query)
       if (stats === undefined) return run()
       const isTimed =
-        onDisk !== undefined || stats.calls < alwaysTimedCalls || stats.calls % callsPerSample === 0
+        databasePort !== undefined || stats.calls < alwaysTimedCalls || stats.calls % callsPerSample === 0
       const beganMillis = isTimed ? nowMillis() : undefined
       try {
         const answer = run()
@@ -104,7 +107,7 @@ export const make = (
         throw cause
       }
     },
-    observe: (state) => onDisk?.statements?.observe(state, monitor),
+    observe: (state) => databasePort?.statements?.observe(state, monitor),
     onSlowStatement: (method, { plan, text }, millis) => {
       addSpan(Spans.nameOf(machine, "statement"), millis, { "db.query.text": text, "db.query.plan": plan })
       runFork(

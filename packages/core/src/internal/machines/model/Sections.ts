@@ -3,8 +3,8 @@
  *
  * The length of a section is not known before it is encoded. So it consists of frames, each with its length
  * in four bytes (little-endian), and ends with a length of 0. The last section has no frames and ends with
- * the snapshot. A state on disk comes last, so that its copy is passed on as it is, and a snapshot that omits
- * it just ends earlier.
+ * the snapshot. A database comes last, so that its copy is passed on as it is, and a snapshot that omits it
+ * just ends earlier.
  */
 import * as Bytes from "effect/Bytes"
 

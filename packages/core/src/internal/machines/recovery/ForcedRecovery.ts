@@ -13,7 +13,7 @@ import type * as LogIndex from "../../raft/model/LogIndex.ts"
 import * as Membership from "../../raft/model/Membership.ts"
 import type { RecordedDigests } from "../model/StateDigest.ts"
 import * as V8Version from "../model/V8Version.ts"
-import type { DiskState } from "../database/DiskState.ts"
+import type { DatabaseFiles } from "../database/DatabaseFiles.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
@@ -36,7 +36,7 @@ import { compareReplay } from "../checks/StartCheck.ts"
 export const complete = Effect.fnUntraced(function* (
   { recovered, snapshots }: Store,
   machines: ReadonlyArray<Machine>,
-  disk: DiskState | undefined,
+  disk: DatabaseFiles | undefined,
   recorded: RecordedDigests | undefined
 ) {
   const { blocks, snapshot } = recovered

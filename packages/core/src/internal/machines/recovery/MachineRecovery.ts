@@ -21,7 +21,7 @@ import * as SchemaCheck from "../checks/SchemaCheck.ts"
 import * as DatabaseHost from "../database/DatabaseHost.ts"
 import * as DatabaseReplica from "../database/DatabaseReplica.ts"
 import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
-import * as DiskState from "../database/DiskState.ts"
+import * as DatabaseFiles from "../database/DatabaseFiles.ts"
 import * as EngineCheck from "../database/EngineCheck.ts"
 import * as FilesCheck from "../database/FilesCheck.ts"
 import type { Machine } from "../definition/Machine.ts"
@@ -126,7 +126,7 @@ export const recover = Effect.fnUntraced(function* (
       archive: MutableRef.make<ArchiveObserver | undefined>(undefined),
       lastScope
     }
-    const needsWrapper = machines.some(({ onDisk }) => onDisk !== undefined)
+    const needsWrapper = machines.some(({ databasePort }) => databasePort !== undefined)
     return {
       node,
       machines: needsWrapper ? yield* DatabaseHost.make(node, disk) : yield* Machines.make(node)
@@ -140,7 +140,7 @@ const prepare = Effect.fnUntraced(function* (store: Store, options: Options) {
   const { machines } = options
   const lacking = SchemaCheck.checkNames(store.recovered, machines)
   if (lacking !== undefined) return yield* lacking
-  const disk = yield* DiskState.open(store, machines)
+  const disk = yield* DatabaseFiles.open(store, machines)
   const incompatible =
     SchemaCheck.check(store.recovered, machines) ??
     FilesCheck.checkMigrations(store.recovered, machines, disk)

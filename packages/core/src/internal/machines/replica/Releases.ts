@@ -18,7 +18,7 @@ type Attributes = Readonly<Record<string, string>>
 const hashAttribute = "apiHash"
 const labelAttribute = "releaseLabel"
 
-/** At most one machine of a node is on disk, so a node has at most one hash. */
+/** At most one machine of a node has a database, so a node has at most one hash. */
 export const toAttributes = (machines: ReadonlyArray<Machine>, label: string | undefined): Attributes => {
   const hash = machines.find(({ isDatabase }) => isDatabase)?.api?.hash()
   return {

@@ -3,7 +3,7 @@
  * sessions of its clients. Its `StateBackend` changes and saves the state.
  *
  * Sessions belong to a machine, not to the log. Their limits depend on the sizes of replies, and a node that
- * replays the log past a state on disk lacks those.
+ * replays the log past a database lacks those.
  */
 import type * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -218,9 +218,7 @@ export const make = (machine: Machine, options: Options = {}): Replica => {
           upgrade(clock, UpgradeEntry.fromPayload(payload))
           return EntryResult.done
         case Kind.Migration:
-          throw new Error(
-            "the entry belongs to an on-disk state machine, but this binary keeps that machine in memory"
-          )
+          throw new Error("the entry belongs to a SQL machine, but this binary keeps that machine in memory")
         case Kind.Alarm:
           setFull(payload[0] === 1)
           return EntryResult.done

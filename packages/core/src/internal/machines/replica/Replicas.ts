@@ -2,9 +2,9 @@
  * The state machines of a node. They share the log and its clock, and nothing else: each entry belongs to one
  * of them.
  *
- * At most one keeps its state on disk, and commits it with its own position. After a restart it may be ahead
- * of the others, which begin at the stored snapshot. So it gets no entry and no snapshot up to that position,
- * its `openedIndex`.
+ * At most one has a database, and commits it with its own position. After a restart it may be ahead of the
+ * others, which begin at the stored snapshot. So it gets no entry and no snapshot up to that position, its
+ * `openedIndex`.
  */
 import { constVoid } from "effect/Function"
 import type { LogClock } from "../model/ApplyMeta.ts"
@@ -74,7 +74,9 @@ export class Replicas {
     makeReplica: (machine: Machine) => Replica.Replica = Replica.make
   ) {
     this.all = machines
-      .toSorted((a, b) => Number(a.onDisk !== undefined) - Number(b.onDisk !== undefined) || a.id - b.id)
+      .toSorted(
+        (a, b) => Number(a.databasePort !== undefined) - Number(b.databasePort !== undefined) || a.id - b.id
+      )
       .map((machine) => makeReplica(machine))
     this.byId = new Map(this.all.map((replica) => [replica.machine.id, replica]))
     this.listed = machines.map(({ id }) => this.byId.get(id)!)
@@ -144,8 +146,8 @@ export class Replicas {
   }
 
   /**
-   * A snapshot after the last entry. Of the machine on disk it has only the sessions and the schedule, which
-   * end the chunks.
+   * A snapshot after the last entry. Of the SQL machine it has only the sessions and the schedule, which end
+   * the chunks.
    */
   readonly snapshot = (capture = (replica: Replica.Replica) => replica.snapshot()): ReplicasSnapshot => {
     const parts = this.present().map(capture)
@@ -171,7 +173,7 @@ export class Replicas {
       if (replica === undefined) throw new Error(describeMissing(`the state machine ${section.name}`))
       if (replica.isInFiles && section !== machines.at(-1))
         throw new Error(
-          `the snapshot has ${section.name} as an in-memory state, but this binary keeps it on disk`
+          `the snapshot has ${section.name} as an in-memory state, but this binary has a database for it`
         )
       return replica.isInFiles && lastIndex <= replica.openedIndex
         ? { add: constVoid, finish: constVoid }

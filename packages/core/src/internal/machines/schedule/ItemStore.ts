@@ -1,4 +1,4 @@
-/** Where a `ScheduleTable` keeps its items: in memory, or in the rows of a state on disk. */
+/** Where a `ScheduleTable` keeps its items: in memory, or in the rows of a database. */
 import type { Group, Item } from "./Item.ts"
 
 /** A place in the order of items. */

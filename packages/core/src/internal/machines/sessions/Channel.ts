@@ -20,7 +20,6 @@ import {
   type RaftError,
   type SpecificReason,
   ApiMismatch,
-  type StorageFailure,
   VersionNotActive
 } from "../../../RaftError.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
@@ -115,7 +114,7 @@ export interface LocalState {
   readonly apisDiffer: () => boolean
 }
 
-/** The key under which the methods of a machine on disk have `LocalState.apisDiffer`, for its HTTP routes. */
+/** The key under which the methods of a SQL machine have `LocalState.apisDiffer`, for its HTTP routes. */
 export const apisDifferKey = Symbol("apisDiffer")
 
 export const invalidCommand = (cause: unknown): RaftError =>

@@ -37,7 +37,7 @@ export const inMemory = {
 }
 
 /** The lower half holds the keys of about 5,000 commands a second. */
-export const onDisk: typeof inMemory = {
+export const inDatabase: typeof inMemory = {
   callerBytes: 32 * mebibyte,
   tableBytes: 2048 * mebibyte,
   lightCallerBytes: 128 * kibibyte
@@ -62,12 +62,12 @@ export class KeyTable {
   /** Without `rows` the keys are in memory. */
   constructor(rows?: () => KeyStore) {
     this.store = rows ?? (() => this.memory)
-    this.allowance = rows === undefined ? inMemory : onDisk
+    this.allowance = rows === undefined ? inMemory : inDatabase
   }
 
-  /** An upper bound on the space that the keys take in a state on disk. */
+  /** An upper bound on the space that the keys take in a database. */
   get diskBytes(): number {
-    return this.allowance === onDisk ? this.bytes : 0
+    return this.allowance === inDatabase ? this.bytes : 0
   }
 
   has(key: IdempotencyKey | undefined, caller: Caller): boolean {

@@ -52,14 +52,14 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   const writing = Semaphore.makeUnsafe(1)
 
   /** The engine's size, or else that of its last copy. Each mark stores it for the next start. */
-  let onDiskBytes = node.state().snapshot?.onDiskBytes ?? 0
+  let ownFileBytes = node.state().snapshot?.ownFileBytes ?? 0
   let isSizeUnknown = engine.sizeBytes === undefined
   const measure =
     engine.sizeBytes?.pipe(
       Effect.map((bytes) => {
         if (typeof bytes !== "number" || !(bytes >= 0 && bytes <= Number.MAX_SAFE_INTEGER))
           throw new Error(`expected a number of bytes, but got the ${typeof bytes} ${String(bytes)}`)
-        onDiskBytes = Math.ceil(bytes)
+        ownFileBytes = Math.ceil(bytes)
         isSizeUnknown = false
       }),
       Effect.catchCause((cause) => {
@@ -74,7 +74,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   const toMark = ({ isExport: _, ...meta }: SnapshotMeta): SnapshotMeta => ({
     ...meta,
     id: `${node.owner.nodeId}-${meta.lastIndex}-mark`,
-    onDiskBytes
+    ownFileBytes
   })
   const openMark = (meta: SnapshotMeta) =>
     engine.flush.pipe(
@@ -112,14 +112,14 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
         Effect.catchDefect((defect) => Effect.fail(toIoFailed("export", defect)))
       )
     )
-    onDiskBytes = reader.sizeBytes
+    ownFileBytes = reader.sizeBytes
     return reader
   })
 
   return {
     /** For `Application.snapshotHints`. */
     hints: (): Snapshotter.SnapshotHints => ({
-      onDiskBytes: isSizeUnknown ? Math.max(onDiskBytes, assumedBytes) : onDiskBytes,
+      ownFileBytes: isSizeUnknown ? Math.max(ownFileBytes, assumedBytes) : ownFileBytes,
       isSizeUnknown
     }),
 
@@ -136,8 +136,8 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
     /** Installs a stored copy, unless the engine already has that state, and then removes the copy. */
     install: Effect.fnUntraced(function* (reader: SnapshotReader) {
       const { meta } = reader
-      if (meta.onDiskBytes !== undefined) return
-      onDiskBytes = reader.sizeBytes
+      if (meta.ownFileBytes !== undefined) return
+      ownFileBytes = reader.sizeBytes
       if (engine.index() < meta.lastIndex) yield* engine.install(meta.lastIndex, readAll(reader))
       yield* writing.withPermit(removeCopy(meta))
     }),

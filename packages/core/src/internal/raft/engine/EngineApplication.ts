@@ -50,7 +50,7 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
   const { applier, node } = raft
   const copies = Copies.make(raft, engine)
   const turned = Latch.makeUnsafe(false)
-  const handOverIfStalled = makeHandover(raft)
+  const handOverIfStalled = makeHandover(raft, engine)
   /** The results of the engine's last batch that the applier has not handed out yet, in reverse order. */
   let results: Array<Uint8Array> = []
 
@@ -145,7 +145,7 @@ const forgetMillis = 600_000
  * only while, at each check, a voter has applied all that was committed at the previous check, a quarter of
  * that lag ago.
  */
-const makeHandover = ({ applier, calls, node }: Raft) => {
+const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
   let [handovers, lastMillis] = [0, Number.NEGATIVE_INFINITY]
   let check = { term: 0, commitIndex: 0, dueMillis: 0 }
   let keepsUpSinceMillis = 0
@@ -161,7 +161,10 @@ const makeHandover = ({ applier, calls, node }: Raft) => {
       commitIndex,
       dueMillis: nowMillis + Math.max(config.electionTimeoutMillis, lagMillis / 4)
     }
-    const stalledMillis = Math.min(lagMillis, nowMillis - keepsUpSinceMillis)
+    // A voter can keep up for a few checks by luck. So that time counts less, unless one call hangs.
+    const keptUpMillis = nowMillis - keepsUpSinceMillis
+    const hungMillis = Math.min(keptUpMillis, 1000 * engine.callSeconds())
+    const stalledMillis = Math.min(lagMillis, Math.max(hungMillis, keptUpMillis / 3))
     if (nowMillis - lastMillis > forgetMillis) handovers = 0
     const to = Replay.successorOfStalled(after, {
       stalledMillis,

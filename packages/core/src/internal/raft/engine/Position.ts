@@ -55,7 +55,7 @@ export const find = Effect.fnUntraced(function* (
   // An interrupted install can leave the database in any state, so its contents do not tell us who owns it.
   if (snapshot?.["isExport"] === true) {
     if ((index ?? 0) < snapshot.lastIndex) return undefined
-  } else if (snapshot !== undefined && snapshot.onDiskBytes === undefined)
+  } else if (snapshot !== undefined && snapshot.ownFileBytes === undefined)
     return yield* refuse("it contains a snapshot from a service on Raft.layer", "Use a different directory")
 
   const flushedIndex = snapshot?.lastIndex ?? 0

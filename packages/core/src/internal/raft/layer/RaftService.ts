@@ -52,7 +52,7 @@ export const make = (options: NodeOptions.NumericOptions) =>
   BareNode.start(options, {
     readsWaitUntil: "Confirmed",
     checkStore: ({ snapshot }) =>
-      snapshot?.onDiskBytes === undefined
+      snapshot?.ownFileBytes === undefined
         ? Effect.undefined
         : BareNode.refuseDirectory(
             "it contains the log of an OnDiskRaft, whose state is in a storage engine. The data is intact. Use a different directory, or start OnDiskRaft.layer on it"

@@ -42,7 +42,7 @@ export const SnapshotMeta = withApplicationFields({
    * The size of the application's own files. Present only in a mark: a snapshot that leaves those files out,
    * because they are durable at least up to `lastIndex`.
    */
-  onDiskBytes: Schema.optionalKey(Schema.Natural)
+  ownFileBytes: Schema.optionalKey(Schema.Natural)
 })
 export type SnapshotMeta = typeof SnapshotMeta.Type
 

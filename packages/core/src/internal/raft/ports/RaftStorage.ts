@@ -104,8 +104,8 @@ export interface RecoveredState {
 export interface LogStore {
   readonly recovered: RecoveredState
   /**
-   * Where the application may keep its own files, such as on-disk state. Without a directory, that state is
-   * kept in memory.
+   * Where the application may keep its own files, such as a database. Without a directory, that state is kept
+   * in memory.
    */
   readonly directory?: string | undefined
   /**

@@ -13,7 +13,7 @@ const initialBackoffMillis = 10_000
 
 const maxBackoffMillis = 300_000
 
-/** "Send" means copying on-disk state for a peer. */
+/** "Send" means copying the application's own files for a peer. */
 type Purpose = SnapshotPurpose | "Send"
 
 export const make = (purpose: Purpose) => {

@@ -24,8 +24,8 @@ export const start = Effect.fnUntraced(function* (
 ) {
   const listener = yield* RaftClientListener
   yield* RaftOptions.checkMachines(machines)
-  const isOnDisk = machines.some(({ onDisk }) => onDisk !== undefined)
-  const checked = yield* RaftOptions.check(options, isOnDisk)
+  const hasDatabase = machines.some(({ databasePort }) => databasePort !== undefined)
+  const checked = yield* RaftOptions.check(options, hasDatabase)
   // The peers redirect clients to this address, unless the attributes name another.
   const address = listener.address !== null && { [ClientService.clientAttribute]: listener.address }
   const running = yield* Wiring.make({

@@ -163,7 +163,7 @@ export const toRaftNode = (
     }),
     backup: Effect.gen(function* () {
       yield* confirmRead
-      // A state on disk waits for the log and the applier, which a stopped node no longer runs.
+      // A database waits for the log and the applier, which a stopped node no longer runs.
       const { meta, chunks } = yield* Effect.raceFirst(node.backup, Effect.mapError(node.ended, fromReason))
       const header = {
         ...owner,

@@ -59,7 +59,7 @@ export const checkMachines = Effect.fnUntraced(function* (machines: ReadonlyArra
   const databases = machines.filter((machine) => machine.isDatabase).map(({ name }) => name)
   if (databases.length > 1)
     return yield* invalid(
-      `${databases.join(" and ")} keep their states on disk, but only one machine per node can. Put their tables into one machine`
+      `${databases.join(" and ")} each have a database, but only one machine per node can. Put their tables into one machine`
     )
 })
 
@@ -69,11 +69,11 @@ const maxMachines = 32
 /** Checks that decoded options fit together, before anything is started. */
 export const check = Effect.fnUntraced(function* (
   options: Options,
-  isOnDisk: boolean = false
+  hasDatabase: boolean = false
 ): Effect.fn.Return<Checked, InvalidOptions> {
   const { acceptHistory, release } = options
   const checked = yield* NodeOptions.check(options, (config) =>
-    MachineConfig.makeEffect({ ...(isOnDisk && databaseDefaults), ...config })
+    MachineConfig.makeEffect({ ...(hasDatabase && databaseDefaults), ...config })
   )
   return { ...checked, acceptHistory, release }
 })

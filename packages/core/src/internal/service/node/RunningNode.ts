@@ -56,7 +56,7 @@ export interface RunningNode
   readonly isVolatile: boolean
   readonly archive: ArchiveSource
   readonly migrationGate: Gate
-  /** The size of the newest snapshot, with the current size of a state on disk. */
+  /** The size of the newest snapshot, with the current size of a database. */
   readonly estimateStateBytes: () => number
   readonly quotaOf: (replica: Replica) => Quota | undefined
   readonly schedulerOf: (replica: Replica) => Scheduler

@@ -4,18 +4,18 @@
  *
  * Each fiber, and what it waits for:
  *
- * - handover, for a state on disk: a command that needs another release
+ * - handover, for a database: a command that needs another release
  * - reads, queries: the node's own reads, or those of callers, that have found their time slice used up
  * - subscribers: subscribers of live queries in this process that open, have a new answer, or close
- * - evaluator, for a state on disk: commands whose handlers it runs, while this node leads
- * - committer, for a state on disk: applied entries that are not committed
+ * - evaluator, for a database: commands whose handlers it runs, while this node leads
+ * - committer, for a database: applied entries that are not committed
  * - consistency check, check entries: digests to compute or compare; a request from a node that has started
  * - start check, recorder: the end of the replay, and the digests of the peers; digests to save for the next
  *   start
  * - quota, for the disk and for the heap: applied entries, which may have changed the size
  * - machine upgrade, for each machine: the moment when all members have it, or support a new version
  * - migrator, migration entries: the migrations of this binary; a request for one, while this node leads
- * - engine, for a state on disk: this node to become the leader after one with a different version of SQLite
+ * - engine, for a database: this node to become the leader after one with a different version of SQLite
  * - scheduler, for each machine: the next command that is due, while this node leads
  * - crons, for each machine: the next cron that is due, while this node leads
  *

@@ -1,5 +1,5 @@
 /**
- * Keeps the state of any machine in the simulated files of a `StateDisk`, which share the faults of the
+ * Keeps the state of any machine in the simulated files of a `DatabaseDisk`, which share the faults of the
  * node's disk. The machine's snapshots are the contents of the files.
  */
 import type { StoreOwner } from "@effect-raft/core/RaftStorage"
@@ -8,10 +8,10 @@ import * as Bytes from "effect/Bytes"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type { FaultyDisk } from "./FaultyDisk.ts"
-import type { Directory, Format, StateDisk } from "./StateDisk.ts"
+import type { Directory, Format, DatabaseDisk } from "./DatabaseDisk.ts"
 
 /** The disks, whose stores now have a directory in `states`. */
-export const disks = (disk: FaultyDisk, states: StateDisk): FaultyDisk => {
+export const disks = (disk: FaultyDisk, states: DatabaseDisk): FaultyDisk => {
   const directoryOf = ({ clusterName, nodeId }: StoreOwner) =>
     states.directory(`state:${clusterName}/${nodeId}`)
   const both = (owner: StoreOwner, change: (directory: Directory) => void, ofLog: Effect.Effect<void>) =>
@@ -59,13 +59,15 @@ interface Link {
 }
 
 /**
- * The machines, of which one has its state in `states`: the one that has `onDisk`, or else the first. Their
- * nodes need the storage of {@link disks}.
+ * The machines, of which one has its state in `states`: the one that has `databasePort`, or else the first.
+ * Their nodes need the storage of {@link disks}.
  */
-export const machines = (all: ReadonlyArray<Machine>, states: StateDisk): ReadonlyArray<Machine> => {
-  const selected = all.find(({ onDisk }) => onDisk !== undefined) ?? all[0]
+export const machines = (all: ReadonlyArray<Machine>, states: DatabaseDisk): ReadonlyArray<Machine> => {
+  const selected = all.find(({ databasePort }) => databasePort !== undefined) ?? all[0]
   return all.map((machine) =>
-    machine === selected ? intercept({ ...machine, onDisk: states.onDisk(format) }, linkToFiles) : machine
+    machine === selected
+      ? intercept({ ...machine, databasePort: states.databasePort(format) }, linkToFiles)
+      : machine
   )
 }
 

@@ -1,5 +1,5 @@
 /**
- * Tools for the cases of `OnDiskContract`. A state is always the numbers from 1 to some last one, which is
+ * Tools for the cases of `DatabaseContract`. A state is always the numbers from 1 to some last one, which is
  * also its position.
  */
 import type { Copy, Files } from "@effect-raft/core/unstable"
@@ -16,7 +16,7 @@ import type { Case, ContractViolation } from "@effect-raft/testing/Contract"
 
 /** The state under test, and how the cases use it as a list of numbers. */
 export interface ContractOptions<State, R = never> {
-  /** Its `onDisk` is tested, and that `snapshot` and `restore` have the same format as copies. */
+  /** Its `databasePort` is tested, and that `snapshot` and `restore` have the same format as copies. */
   readonly structure: Structure<State>
   /** A new state in memory, of version 0 and without numbers. */
   readonly initial: () => State
@@ -42,7 +42,7 @@ export const makeKit = <State, R>(options: ContractOptions<State, R>) => {
   const open = (
     directory: string
   ): Effect.Effect<Files<State>, ContractViolation | StorageError, Scope.Scope> =>
-    structure.onDisk?.open(directory) ?? violated("the Structure has no onDisk")
+    structure.databasePort?.open(directory) ?? violated("the Structure has no databasePort")
 
   const add = ({ state }: { readonly state: State }, first: number, last: number): void => {
     for (let item = first; item <= last; item++) options.add(state, item)

@@ -1,5 +1,5 @@
 /**
- * The files of the one state machine that keeps its state on disk (see the module `OnDisk`). They are its
+ * The files of the one state machine that has a database (see the module `DatabasePort`). They are its
  * snapshot.
  *
  * The store keeps only a _mark_: a snapshot of the other machines, which also says that the files are durable
@@ -16,7 +16,7 @@ import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import { messageOf } from "../../util/ErrorText.ts"
-import type { Copy, Files } from "../model/OnDisk.ts"
+import type { Copy, Files } from "../model/DatabasePort.ts"
 import { InvalidOptions } from "../../../RaftConfig.ts"
 import type { StoreId } from "../../raft/model/NodeId.ts"
 import { readMeta, type SnapshotMeta, withoutTables } from "../model/SnapshotMeta.ts"
@@ -29,7 +29,7 @@ import {
 } from "../../raft/ports/RaftStorage.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { explainFault } from "./MigrationHistory.ts"
-import * as DiskPosition from "./DiskPosition.ts"
+import * as DatabasePosition from "./DatabasePosition.ts"
 import type { Machine } from "../definition/Machine.ts"
 import { type Store, toDamageError } from "../model/Store.ts"
 
@@ -44,17 +44,17 @@ export interface PlannedMigration {
   readonly scripts: ReadonlyArray<string>
   readonly clock: LogClock
   /** `undefined` if this is the first entry of its machine. */
-  readonly before: DiskPosition.Position | undefined
+  readonly before: DatabasePosition.Position | undefined
   /** The position if all scripts succeed. */
-  readonly after: DiskPosition.Position
+  readonly after: DatabasePosition.Position
 }
 
-export class DiskState {
+export class DatabaseFiles {
   readonly files: Files<unknown>
   /** The name of its state machine. */
   readonly machine: string
   /** Of the last commit; `undefined` for the initial state. */
-  position: DiskPosition.Position | undefined
+  position: DatabasePosition.Position | undefined
   /** Each commit names the store. A new one gets its id after this is opened, and before the first commit. */
   storeId: StoreId | undefined
   private readonly snapshots: SnapshotStore
@@ -80,7 +80,7 @@ export class DiskState {
     this.snapshots = snapshots
     this.directory = directory
     this.storeId = storeId
-    const found = files.recovered && DiskPosition.codec.decode(files.recovered)
+    const found = files.recovered && DatabasePosition.codec.decode(files.recovered)
     if (found !== undefined && found.storeId !== storeId) throw new Error("they were written by another node")
     this.position = found
   }
@@ -118,7 +118,7 @@ export class DiskState {
    * Commits the state with the position that `current` returns, if it returns one. Run it
    * {@link betweenEntries}.
    */
-  commit(current: () => DiskPosition.Position | undefined): Effect.Effect<void, StorageError> {
+  commit(current: () => DatabasePosition.Position | undefined): Effect.Effect<void, StorageError> {
     return Effect.suspend(() => {
       if (this.isBroken) return Effect.fail(this.ioFailed("commit", "the state machine has failed"))
       const position = current()
@@ -210,7 +210,7 @@ export class DiskState {
     return this.index === index
       ? Effect.filterOrFail(
           this.files.export(onPinned),
-          ({ position }) => DiskPosition.codec.decode(position).meta.lastIndex === index,
+          ({ position }) => DatabasePosition.codec.decode(position).meta.lastIndex === index,
           replaced
         )
       : Effect.fail(replaced())
@@ -222,8 +222,8 @@ export class DiskState {
     return Effect.suspend(() => Effect.andThen(this.stop(error), error))
   }
 
-  private encode(position: DiskPosition.Position): Uint8Array {
-    return DiskPosition.codec.encode({ ...position, storeId: this.storeId! })
+  private encode(position: DatabasePosition.Position): Uint8Array {
+    return DatabasePosition.codec.encode({ ...position, storeId: this.storeId! })
   }
 
   private readonly stop = (error: StorageError) => {
@@ -250,7 +250,7 @@ export const bytesOf = (reader: Pick<SnapshotReader, "read">, start: number, end
   )
 
 const openMark = (snapshots: SnapshotStore, files: Files<unknown>, meta: SnapshotMeta) =>
-  snapshots.writer({ meta: { ...meta, onDiskBytes: Math.ceil(files.sizeBytes()) }, purpose: "Take" })
+  snapshots.writer({ meta: { ...meta, ownFileBytes: Math.ceil(files.sizeBytes()) }, purpose: "Take" })
 
 const isIn = ({ machines = [] }: SnapshotMeta, name: string): boolean =>
   machines.some((each) => each.name === name)
@@ -258,14 +258,14 @@ const isIn = ({ machines = [] }: SnapshotMeta, name: string): boolean =>
 /** Opens the files until the Scope closes. Returns `undefined` if all states are in memory. */
 export const open = Effect.fnUntraced(function* (
   { directory, recovered: { identity, snapshot }, snapshots }: Store,
-  machines: ReadonlyArray<Pick<Machine, "name" | "onDisk">>
+  machines: ReadonlyArray<Pick<Machine, "name" | "databasePort">>
 ) {
-  const machine = machines.find(({ onDisk }) => onDisk !== undefined)
+  const machine = machines.find(({ databasePort }) => databasePort !== undefined)
   if (directory === undefined || machine === undefined) return undefined
   const damaged = (detail: string) => toDamageError(directory, detail)
-  const files = yield* machine.onDisk!.open(directory)
+  const files = yield* machine.databasePort!.open(directory)
   const disk = yield* Effect.try({
-    try: () => new DiskState(machine.name, files, snapshots, directory, identity?.storeId),
+    try: () => new DatabaseFiles(machine.name, files, snapshots, directory, identity?.storeId),
     catch: (cause) => damaged(`the state files have an invalid position: ${messageOf(cause)}`)
   })
   const owner = disk.position?.meta.machines?.[0]?.name ?? machine.name
@@ -275,7 +275,7 @@ export const open = Effect.fnUntraced(function* (
       `If ${owner} was removed from the cluster, delete the files in ${directory} whose names begin with "state"`
     return yield* new InvalidOptions({ option: "directory", detail })
   }
-  if (snapshot?.onDiskBytes !== undefined && isIn(snapshot, machine.name) && disk.index < snapshot.lastIndex)
+  if (snapshot?.ownFileBytes !== undefined && isIn(snapshot, machine.name) && disk.index < snapshot.lastIndex)
     return yield* damaged(
       `the state files are missing or too old: they end at index ${disk.index}, but were durable up to ${snapshot.lastIndex}`
     )

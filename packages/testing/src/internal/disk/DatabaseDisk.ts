@@ -1,12 +1,12 @@
 /**
- * Simulated files of states on disk (the module `OnDisk` of the core), in memory and on the `Clock`.
+ * Simulated files of databases (the module `DatabasePort` of the core), in memory and on the `Clock`.
  *
- * Simulates the worst behaviour that `OnDisk` permits: a power failure keeps any commit since the last flush,
- * an installation without its switch leaves either state, a copy has the last commit before it is pinned, and
- * a flush after a failed one makes nothing durable. They also report a node that breaks its side of the
- * port.
+ * Simulates the worst behaviour that `DatabasePort` permits: a power failure keeps any commit since the last
+ * flush, an installation without its switch leaves either state, a copy has the last commit before it is
+ * pinned, and a flush after a failed one makes nothing durable. They also report a node that breaks its side
+ * of the port.
  */
-import { type Copy, ErrorText, type Files, type OnDisk } from "@effect-raft/core/unstable"
+import { type Copy, ErrorText, type Files, type DatabasePort } from "@effect-raft/core/unstable"
 import { IoFailed, StorageError } from "@effect-raft/core/RaftStorage"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -17,7 +17,7 @@ import { type Rng, makeRng } from "../network/LinkFaults.ts"
 import type { Fate } from "./FaultyDisk.ts"
 
 /**
- * Events involving on-disk state, which are counted in a simulation's summary.
+ * Events involving databases, which are counted in a simulation's summary.
  *
  * @since 0.1.0
  * @category models
@@ -53,7 +53,7 @@ export interface Format<State> {
   readonly decode: (bytes: Uint8Array) => (state: State) => void
 }
 
-export class StateDisk {
+export class DatabaseDisk {
   private readonly directories = new Map<string, Directory>()
   private readonly options: Options
 
@@ -67,7 +67,7 @@ export class StateDisk {
     return directory
   }
 
-  onDisk<State>(format: Format<State>): OnDisk<State> {
+  databasePort<State>(format: Format<State>): DatabasePort<State> {
     return { open: (name) => open(this.directory(name), format) }
   }
 }

@@ -1,6 +1,6 @@
 /**
  * The port for a state that lives in files of its own, which `@effect-raft/sqlite` gives to its `Structure`
- * as `onDisk`.
+ * as `databasePort`.
  *
  * Such a state need not fit in memory, and it is the node's snapshot: the node commits it several times a
  * second, each time with its _position_ in the log, and after a restart applies only the entries after that
@@ -8,7 +8,7 @@
  * command durable, so a commit needs no fsync. A node can have one such state machine, beside any number in
  * memory.
  *
- * `tests/support/on-disk` has the tests that SQLite's files and the simulator's must both pass.
+ * `tests/support/database` has the tests that SQLite's files and the simulator's must both pass.
  */
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
@@ -21,14 +21,14 @@ import type { StorageError } from "../../raft/ports/RaftStorage.ts"
  * Opens the files of a state. A node whose storage has no directory does not call it, and keeps the state in
  * memory.
  */
-export interface OnDisk<State> {
+export interface DatabasePort<State> {
   /**
    * Opens the state until the Scope closes, which discards what is not committed. Without files it is the
    * initial state, before any migration. The node has locked `directory`; the names in it that begin with
    * `state` belong to the state machine.
    */
   readonly open: (directory: string) => Effect.Effect<Files<State>, StorageError, Scope.Scope>
-  /** A state on disk has these instead of versions. Also used by a node that keeps the state in memory. */
+  /** A database has these instead of versions. Also used by a node that keeps the state in memory. */
   readonly migrations?: Migrations<State> | undefined
   /**
    * The bytes that the data takes, which may differ between nodes. Must be fast. With it the state has a

@@ -1,5 +1,5 @@
 /**
- * The requirements for every state on disk (the module `OnDisk` of the core), which SQLite's files and the
+ * The requirements for every database (the module `DatabasePort` of the core), which SQLite's files and the
  * simulator's must meet.
  *
  * A case passes if its effect succeeds. The cases use the state as a list of numbers, and each gets new
@@ -19,8 +19,8 @@ import {
   chunksOf,
   positionOf,
   readAll
-} from "./OnDiskContractKit.ts"
-import { tableCases } from "./OnDiskTableCases.ts"
+} from "./DatabaseContractKit.ts"
+import { tableCases } from "./DatabaseTableCases.ts"
 import { violated } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 
 /** All cases that apply to the state. Run each as a test: `it.live(name, () => run)`. */
@@ -29,7 +29,7 @@ export const cases = <State, R = never>(
 ): ReadonlyArray<ContractCase<R>> => {
   const kit = makeKit(options)
   const { losePower } = options
-  const table = options.structure.onDisk?.schedule
+  const table = options.structure.databasePort?.schedule
   return [
     ...commitCases(kit),
     ...copyCases(kit),

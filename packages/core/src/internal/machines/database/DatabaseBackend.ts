@@ -1,7 +1,7 @@
 /**
- * A state on disk, such as a SQL database. The leader evaluates its commands, and all nodes replay them
- * alike: no code of the application runs here. Scripts from the log migrate it in place, it is scrubbed, and
- * its files take the place of its snapshots.
+ * A state that is a SQL database. The leader evaluates its commands, and all nodes replay them alike: no code
+ * of the application runs here. Scripts from the log migrate it in place, it is scrubbed, and its files take
+ * the place of its snapshots.
  */
 import { constVoid } from "effect/Function"
 import * as MutableRef from "effect/MutableRef"
@@ -110,7 +110,7 @@ const toDefect = ({ cause, detail, errorTag }: EvaluatedCommand.EvaluatedCommand
   })
 
 /**
- * Continues with the `state` of open files. `DiskState` copies and replaces those, so snapshots leave the
+ * Continues with the `state` of open files. `DatabaseFiles` copies and replaces those, so snapshots leave the
  * state out.
  */
 export const inFiles = (backend: StateBackend, state: unknown): StateBackend => {

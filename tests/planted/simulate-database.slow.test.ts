@@ -1,4 +1,4 @@
-/** The simulator with the state on disk. `pnpm sim --state disk` does the same for longer. */
+/** The simulator with a database. `pnpm sim --state database` does the same for longer. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
@@ -28,7 +28,7 @@ it("recovery, marks and transfers pass all checks under faults", () => {
   for (let seed = 1; !isReached(); seed++) {
     assert.isBelow(seed, 200, JSON.stringify(summary.counters))
     const drawn = DrawPlan.draw(`${seed}`, { durationMillis: 4_000 })
-    const plan = Aims.laggards({ ...drawn, stateOnDisk: { flakiness: 0.3 } })
+    const plan = Aims.laggards({ ...drawn, withDatabase: { flakiness: 0.3 } })
     const faults = plan.faults.map((scheduled) => ({
       ...scheduled,
       fault: scheduled.fault._tag === "Crash" ? { ...scheduled.fault, keepsUnsynced: false } : scheduled.fault
@@ -67,7 +67,7 @@ it.effect("the group switches its version between commands, and nodes recover st
         invariant: ({ after, before }) => void (hasBothVersions ||= before > 0 && after > 0)
       }),
       {
-        stateOnDisk: true,
+        withDatabase: true,
         runs: 50,
         onRun: (progress) => progress.runs < scaled(4, 2) || progress.counters.statesRecovered === 0,
         size: 3,

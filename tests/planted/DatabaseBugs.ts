@@ -1,15 +1,15 @@
-/** Bugs around a state on disk: when the log may rely on it, and which position belongs to which bytes. */
+/** Bugs around a database: when the log may rely on it, and which position belongs to which bytes. */
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
-const common = { file: "machines/database/DiskState.ts", stateOnDisk: true } as const
+const common = { file: "machines/database/DatabaseFiles.ts", withDatabase: true } as const
 
-export const onDiskBugs: ReadonlyArray<Bug> = [
+export const databaseBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "a mark is written without a flush of the state",
     seed: 7,
-    claim: "the log is compacted only as far as the state is durable (docs/decisions/state-on-disk.md)",
+    claim: "the log is compacted only as far as the state is durable (docs/decisions/databases.md)",
     find: "Effect.tapError(this.files.flush, this.stop)",
     replace: "Effect.void",
     aim: Aims.all(Aims.powerCuts, Aims.compacting)
@@ -38,7 +38,7 @@ export const onDiskBugs: ReadonlyArray<Bug> = [
     ...common,
     name: "commands do not wait for a commit or its backpressure",
     seed: 8,
-    claim: "no entry is applied until afterCommit has completed (the module OnDisk)",
+    claim: "no entry is applied until afterCommit has completed (the module DatabasePort)",
     file: "machines/database/DatabaseApplier.ts",
     find: "disk?.change(effect) ?? effect",
     replace: "effect",

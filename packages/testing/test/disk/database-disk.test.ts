@@ -1,11 +1,11 @@
-/** The simulated files of a state meet `OnDiskContract`, and the contract detects files that do not. */
+/** The simulated files of a state meet `DatabaseContract`, and the contract detects files that do not. */
 import type { Files } from "@effect-raft/core/unstable"
 import { assert, describe, it } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import { constVoid, identity } from "effect/Function"
-import * as OnDiskContract from "../../../../tests/support/on-disk/OnDiskContract.ts"
-import { StateDisk } from "../../src/internal/disk/StateDisk.ts"
+import * as DatabaseContract from "../../../../tests/support/database/DatabaseContract.ts"
+import { DatabaseDisk } from "../../src/internal/disk/DatabaseDisk.ts"
 import { sample } from "../../../../tools/vitest/Scale.ts"
 
 type List = Array<number>
@@ -14,13 +14,13 @@ const encode = (list: List) => new TextEncoder().encode(JSON.stringify(list))
 const decode = (bytes: Uint8Array) => JSON.parse(new TextDecoder().decode(bytes)) as List
 
 const casesOf = (change: (files: Files<List>) => Files<List> = identity) => {
-  const disk = new StateDisk({
+  const disk = new DatabaseDisk({
     seed: "1",
     flakiness: 0,
     onEvent: constVoid,
     onMisuse: (what) => assert.fail(what)
   })
-  const { open } = disk.onDisk<List>({
+  const { open } = disk.databasePort<List>({
     initial: () => [],
     encode,
     decode: (bytes) => {
@@ -29,14 +29,14 @@ const casesOf = (change: (files: Files<List>) => Files<List> = identity) => {
     }
   })
   let directories = 0
-  return OnDiskContract.cases<List>({
+  return DatabaseContract.cases<List>({
     structure: {
       snapshot: (list) => [encode(list)],
       restore: () => {
         const chunks: Array<Uint8Array> = []
         return { add: (chunk) => void chunks.push(chunk), finish: () => decode(Bytes.concat(chunks)) }
       },
-      onDisk: { open: (directory) => Effect.map(open(directory), change) }
+      databasePort: { open: (directory) => Effect.map(open(directory), change) }
     },
     initial: () => [],
     add: (list, item) => void list.push(item),
@@ -50,11 +50,11 @@ const casesOf = (change: (files: Files<List>) => Files<List> = identity) => {
   })
 }
 
-describe("StateDisk", () => {
+describe("DatabaseDisk", () => {
   for (const { name, run } of casesOf()) it.effect(name, () => run)
 })
 
-describe("OnDiskContract detects", () => {
+describe("DatabaseContract detects", () => {
   const mistakes: Record<string, (files: Files<List>) => Files<List>> = {
     "a flush that does nothing": (files) => ({ ...files, flush: Effect.void }),
     "a copy with uncommitted changes": (files) => ({

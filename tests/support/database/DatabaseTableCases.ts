@@ -1,7 +1,7 @@
-/** The cases of `OnDiskContract` for a state that has `schedule`. */
+/** The cases of `DatabaseContract` for a state that has `schedule`. */
 import type { Row, Table } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
-import { chunksOf, expectEqual, type Kit, positionOf, readAll } from "./OnDiskContractKit.ts"
+import { chunksOf, expectEqual, type Kit, positionOf, readAll } from "./DatabaseContractKit.ts"
 import { violated } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 
 const beforeAll = { dueMillis: -Number.MAX_VALUE, sequence: 0 }

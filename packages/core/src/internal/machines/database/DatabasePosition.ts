@@ -1,6 +1,6 @@
 /**
- * What a state on disk stores with each commit, so that the node can continue from it: all that a snapshot of
- * this machine alone has, except the bytes of the state.
+ * What a database stores with each commit, so that the node can continue from it: all that a snapshot of this
+ * machine alone has, except the bytes of the state.
  */
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../../BinaryCodec.ts"

@@ -1,16 +1,16 @@
 /**
- * The snapshots of a node that has a state on disk (see database/DiskState): commits, marks and copies.
+ * The snapshots of a node that has a database (see database/DatabaseFiles): commits, marks and copies.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import type { Copy } from "../model/OnDisk.ts"
+import type { Copy } from "../model/DatabasePort.ts"
 import type { MachineSnapshot, SnapshotMeta } from "../../raft/model/Snapshot.ts"
 import type { SnapshotReader } from "../../raft/ports/RaftStorage.ts"
 import * as IntegrityCheck from "./IntegrityCheck.ts"
-import { bytesOf, type DiskState } from "./DiskState.ts"
+import { bytesOf, type DatabaseFiles } from "./DatabaseFiles.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import type { NotYet } from "../../raft/Application.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
@@ -38,9 +38,9 @@ const maxIntervals = 10
  */
 const tableBytesPerCommit = 256 * 1024
 
-export type DiskSnapshots = ReturnType<typeof make>
+export type DatabaseSnapshots = ReturnType<typeof make>
 
-export const make = (node: Host, disk: DiskState) => {
+export const make = (node: Host, disk: DatabaseFiles) => {
   const { applier, replicas } = node
   const replica = DatabaseReplicas.findInFiles(replicas)!
   const describe: DatabaseReplicas.Describe = (taken) => describeSnapshot(node, taken)
@@ -159,7 +159,7 @@ export const make = (node: Host, disk: DiskState) => {
   return {
     disk,
     replica,
-    /** Makes the state on disk durable, and then writes the snapshot of the machines in memory. */
+    /** Makes the database durable, and then writes the snapshot of the machines in memory. */
     writer: (meta: SnapshotMeta) => Effect.andThen(commit, disk.markWriter(meta)),
     /** A snapshot of all machines after the same entry: the last applied or a later one. */
     backup: Effect.map(backupCheck.withCheck(captureAll), ({ files, snapshot }) => ({
