@@ -16,7 +16,7 @@ export const share = (): void => {
     if (typeof options !== "object" || Net.isIP(host) > 0) return original(host, options, callback)
     // Loaded here, so that a command with only IP addresses does not pay for it. If an upgrade has removed
     // the module by now, the lookup is merely not shared.
-    void import("@effect-raft/transport-tcp/unstable").then(
+    void import("./SocketLookup.ts").then(
       ({ lookupForSocket }) => lookupForSocket(host, options, callback),
       () => original(host, options, callback)
     )
