@@ -48,7 +48,7 @@ const methods = {
 }
 const inMemory = (more: object) =>
   StateMachine.Service()("test/A", { state: structure, initial: handler, ...more } as never)
-const inSql = (more: object) => SqlMachine.Service()("test/A", { migrations: [], ...more } as never)
+const inSql = (more: object) => SqlMachine.Service()("test/A", { migrations: [], ...more })
 
 const shared = ["allow", "commands", "queries", "jobs", "crons", "misspelled"]
 const methodFields = ["payload", "success", "error", "codecs", "allow", "role", "freesSpace", "renewsLease"]
@@ -61,7 +61,7 @@ describe.each([
   const kinds = Object.entries(methods).filter(([kind]) => define === inMemory || kind !== "streams")
 
   it("is accepted without a mistake", () => {
-    for (const [kind, method] of kinds) define({ [kind]: { A: method } })
+    for (const [kind, method] of kinds) expect(() => define({ [kind]: { A: method } })).not.toThrow()
   })
 
   it.each([...shared, ...ownFields])("is refused with an unknown value of %s", (field) => {

@@ -29,7 +29,7 @@ const maxItems = 8
 /** Only the beginning of a value, because an error may refer to a whole state. */
 const abridge = (value: unknown, depth: number): unknown => {
   if (typeof value === "string") return value.slice(0, 200)
-  if (!Predicate.isObjectKeyword(value) || Redacted.isRedacted(value) || value instanceof Date) return value
+  if (!Predicate.isObjectKeyword(value) || Redacted.isRedacted(value) || Predicate.isDate(value)) return value
   if (depth > 0 && Array.isArray(value))
     return value.slice(0, maxItems).map((item) => abridge(item, depth - 1))
   if (depth === 0 || (Object.getPrototypeOf(value) ?? Object.prototype) !== Object.prototype) return "…"
