@@ -17,7 +17,7 @@ it.effect.each([
   ],
   [{ dir: "data" }, /^dir: unknown option/],
   [{}, /^directory: missing; expected the path/],
-  [{ directory: "data", http: 7101 }, /^http: invalid value 7101: expected string or an object/],
+  [{ directory: "data", http: 7101 }, /^http: invalid value 7101: expected string or false or an object/],
   [{ directory: "data", clients: {} }, /^clients.listen: missing; expected an address/],
   [{ directory: "data", tls: null }, /^tls: invalid value null/]
 ] as const)("a node refuses the options %j", ([options, message]) =>
