@@ -21,7 +21,8 @@ const different = { text: "INSERT INTO t VALUES (sign(1))" }
 const rows = { text: "SELECT a FROM t" }
 
 /** A release on a SQLite whose `sign()` returns its version, except for the argument `unchanged`. */
-const on = (version: number, { internals: { machine } } = First, unchanged?: number) => {
+const on = (version: number, { internals } = First, unchanged?: number) => {
+  const { machine } = internals
   const real = machine.evaluation!
   const change = (state: unknown) =>
     (state as Database).db.function("sign", (value) => (value === unchanged ? value : version))
@@ -37,7 +38,7 @@ const on = (version: number, { internals: { machine } } = First, unchanged?: num
       real.replay(state, ...rest)
     }
   }
-  return { internals: { machine: { ...machine, evaluation } } }
+  return { internals: { ...internals, machine: { ...machine, evaluation } } }
 }
 
 /** All nodes have version 1, and n1 leads. */

@@ -22,7 +22,7 @@ const Second = define(schema, "ALTER TABLE t RENAME a TO b; UPDATE t SET b = -b"
 const { machine } = First.internals
 const engine = () => ({ name: "another SQLite", runtime: "another Node.js" })
 const OnAnotherSqlite = {
-  internals: { machine: { ...machine, evaluation: { ...machine.evaluation!, engine } } }
+  internals: { ...First.internals, machine: { ...machine, evaluation: { ...machine.evaluation!, engine } } }
 }
 
 /** Starts three nodes and a spare, and stops n3. */
