@@ -266,8 +266,7 @@ describe("the table and the naive model", () => {
         const entry = driver.entry(nowMillis, record)
         const expected = model.apply(entry)
         const answer = driver.applyEntry(entry)
-        if (answer._tag === "Applied" && !answer.isRepeated)
-          model.answered(entry.index, answer.reply.byteLength)
+        if (answer._tag === "Applied" && !answer.isRepeated) model.answered(entry.index, answer.reply)
         assert.deepStrictEqual(toExpected(answer), expected)
         assert.deepStrictEqual(restarting.applyEntry(restarting.entry(nowMillis, record)), answer)
       }

@@ -64,9 +64,10 @@ export class SessionModel {
     this.sessions.find(({ id }) => id.index === session.index)?.applied.delete(sequence)
   }
 
-  /** Records the size of the machine's reply at `index`. */
-  answered(index: LogIndex, bytes: number): void {
-    this.replyBytes.set(index, bytes)
+  /** Records the size of the machine's reply at `index`. All errors of up to 1 KiB count the same. */
+  answered(index: LogIndex, reply: Uint8Array): void {
+    const isSmallError = reply[0] !== 0 && reply.byteLength <= 1024
+    this.replyBytes.set(index, isSmallError ? 256 : reply.byteLength)
   }
 
   private isOverdue({ lastActiveMillis, limits }: Session, nowMillis: number): boolean {
@@ -287,7 +288,7 @@ export const make = (
     count(answer)
     if (answer._tag !== "Applied" || answer.index !== entry.index) return
     replies.set(entry.index, answer.reply)
-    model.answered(entry.index, answer.reply.byteLength)
+    model.answered(entry.index, answer.reply)
     const wrong = isSequential ? inOrder(entry) : undefined
     if (wrong !== undefined) onWrong(wrong)
   }
