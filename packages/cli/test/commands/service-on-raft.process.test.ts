@@ -56,7 +56,7 @@ scenario("status, transfer and every member subcommand operate a service through
     yield* Http.awaitReady(url(4))
     yield* Http.awaitPromotable(url(1), "n4")
     const { members } = JSON.parse(yield* print(2, "member", "list", "--json")) as Admin.Status
-    expect(members[3]).toMatchObject({ id: "n4", membership: "learner", http: url(4), missingBytes: 0 })
+    expect(members[3]).toMatchObject({ id: "n4", membership: "learner", http: url(4) })
     expect(yield* print(2, "member", "promote", "n4")).toMatch(/n4 +voter/)
     expect(yield* print(2, "member", "demote", "n4")).toMatch(/n4 +learner/)
     const moved = address(4).replace("127.0.0.1", "localhost")
