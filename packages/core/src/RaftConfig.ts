@@ -69,7 +69,8 @@ export interface RaftConfig {
   readonly snapshotEveryBytes?: ByteSize.Input | undefined
   /**
    * A follower that is more than this many entries behind the leader's newest snapshot gets a snapshot, even
-   * if the entries would be cheaper to send. Tests set it low to force an install. Default: no limit.
+   * if the entries would be cheaper to send, unless it is still catching up after one. Tests set it low to
+   * force an install. Default: no limit.
    */
   readonly snapshotTrailingEntries?: number | undefined
   /**

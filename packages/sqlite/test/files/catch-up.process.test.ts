@@ -27,6 +27,8 @@ it.live("a node installs one snapshot after another, keeps serving, and removes 
       expect(yield* Effect.raceFirst(count, Context.get(services, RaftNode.RaftNode).failure)).toBe(
         20 * round
       )
+      // A leader that has not yet heard that the catch-up is over would continue it, with entries.
+      yield* FileCluster.waitUntil(leader.status, ({ peers }) => peers[0]?.receiving === null)
       yield* cluster.stop("n2")
     }
   }).pipe(Effect.provideService(References.MinimumLogLevel, "None"))
