@@ -60,7 +60,8 @@ export const create = Effect.gen(function* () {
     kubectl label namespace ${name} pod-security.kubernetes.io/enforce=restricted`)
 })
 
+/** Waits until the namespace is gone, because the next test file creates it again. */
 export const remove = Effect.andThen(
-  sh(`kubectl delete namespace ${name} --wait=false`),
+  sh(`kubectl delete namespace ${name}`),
   Effect.sync(() => rmSync(directory, { recursive: true }))
 )
