@@ -29,7 +29,9 @@ clusterTest(
       heartbeatIntervalMillis: defaults.heartbeatIntervalMillis,
       snapshotAtLeastBytes: 4 * megabyte,
       snapshotEveryBytes: 4 * megabyte,
-      snapshotTrailingBytes: megabyte
+      snapshotTrailingBytes: megabyte,
+      // Forces the snapshot. A follower that has missed so little would otherwise get only entries.
+      snapshotTrailingEntries: 20
     },
     observe: (nodeId) => ({
       onTurn: ({ events, nowMillis }) => {
