@@ -72,9 +72,9 @@ scenario("status, transfer and every member subcommand operate a service through
     // n2 is down, so it misses the entry that adds this learner.
     yield* print(5, "member", "add", "n6=127.0.0.1:1", "--learner")
     const status = print(5, "status")
-    yield* until(Effect.map(status, (text) => /ends at (\d+):[^]*^n5 +yes +\1 +\1 +0$/m.test(text)))
-    expect(yield* status).toMatch(/^n2 +no +[1-9]\d* +[1-9]\d* +[1-9]\d*$/m)
-    expect(yield* status).toMatch(/^n6 +no +0 +0 +\d+ \(\d+ bytes\)$/m)
+    yield* until(Effect.map(status, (text) => /ends at (\d+):[^]*^n5 +yes +\1 +\1 +0 +-$/m.test(text)))
+    expect(yield* status).toMatch(/^n2 +no +[1-9]\d* +[1-9]\d* +[1-9]\d* \(\d+ bytes\) +-$/m)
+    expect(yield* status).toMatch(/^n6 +no +0 +0 +\d+ \(\d+ bytes\) +-$/m)
   })
 )
 
