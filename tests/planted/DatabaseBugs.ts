@@ -26,7 +26,7 @@ export const databaseBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "a start does not install a snapshot that was received before a crash",
-    seed: 375,
+    seed: 504,
     claim: "a log begins after its snapshot or before it (paper, 7)",
     file: "machines/database/DatabaseReplicas.ts",
     find: "meta.lastIndex <= findInFiles(replicas)!.openedIndex",

@@ -8,7 +8,7 @@ import type { Bug } from "./Bug.ts"
 export const snapshotBugs: ReadonlyArray<Bug> = [
   {
     name: "a snapshot drops the newer entries behind it",
-    seed: 1703,
+    seed: 1744,
     claim: "entries after one with the same index and term are kept (paper, figure 13, step 6)",
     file: "raft/consensus/Snapshotting.ts",
     find: "const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm",
@@ -17,7 +17,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a snapshot keeps the entries behind a conflict",
-    seed: 125,
+    seed: 160,
     claim: "a log without the snapshot's last entry is discarded whole (paper, figure 13, step 7)",
     file: "raft/consensus/Snapshotting.ts",
     find: "const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm",
@@ -26,7 +26,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "an old snapshot replaces a newer log",
-    seed: 283,
+    seed: 340,
     claim: "a snapshot never replaces what is committed (paper, 7)",
     file: "raft/consensus/Snapshotting.ts",
     find: "if (lastIndex <= state.commitIndex) return { ...state, snapshot }",

@@ -135,7 +135,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a torn tail is taken for a record",
-    seed: 59,
+    seed: 93,
     claim: "a record counts when its checksum does (docs/decisions/log-on-disk.md)",
     file: "log/SegmentReader.ts",
     find: "!Record.isBodyWhole(view, at, header, segmentMarks)",
@@ -186,7 +186,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "term and vote that come with entries are not written",
-    seed: 10,
+    seed: 39,
     claim: "currentTerm and votedFor are persistent state (paper, figure 2)",
     file: "log/Record.ts",
     find: "(batch.hardState === undefined ? 0 : flag.hardState) |",
