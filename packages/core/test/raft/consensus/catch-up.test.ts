@@ -60,6 +60,14 @@ describe("a page", () => {
     expect([node.needsSnapshot("n2"), CatchUp.needsPageOrSnapshot(state, "n2")]).toEqual([false, true])
   })
 
+  it("that a restarted peer rejects shows that it has lost entries, also after a heartbeat without a page", () => {
+    const node = acknowledges(reads(leading(), 3, 6), 6).happens({ _tag: "PeerLost", peer: "n2" })
+    expect(appends(node.heartbeatDue())).toEqual(["after 0"])
+    expect(appends(reads(acknowledges(node, 0), 7, 10))).toEqual(["7-10"])
+    node.receives("n2", Build.rejected({ term: 3, prev: 6, conflict: at(3, 0) }))
+    expect(node.progress("n2")).toMatchObject({ matchIndex: 0, nextIndex: 3 })
+  })
+
   it("is dropped when the connection breaks", () => {
     expect(
       reads(leading(), 3, 6).happens({ _tag: "PeerLost", peer: "n2" }).progress("n2").page

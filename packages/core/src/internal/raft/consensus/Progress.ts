@@ -124,8 +124,9 @@ export const accepted = (progress: Progress, matchIndex: LogIndex.LogIndex): Pro
   // In Replicate mode nothing else can change.
   if (progress.mode === "Replicate" && matchIndex <= progress.matchIndex) return progress
   const match = LogIndex.max(progress.matchIndex, matchIndex)
-  // In Probe mode only a reply to the current probe ends the search.
-  const found = progress.mode === "Replicate" || match >= progress.nextIndex - 1
+  // In Probe mode only a reply to the current probe ends the search. A heartbeat at index 0, which is sent
+  // while there is no page, says nothing about what the peer had acknowledged before.
+  const found = progress.mode === "Replicate" || matchIndex >= progress.nextIndex - 1
   return {
     ...progress,
     mode: found ? "Replicate" : "Probe",
