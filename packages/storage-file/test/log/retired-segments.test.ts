@@ -8,6 +8,8 @@ import { append, beginAfter, block } from "@effect-raft/testing/internal/contrac
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import { ioFailed } from "../../src/internal/fs/FileErrors.ts"
+import { overriding } from "../support/Retaining.ts"
 import { directory, withStore } from "../support/Stores.ts"
 import { watched } from "../support/WatchedFiles.ts"
 
@@ -117,6 +119,24 @@ describe("a segment that is no longer needed", () => {
       assert.isAbove(created!, 0)
       assert.strictEqual(reused, 0)
       assert.isBelow(retiredIn(files).length, keptSegments)
+    })
+  )
+
+  it.effect("is removed if its file cannot be read, and the log continues", () =>
+    Effect.gen(function* () {
+      const files = yield* withRetired()
+      const unreadable = overriding(files.layer, ({ open }) => ({
+        open: (name) =>
+          Effect.map(open(name), (file) =>
+            name.endsWith(".old")
+              ? { ...file, read: () => Effect.fail(ioFailed("read", name)(new Error("a bad sector"))) }
+              : file
+          )
+      }))
+      const later = Array.from({ length: 12 }, (_, position) => append(block(31 + position, 1, 1, 1000)))
+      yield* withStore(unreadable, (store) => writeAll(store, later), options)
+      assert.isEmpty(retiredIn(files))
+      yield* expectFound(files, [...thirty, beginAfter(20, 1), ...later])
     })
   )
 

@@ -111,8 +111,8 @@ const allocationFor = Effect.fnUntraced(function* (
 })
 
 /**
- * Reuses the file of a retired segment; `undefined` if its header is damaged or it has a different size than
- * segments have now.
+ * Reuses the file of a retired segment; `undefined` if its header is damaged or unreadable, or if it has a
+ * different size than segments have now.
  */
 const renew = (
   directory: LogDirectory,
@@ -134,11 +134,20 @@ const renew = (
   return Effect.flatMap(directory.open(name), (file) => Effect.onError(take(file), () => file.close))
 }
 
-const readHeader = Effect.fnUntraced(function* (file: LogFile, name: string) {
-  const start = yield* file.read(0, SegmentHeader.headerBytes)
-  const header = SegmentHeader.decode(start, name, yield* file.sizeBytes)
-  return "_tag" in header ? undefined : header
-})
+const readHeader = Effect.fnUntraced(
+  function* (file: LogFile, name: string) {
+    const start = yield* file.read(0, SegmentHeader.headerBytes)
+    const header = SegmentHeader.decode(start, name, yield* file.sizeBytes)
+    return "_tag" in header ? undefined : header
+  },
+  // The error's own message would advise replacing this node, which does not depend on the file.
+  Effect.catch(({ reason }) =>
+    Effect.as(
+      Effect.logWarning(`${reason.location} is unreadable, and is not reused. Check this node's disk`),
+      undefined
+    )
+  )
+)
 
 const isFit = (
   header: SegmentHeader.SegmentHeader | undefined,
