@@ -27,8 +27,15 @@ it.live("a removed file shrinks only when its last reader has closed, and never 
         Effect.map(() => Fs.closeSync(descriptor))
       )
 
+    const untilFreeing = (until: (bytes: number) => boolean) =>
+      Effect.map(directory.space, ({ freeingBytes }) => freeingBytes!).pipe(
+        Effect.repeat({ until, schedule: Schedule.spaced(1) })
+      )
+
     yield* Effect.forEach(["read", "linked", "unused"], directory.remove)
+    assert.isAtMost(yield* untilFreeing((bytes) => bytes > 0), largeFileBytes)
     yield* untilShrunk(unused)
+    yield* untilFreeing((bytes) => bytes === 0)
     assert.deepStrictEqual(yield* directory.list, ["backup"])
     assert.strictEqual(Fs.statSync(join(path, "backup")).size, largeFileBytes)
     assert.strictEqual(yield* reader.sizeBytes, largeFileBytes)

@@ -139,6 +139,27 @@ describe("a store", () => {
     })
   )
 
+  it.effect("keeps its files while a removed copy is about to free enough space", () =>
+    Effect.gen(function* () {
+      const files = yield* withEight
+      let freeingBytes = 100 * mebibyte
+      const space = Effect.sync(() => ({
+        volumeBytes: 8000 * mebibyte,
+        freeBytes: 900 * mebibyte,
+        freeingBytes
+      }))
+      yield* openStore(
+        overriding(files.layer, () => ({ space })),
+        smallSegments
+      )
+      yield* nextCheck
+      assert.lengthOf(retainedIn(files), 8)
+      freeingBytes = 0
+      yield* nextCheck
+      assert.isEmpty(retainedIn(files))
+    })
+  )
+
   it.effect("deletes the files before one that was deleted by hand", () =>
     Effect.gen(function* () {
       const files = yield* withEight

@@ -6,6 +6,7 @@
  * last reader.
  */
 import * as Fs from "node:fs/promises"
+import { dirname } from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -18,6 +19,13 @@ const pauseMillis = 50
 
 /** For each path, one latch for each open descriptor of a large file. It opens when that is closed. */
 const readers = new Map<string, Set<Latch.Latch>>()
+
+/** The files whose blocks are being freed. */
+const shrinking = new Set<{ readonly directory: string; leftBytes: number }>()
+
+/** How many more bytes will be free in a moment, because of files that were removed from this directory. */
+export const freeingBytes = (directory: string): number =>
+  Array.from(shrinking).reduce((sum, each) => sum + (each.directory === directory ? each.leftBytes : 0), 0)
 
 /** Counts a descriptor of the large file at `path` as open, until the returned effect has run. */
 export const hold = (path: string): Effect.Effect<void> => {
@@ -52,7 +60,7 @@ export const remove = Effect.fnUntraced(function* <E>(path: string, toError: (ca
   )
   if (file === undefined) return
   yield* Effect.forEach(Array.from(readers.get(path) ?? []), Latch.await).pipe(
-    Effect.andThen(io(() => shrink(file))),
+    Effect.andThen(io(() => shrink(file, dirname(path)))),
     Effect.ignore({ log: true }),
     Effect.andThen(close),
     Effect.forkDetach
@@ -60,12 +68,20 @@ export const remove = Effect.fnUntraced(function* <E>(path: string, toError: (ca
 }, Effect.uninterruptible)
 
 /** The pauses are in real time, because the disk is. */
-const shrink = async (file: Fs.FileHandle): Promise<void> => {
+const shrink = async (file: Fs.FileHandle, directory: string): Promise<void> => {
   const { nlink, size } = await file.stat()
   // Somebody's hard link, such as that of a backup, still needs the contents.
   if (nlink > 0) return
-  for (let left = size - stepBytes; left > 0; left -= stepBytes) {
-    await file.truncate(left)
-    await sleep(pauseMillis, undefined, { ref: false })
+  const progress = { directory, leftBytes: size }
+  shrinking.add(progress)
+  try {
+    while (progress.leftBytes > 0) {
+      const leftBytes = Math.max(0, progress.leftBytes - stepBytes)
+      await file.truncate(leftBytes)
+      progress.leftBytes = leftBytes
+      await sleep(pauseMillis, undefined, { ref: false })
+    }
+  } finally {
+    shrinking.delete(progress)
   }
 }

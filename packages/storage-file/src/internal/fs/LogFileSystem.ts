@@ -70,8 +70,13 @@ export interface LogDirectory extends ReadableDirectory {
   readonly remove: (name: string) => Effect.Effect<void, StorageError>
   /**
    * The size of the volume, and its free space. They are 0 and `Infinity` if the file system reports none.
+   * `freeingBytes` belong to removed files, and will be free in a moment.
    */
-  readonly space: Effect.Effect<{ readonly volumeBytes: number; readonly freeBytes: number }>
+  readonly space: Effect.Effect<{
+    readonly volumeBytes: number
+    readonly freeBytes: number
+    readonly freeingBytes?: number
+  }>
   /** Makes all names durable. */
   readonly sync: Effect.Effect<void, StorageError>
 }

@@ -123,7 +123,11 @@ const toLogDirectory = (directory: string, lock: Lock): LogDirectory => {
     // Not every file system has `statfs`. If the disk itself has failed, the next write reports that.
     space: attempt("statfs", directory, () => {
       const stats = Fs.statfsSync(directory)
-      return { volumeBytes: stats.blocks * stats.bsize, freeBytes: freeBytesOf(stats) }
+      return {
+        volumeBytes: stats.blocks * stats.bsize,
+        freeBytes: freeBytesOf(stats),
+        freeingBytes: LargeFiles.freeingBytes(directory)
+      }
     }).pipe(Effect.orElseSucceed(() => ({ volumeBytes: 0, freeBytes: Infinity }))),
     sync: syncDirectoryInPool(directory)
   }

@@ -104,12 +104,12 @@ const trim = Effect.fnUntraced(function* (log: OpenLog, maxSurplusBytes: number,
   const { directory, retained, slices } = log
   if (retained.length === 0) return void log.hasRetained.closeUnsafe()
   log.hasRetained.openUnsafe()
-  const { freeBytes, volumeBytes } = yield* directory.space
+  const { freeBytes, freeingBytes = 0, volumeBytes } = yield* directory.space
   const partBytes = (volumeBytes || assumedVolumeBytes) * partOfVolume
   const { bytes, maxBytes = partBytes } = log.retention()
   // The copy for a peer may itself take most of the free space, and is useless without the entries after it.
   const spareBytes = bytes === Infinity ? partBytes / 4 : partBytes
-  const lackingBytes = Math.max(spareBytes, 2 * diskReserveBytes) - freeBytes
+  const lackingBytes = Math.max(spareBytes, 2 * diskReserveBytes) - freeBytes - freeingBytes
   const totalBytes = totalBytesOf(retained)
   const reusable: Array<number> = []
   for (let freedBytes = 0; retained.length > 0;) {
