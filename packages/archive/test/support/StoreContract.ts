@@ -45,7 +45,7 @@ export const cases = Object.entries<(store: Service) => Effect.Effect<void, unkn
   }),
   // The guard of an empty node lists like this. Its prefix is never a directory's whole name, which SeaweedFS
   // would take for that directory alone.
-  "a listing whose prefix is part of a name skips a directory, and goes on in the next": Effect.fnUntraced(
+  "a listing whose prefix is part of a name skips a directory, and continues in the next": Effect.fnUntraced(
     function* (store) {
       for (const key of ["g_1/s/1/1", "g_1/s/2/1", "g_2/b/1", "g_probe", "h"])
         yield* store.put(key, toStream(key))
