@@ -352,3 +352,14 @@ describe("an unsuitable runtime is refused", () => {
     )
   )
 })
+
+it.each([["SELECT 1"], [["SELECT 1"]], [undefined]])(
+  "a template function that is called with (%j) is refused",
+  (text) => {
+    const database = inMemory([])
+    for (const name of ["all", "get"] as const)
+      expect(() => database[name](text as never)).toThrow("without parentheses")
+    for (const name of ["all", "get", "run"] as const)
+      expect(() => apply(database, (sql) => sql[name](text as never))).toThrow("without parentheses")
+  }
+)

@@ -42,6 +42,18 @@ export const skip = (step: Step<unknown>, text: Text): unknown => {
   return step === get ? rows[0] : rows
 }
 
+/**
+ * Throws if a template function was called with parentheses, which put the values into the SQL text. The
+ * types forbid that too, but Node runs TypeScript without checking them.
+ */
+export const checkTemplate = (text: TemplateStringsArray): TemplateStringsArray => {
+  if (text?.raw !== undefined) return text
+  throw new Error(
+    "sql.all, sql.get and sql.run are tagged templates, and with parentheses they would allow SQL injection. " +
+      "Write sql.get`SELECT …` without parentheses, or use sql.execute(text, values)"
+  )
+}
+
 const texts = new WeakMap<TemplateStringsArray, string>()
 
 const textOf = (text: Text): string => {
