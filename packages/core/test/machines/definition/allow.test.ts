@@ -141,14 +141,14 @@ class Switch extends StateMachine.Service<Switch>()("test/Switch", {
 }) {}
 
 clusterTestOf(Switch)(
-  "without allow, roles are checked, and no anonymous caller is in the log",
+  "without allow, roles are checked, and a client with neither name nor role is not in the log",
   { size: 1 },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const command = Switch.internals.machine.command.encode({ _tag: "Flip" })
       const answers: Array<string> = []
-      for (const role of ["writer", "operator"] as const)
+      for (const role of ["writer", "operator", undefined] as const)
         cluster
           .node(leader)
           .clientService.accept({
@@ -158,7 +158,7 @@ clusterTestOf(Switch)(
           })
           .take([{ _tag: "Propose", id: 1, command }])
       yield* cluster.advance(100)
-      assert.sameMembers(answers, ["writer Failed", "operator Done"])
+      assert.sameMembers(answers, ["writer Failed", "operator Done", "undefined Done"])
       assert.deepStrictEqual(Array.from(cluster.applied(leader).at(-1)!.payload), Array.from(command))
     })
 )
@@ -261,4 +261,77 @@ clusterTestOf(Switch)(
       const forged = yield* send(null, { _tag: "Session", id: 1, record })
       assert.include(forged._tag === "Failed" ? forged.reason.message : forged._tag, "cannot name the owner")
     })
+)
+
+const sessionOwners: ReadonlyArray<readonly [string, Caller.Caller, Caller.Caller]> = [
+  [
+    "a writer without a name cannot use the session of a node",
+    { kind: "client", id: null, role: "writer" },
+    { kind: "client", id: "n1", role: "node" }
+  ],
+  [
+    "a web user cannot use the session of a client with the same id",
+    Caller.web("bob"),
+    { kind: "client", id: "bob" }
+  ]
+]
+
+const json = {
+  encode: (payload: object) => new TextEncoder().encode(JSON.stringify(payload)),
+  decode: (bytes: Uint8Array) => JSON.parse(new TextDecoder().decode(bytes)) as { readonly text: string }
+}
+
+class Wall extends StateMachine.Service<Wall>()("test/Wall", {
+  state: Schema.String,
+  initial: "",
+  commands: {
+    Post: {
+      payload: { text: Schema.String },
+      codecs: { payload: json },
+      allow: () => true,
+      apply: (_, { text }) => ({ state: text })
+    },
+    Clear: { apply: () => ({ state: "" }) }
+  }
+}) {}
+
+const post = Wall.internals.machine.command.encode(Object.assign({ _tag: "Post" }, { text: "hello" }))
+
+for (const [title, intruder, owner] of sessionOwners)
+  clusterTestOf(Wall)(title, { size: 1 }, (cluster) =>
+    Effect.gen(function* () {
+      const { clientService } = cluster.node(yield* cluster.awaitLeader())
+      const send = Effect.fnUntraced(function* (caller: Caller.Caller, request: ClientRequest) {
+        const answered = yield* Deferred.make<ClientAnswer>()
+        const answer = (given: ClientAnswer) => Deferred.doneUnsafe(answered, Effect.succeed(given))
+        clientService.accept({ machineName: Wall.key, caller, answer }).take([request])
+        const done = yield* cluster.drive(Deferred.await(answered))
+        assert(done._tag === "Done")
+        return SessionRecord.answerCodec.decode(done.bytes)
+      })
+      const opened = yield* send(owner, { _tag: "OpenSession", id: 1 })
+      assert(opened._tag === "Opened")
+      const record = SessionRecord.encode({
+        _tag: "Command",
+        session: opened.session,
+        sequence: 1,
+        acknowledgedBelow: 0,
+        command: post
+      })
+      assert.strictEqual((yield* send(intruder, { _tag: "Session", id: 1, record }))._tag, "Expired")
+      assert.strictEqual((yield* send(owner, { _tag: "Session", id: 1, record }))._tag, "Applied")
+    })
+  )
+
+it.each([Caller.web("eve"), undefined])(
+  "a hand-written codec cannot replace the method or the caller %j",
+  (caller) => {
+    const forged = json.encode({ text: "hello", _tag: "Clear", "~caller": { kind: "client", id: "boss" } })
+    const body = Uint8Array.from([...post.subarray(0, 4), ...forged])
+    assert.deepStrictEqual<object>(Wall.internals.machine.command.decode(Envelope.encode({ caller, body })), {
+      _tag: "Post",
+      text: "hello",
+      ...(caller && { "~caller": caller })
+    })
+  }
 )

@@ -15,6 +15,7 @@ import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import * as AST from "effect/SchemaAST"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
+import type * as Types from "effect/Types"
 import { messageOf, withoutStack } from "../../util/ErrorText.ts"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
 import {
@@ -413,9 +414,12 @@ export const ofMethods = (
     const payload = method.codec.decode(bytes.subarray(headerBytes))
     if (typeof payload !== "object" || payload instanceof Promise)
       throw new Error(`codecs.payload.decode returned ${describe(payload)}. Return the payload`)
-    return caller === undefined
-      ? { _tag: method.tag, ...payload }
-      : { _tag: method.tag, "~caller": caller, ...payload }
+    const call: Types.Mutable<Tagged> = { _tag: method.tag, ...payload }
+    // A hand-written codec may pass on any key, but only the headers name the method and the caller.
+    call._tag = method.tag
+    if (caller !== undefined) call["~caller"] = caller
+    else if ("~caller" in call) delete call["~caller"]
+    return call
   }
   return {
     encode: (value) => {

@@ -192,13 +192,11 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
   const databasePort = structure?.databasePort
   const restrictsOperators = allow !== undefined || previous?.restrictsOperators === true
   const needsCaller = restrictsOperators || Object.keys(commands).some(isBuiltIn)
-  const hasRoles = Object.values(commands).some(({ role }) => role !== undefined)
   let signatures: ReadonlyArray<Signature.Signature | null> | undefined
   const machine: Machine = {
     name,
     id: machineIdOf(name),
     definition,
-    hasGuard: needsCaller || hasRoles || previous?.hasGuard === true,
     restrictsOperators,
     needsCaller,
     crons: Crons.compile(name, unchecked.crons ?? {}, encodeItem),

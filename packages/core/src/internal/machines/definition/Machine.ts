@@ -37,8 +37,6 @@ export interface Machine extends Readonly<Record<MethodKind, CallCodec>> {
   /** Stands for the name in log entries. */
   readonly id: MachineId
   readonly definition: AnyDefinition
-  /** Whether some clients may be refused: a version has `allow.operate`, or a command that needs a `role`. */
-  readonly hasGuard: boolean
   /** Whether a version has `allow.operate`. */
   readonly restrictsOperators: boolean
   /**

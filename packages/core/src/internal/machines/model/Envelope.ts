@@ -18,8 +18,8 @@
  * | 2 keep alive | index and term of the session, acknowledged below                                     |
  * | 3 close      | index and term of the session                                                         |
  *
- * For a remote client with an id, or of a machine with `needsCaller`, the node adds 128 to the first byte and
- * inserts that client as the caller. The client then owns the session.
+ * For a remote client with an id or a certificate's role, or of a machine with `needsCaller`, the node adds
+ * 128 to the first byte and inserts that client as the caller. The client then owns the session.
  *
  * **Caller**, also before a query or a request for a stream:
  *
@@ -205,7 +205,10 @@ export const parseRecord = (
   if (record[0]! >= ownedFlag && owner === undefined) throw malformed("expected the owner of the session")
   if (tag !== "Command" && (caller !== owner || key !== undefined || body.byteLength > 0))
     throw malformed(`unexpected bytes at the end of a record of the kind ${tag}`)
-  return { session: owner ? Object.assign(session, { owner: owner.id }) : session, caller, key, body }
+  if (owner === undefined) return { session, caller, key, body }
+  // A web user who has chosen the id of a client must not own that client's sessions.
+  const ownerId = owner.kind === "web" ? JSON.stringify([owner.kind, owner.id]) : owner.id
+  return { session: Object.assign(session, { owner: ownerId }), caller, key, body }
 }
 
 /** Whether a session's record names its owner, which only a node may add. */

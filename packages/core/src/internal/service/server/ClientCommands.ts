@@ -39,7 +39,7 @@ export interface CheckedRequest {
 }
 
 export const make = (served: ServedClient, shared: SharedByCommands) => {
-  const { caller, client, identity, node, pending, replica, sender } = served
+  const { caller, client, identity, node, pending, replica } = served
 
   /**
    * Adds a valid request to `batch`, unless it needs a fiber of its own: for its span, to fail fast, or to
@@ -47,9 +47,9 @@ export const make = (served: ServedClient, shared: SharedByCommands) => {
    */
   const admit = (request: ProposalRequest, batch: Array<CheckedRequest>): void => {
     const { failFast, id, traceParent } = request
-    const signed = sender === undefined ? request : ClientGuard.withCaller(request, sender)
+    const signed = caller === undefined ? request : ClientGuard.withCaller(request, caller)
     const onWait = (abandon: () => void) => void pending.waiting.set(id, abandon)
-    const proposal = pending.batchRefusal ?? toProposal(signed, node, replica, sender, onWait)
+    const proposal = pending.batchRefusal ?? toProposal(signed, node, replica, caller, onWait)
     if ("_tag" in proposal)
       return proposal._tag === "VersionNotActive"
         ? admitAfterSwitch(request, proposal)
@@ -193,7 +193,7 @@ const toProposal = (
   request: ProposalRequest,
   { check, config }: RunningNode,
   { machine: { id: machine } }: Replica,
-  sender: Caller | undefined,
+  caller: Caller | undefined,
   onWait: Proposal["onWait"]
 ): Proposal | SpecificReason => {
   switch (request._tag) {
@@ -202,15 +202,15 @@ const toProposal = (
       return {
         kind: Kind.Session,
         machine,
-        payload: sender === undefined ? open : Envelope.addOwner(open, sender),
+        payload: caller === undefined ? open : Envelope.addOwner(open, caller),
         onWait
       }
     }
     case "Propose":
       return check({ kind: "Command", machine, payload: request.command, onWait })
     case "Session":
-      // With a sender, `addOwner` has made such a record invalid.
-      if (sender === undefined && Envelope.hasOwner(request.record))
+      // With a caller, `addOwner` has made such a record invalid.
+      if (caller === undefined && Envelope.hasOwner(request.record))
         return new InvalidCommand({ detail: "a client cannot name the owner of a session" })
       return Envelope.readSessionTag(request.record) === "Open"
         ? new InvalidCommand({ detail: "a client cannot open a session with its own limits" })

@@ -116,13 +116,14 @@ const serve = (
   client: AcceptOptions,
   shared: Shared
 ): AcceptedConnection => {
-  const { hasGuard, needsCaller } = replica.machine
   const identity = toCaller(client)
-  const isNamed = identity.id !== null || identity.kind === "web"
-  const caller = (hasGuard || isNamed) && Sender.isChecked(identity) ? identity : undefined
-  const sender = needsCaller || isNamed ? caller : undefined
+  // An entry without a caller counts as the node's own. So a client with a limited role is in the log even
+  // if it has no name, or it could use the node's session.
+  const isIdentified = identity.id !== null || identity.kind === "web" || identity.role !== undefined
+  const caller =
+    (replica.machine.needsCaller || isIdentified) && Sender.isChecked(identity) ? identity : undefined
   const pending = new PendingRequests(node, client, shared.warn, () => knownLeader(node)?.at ?? null)
-  const served: ServedClient = { node, replica, client, identity, caller, sender, pending }
+  const served: ServedClient = { node, replica, client, identity, caller, pending }
   const commands = ClientCommands.make(served, shared)
   const queries = ClientQueries.make(served, shared)
   const streams = shared.streams.accept(client, node.subscribeTo(replica), (reason) =>

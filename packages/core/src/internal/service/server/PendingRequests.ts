@@ -125,7 +125,5 @@ export interface ServedClient {
   readonly identity: Caller
   /** The identity, unless the client is a node, or an anonymous operator whom nothing can refuse. */
   readonly caller: Caller | undefined
-  /** The caller if the machine needs it in the log. */
-  readonly sender: Caller | undefined
   readonly pending: PendingRequests
 }
