@@ -26,6 +26,13 @@ const payload = { id: Schema.String }
 const anyone = () => true
 let sharedRuns = 0
 
+/** Like the clock, this changes without a write. */
+const grant = { hasExpired: false, checks: 0 }
+const hasGrant = () => {
+  grant.checks += 1
+  return !grant.hasExpired
+}
+
 const queries = {
   Me: {
     success,
@@ -64,6 +71,7 @@ class InMemory extends StateMachine.Service<InMemory>()("test/Club", {
         return banned.join()
       }
     },
+    Granted: { success, allow: hasGrant, read: (banned) => banned.join() },
     Sometimes: {
       success,
       allow: anyone,
@@ -105,6 +113,7 @@ class InSql extends SqlMachine.Service<InSql>()("test/Club", {
         return readBanned(sql).join()
       }
     },
+    Granted: { success, allow: hasGrant, read: (sql) => readBanned(sql).join() },
     Sometimes: {
       success,
       allow: anyone,
@@ -178,6 +187,31 @@ describe.each([
   ["in SQL, in a node", InSql, undefined],
   ["in SQL, through a writer", InSql, client("root", "writer")]
 ])("%s", (_, machine, remote) => {
+  it.effect("a live query gets no answer on a verdict that is ten seconds old", () =>
+    Effect.gen(function* () {
+      const { ban, club, cluster, follow } = yield* start(machine, remote)
+      grant.hasExpired = false
+      const seen = yield* follow("ann", club.Granted.changes())
+      yield* cluster.advance("10 seconds")
+      yield* ban("bob")
+      grant.hasExpired = true
+      yield* cluster.advance(9800)
+      yield* ban("eve")
+      expect(seen).toEqual(["", "bob", "PermissionDenied"])
+    })
+  )
+
+  it.effect("a new subscription runs the rule again, although its caller has the same query open", () =>
+    Effect.gen(function* () {
+      const { club, follow } = yield* start(machine, remote)
+      grant.hasExpired = false
+      const first = yield* follow("ann", club.Granted.changes())
+      grant.hasExpired = true
+      expect(yield* follow("ann", club.Granted.changes())).toEqual(["PermissionDenied"])
+      expect(first).toEqual(["", "PermissionDenied"])
+    })
+  )
+
   it.effect("handlers get the caller, also after another one was denied", () =>
     Effect.gen(function* () {
       const { club, cluster, run } = yield* start(machine, remote)
@@ -372,5 +406,15 @@ it.effect.each([undefined, Caller.anonymous])("a stream gets and checks its call
       ["web ann"],
       ["PermissionDenied"]
     ])
+  })
+)
+
+it.effect("in SQL, writes that a rule has not read run it only once in ten seconds", () =>
+  Effect.gen(function* () {
+    const { ban, club, follow } = yield* start(InSql)
+    Object.assign(grant, { hasExpired: false, checks: 0 })
+    const seen = yield* follow("ann", club.Granted.changes())
+    for (let count = 0; count < 60; count++) yield* ban("bob")
+    expect([seen.length, grant.checks]).toEqual([61, 2])
   })
 )

@@ -80,6 +80,14 @@ export const admitOrThrow = (
   return admitted
 }
 
+/** The caller as a handler gets it, for a call whose `allow` rule is checked separately. */
+export const identify = (machine: Machine, at: StateAt<unknown>, sender: Sender | undefined): Caller => {
+  if (sender === undefined) return anonymousOperator
+  if (sender.kind === "web") return { kind: "web", id: sender.id }
+  const operator = admit(machine, at, sender)
+  return operator instanceof Error ? { kind: "client", id: sender.id } : operator
+}
+
 /** Why a certificate's role does not suffice for a query. */
 export const checkQueryRole = (role: CertificateRole.CertificateRole, query: Tagged): Forbidden | undefined =>
   isBuiltIn(query._tag) && !CertificateRole.includes(role, "operator")

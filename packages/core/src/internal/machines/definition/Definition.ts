@@ -523,8 +523,12 @@ export type Openers<State, P, A, Out> = {
 
 /**
  * Whether a web user, or a client that is not an operator, may call a method. Only `true` grants access;
- * return an `AccessDenied` to give a reason for denying it. An exception denies access. The rule must be
- * deterministic, and must not change the state.
+ * return an `AccessDenied` to give a reason for denying it. An exception denies access. The rule must not
+ * change the state.
+ *
+ * The rule of a command in memory runs on every node, so it must be deterministic and never read the clock.
+ * The rule of a query or a stream may read the clock. A live query reuses its verdict for up to ten seconds,
+ * unless the data that the rule has read changes.
  *
  * @since 0.1.0
  * @category models

@@ -7,6 +7,9 @@
  * was written, and only if a subscriber waits for it or asks. Nothing is queued for a subscriber: it is woken
  * once, and takes the latest answer when it is ready. `QuerySets.ts` combines several subscriptions into
  * consistent states, and `TimeBudget.ts` decides when a slow query may run.
+ *
+ * An `allow` rule may also read the clock, which no write reports. So the rule runs again for each new
+ * subscription, and before an answer is taken on an old verdict.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -56,11 +59,16 @@ interface Computation {
    */
   readonly waiting: Map<() => void, Computation | undefined>
   result?: Result.Result<Outcome, unknown> | undefined
+  /** When the run that produced `result` began. */
+  ranMillis?: number
   /** Set as long as `result` is current. */
   stopTracking?: (() => void) | undefined
 }
 
 const maxFirstCosts = 4096
+
+/** How long the verdict of an `allow` rule is reused. SECURITY.md promises this limit. */
+const maxVerdictAgeMillis = 10_000
 
 /** The result of an access check that has passed. */
 const allowed = new Uint8Array()
@@ -226,6 +234,7 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     if (computation.result === undefined)
       computation.cost = Object.assign(new TimeBudget.Cost(), computation.cost)
     computation.result = result
+    computation.ranMillis = beganMillis
     computation.stopTracking ??= trackEveryChange(computation)
     outdated.delete(computation)
     if (Result.isFailure(result) || result.success !== before) wake(computation)
@@ -260,6 +269,7 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     const permission =
       caller &&
       acquire(`allow ${callerKey}`, `allow ${name}`, (at) => checkAccess(machine, at, caller, asked))
+    if (permission?.result !== undefined) invalidate(permission)
     const answerShared: Computation["compute"] = (at) => {
       countRun(asked)
       return applied.measure(asked._tag, () => answerForAll(machine, at, asked))
@@ -267,9 +277,7 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     const answerPersonal: Computation["compute"] = (at) => {
       countRun(asked)
       return applied.measure(asked._tag, () =>
-        Versions.answer(machine, at, asked, {
-          caller: Authorization.admitOrThrow(machine, at, caller, asked)
-        })
+        Versions.answer(machine, at, asked, { caller: Authorization.identify(machine, at, caller) })
       )
     }
     // A denied subscriber has neither of these, so it makes no query run.
@@ -335,6 +343,11 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     return {
       next: () => {
         if (refusal !== undefined) throw refusal
+        if (
+          permission?.ranMillis !== undefined &&
+          budget.nowMillis() - permission.ranMillis >= maxVerdictAgeMillis
+        )
+          invalidate(permission)
         const access = permission && take(permission)
         const before = denial ?? held.last
         denial = access instanceof AccessDenied ? access : undefined
