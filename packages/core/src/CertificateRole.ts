@@ -103,7 +103,8 @@ export const ofPeer = (
   own: Certificate | undefined,
   roleOf: RoleOf
 ): CertificateRole | null => {
-  const role = certificate === undefined ? undefined : roleOf(certificate)
+  if (certificate === undefined) return null
+  const role = roleOf(certificate)
   if (role !== undefined) return role
   // A connection that has ended does not have its certificates any more.
   return own === undefined || roleOf(own) === "node" ? null : "node"

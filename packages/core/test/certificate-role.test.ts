@@ -39,6 +39,7 @@ describe("the role of a certificate", () => {
       assert.strictEqual(CertificateRole.ofPeer(blank, blank, roleOf), "node")
       assert.strictEqual(CertificateRole.ofPeer(blank, node, roleOf), null)
       assert.strictEqual(CertificateRole.ofPeer(undefined, undefined, roleOf), null)
+      assert.strictEqual(CertificateRole.ofPeer(undefined, blank, roleOf), null)
       assert.strictEqual(CertificateRole.ofPeer(reader, blank, roleOf), "reader")
       assert.strictEqual(CertificateRole.ofPeer(reader, node, roleOf), "reader")
     })

@@ -42,3 +42,17 @@ it("an open connection loses its role when its certificate expires", () => {
   onTestFinished(() => now.mockRestore())
   assert.strictEqual(refusal(onOneConnection)?.status, 403)
 })
+
+it.each([
+  { own: "none", authorized: true, expected: "node" },
+  { own: "none", authorized: false, expected: null },
+  { own: "writer", authorized: true, expected: null }
+])("only a trusted client of a server without a role needs no role: %o", ({ authorized, expected, own }) => {
+  const socket = {
+    authorized,
+    getPeerX509Certificate: () => certificate("none"),
+    getX509Certificate: () => certificate(own)
+  }
+  const roleOf = Permissions.roles(({ subject }) => (subject === "writer" ? "writer" : undefined))
+  assert.strictEqual(roleOf({ source: { socket } } as unknown as HttpServerRequest), expected)
+})
