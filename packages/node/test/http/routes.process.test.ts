@@ -164,6 +164,28 @@ it.live("a request never gets the rules of one route and the handler of another"
   })
 )
 
+it.live.each([undefined, "caller", "operator", "open"] as const)(
+  "a route for anyone is served only if it is declared open: access %s",
+  (access) =>
+    Effect.gen(function* () {
+      const { server } = yield* start()
+      const probe = HttpApiEndpoint.get("probe", "/probe").annotate(NodeHttp.Role, "anyone")
+      const group = HttpApiGroup.make("probes").add(probe)
+      const probes = HttpApi.make("probes").add(access ? group.annotate(NodeHttp.Access, access) : group)
+      const handlers = HttpApiBuilder.group(probes, "probes", (all) => all.handle("probe", () => Effect.void))
+      const plain = HttpRouter.route("GET", "/plain", HttpServerResponse.empty())
+      const additions = {
+        "/probe": Effect.provide(server.addApi(probes), handlers),
+        "/plain": server.addRoute(plain, { role: "anyone", ...(access && { access }) })
+      }
+      for (const [path, addition] of Object.entries(additions)) {
+        const result = yield* Effect.catchDefect(Effect.as(addition, "added"), Effect.succeed)
+        assert.include(String(result), access === "open" ? "added" : `GET ${path}: the role "anyone"`)
+        assert.strictEqual((yield* ask(server.url + path)).status, access === "open" ? 204 : 404)
+      }
+    })
+)
+
 it.live("/metrics samples the application's gauges first", () =>
   Effect.gen(function* () {
     const { server } = yield* start()

@@ -123,6 +123,7 @@ const health = HttpApiEndpoint.get("health", "/health", { success: Healthy, erro
 const livez = HttpApiEndpoint.get("livez", "/livez", { success: ProbeOk, error: ProbeFailed })
   .annotate(OpenApi.Summary, "Whether this node is running. If not, restart it")
   .annotate(Role, "anyone")
+  .annotate(Access, "open")
 
 const readyz = HttpApiEndpoint.get("readyz", "/readyz", { success: ProbeOk, error: ProbeFailed })
   .annotate(
@@ -130,6 +131,7 @@ const readyz = HttpApiEndpoint.get("readyz", "/readyz", { success: ProbeOk, erro
     "Whether this node is healthy, has applied everything that is committed, and is not stopping"
   )
   .annotate(Role, "anyone")
+  .annotate(Access, "open")
 
 const okToStop = HttpApiEndpoint.get("okToStop", "/ok-to-stop", {
   success: Autopilot.StopVerdict,

@@ -71,8 +71,8 @@ export const make = ({ authenticator, isStarting, node, roleOf }: Options): Admi
   const isAuthorized = (caller: Caller.Caller) =>
     Effect.match(requireOperator(caller, true), { onSuccess: () => true, onFailure: () => false })
 
-  return (request, { access, role }, handle) => {
-    if (access === "open" || role === "anyone") return handle
+  return (request, { access }, handle) => {
+    if (access === "open") return handle
     const isRead = request.method === "GET" || request.method === "HEAD"
     const admitted =
       access === "caller"

@@ -40,6 +40,7 @@ export const make = Effect.gen(function* () {
 
   const add = (route: HttpRouter.Route<unknown>, rules: Partial<Rules.Rules> = {}): Effect.Effect<void> =>
     Effect.flatMap(makeRouter, (router) => {
+      if (rules.role === "anyone" && rules.access !== "open") return Effect.die(mustBeOpen(keyOf(route)))
       // A router of its own gives the handler its parameters.
       table.on(route.method === "*" ? methods : route.method, route.path, {
         ...rules,
@@ -99,6 +100,12 @@ export const make = Effect.gen(function* () {
       methods.filter((method) => find(method, path) !== undefined)
   }
 })
+
+const mustBeOpen = (route: string) =>
+  new Error(
+    `${route}: the role "anyone" admits strangers, so it needs the access "open", with which the handler calls ` +
+      'state machines as an operator. Set that access, or use the role "reader" to have callers checked'
+  )
 
 /**
  * `HttpApiBuilder` doubles colons that do not begin a parameter, and ends a parameter before a suffix with a

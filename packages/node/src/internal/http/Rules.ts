@@ -18,14 +18,16 @@ export interface Rules {
   /**
    * The role that a client's certificate needs (docs/guides/operate/tls.md). Without TLS, every client has
    * every role. A route for `reader` must not change anything. A route for `anyone` is a probe: it needs no
-   * certificate and is exempt from the connection limit. Default: `reader` for GET, HEAD and OPTIONS,
-   * otherwise `operator`.
+   * certificate and is exempt from the connection limit, and its `access` must be set to `open`. Default:
+   * `reader` for GET, HEAD and OPTIONS, otherwise `operator`.
    */
   readonly role: CertificateRole | "anyone"
   /**
    * Who may use the route if the state machine has `allow.operate`. `operator`: only those who pass it.
-   * `caller`: the handler decides; the machine's methods check `Caller.Current` themselves. `open`: anyone.
-   * Default: `operator`.
+   * `caller`: the handler decides; the machine's methods check `Caller.Current` themselves. `open`: every
+   * client with the role. The caller is then not identified, so the handler calls as the node's own process,
+   * which skips every `allow`. `layerServer` has no state machine to ask, and checks only the role. Default:
+   * `operator`.
    */
   readonly access: "operator" | "caller" | "open"
   /**
