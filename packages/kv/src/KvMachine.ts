@@ -124,8 +124,12 @@ const define = <Self>(historyBytes: number) =>
           return { state }
         }
       },
-      /** A command, because only the log has the clock that lease expiry uses. */
+      /**
+       * A command, because only the log has the clock that lease expiry uses. It changes nothing, so etcd's
+       * API lets a reader send it. A native client needs `writer` for any command.
+       */
       LeaseGet: {
+        role: "reader",
         payload: ofLease,
         success: LeaseCommand.LeaseStatus,
         error: KvError.LeaseNotFound,
