@@ -1,14 +1,10 @@
-/** Users and their permissions on every API of real nodes. */
-import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
+/** Logins and changing permissions on real nodes. `roles/Table.ts` says who may use which entry. */
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
-import * as Methods from "@effect-raft/etcd/internal/protocol/Methods"
-import * as Json from "@effect-raft/etcd/internal/protocol/Json"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
-import { Authority, type Files } from "@effect-raft/test-certificates/Authority"
 import { expect } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -22,37 +18,16 @@ import { writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { scenario, temporaryDirectory, until } from "../support/Command.ts"
 import * as InProcess from "../support/InProcess.ts"
-import * as KvCalls from "../release/formats/KvCalls.ts"
-import * as EtcdRequests from "./roles/EtcdRequests.ts"
-import * as Requests from "./roles/Requests.ts"
+import { bytes, publicKeys, setUp } from "./roles/Users.ts"
 import * as Serving from "../support/Serving.ts"
-
-const bytes = (text: string) => new TextEncoder().encode(text)
-const publicKeys = { key: bytes("public/"), range_end: bytes("public0") }
 
 const portsOf = ({ clientsPort, etcdPort }: Serving.Place) => [
   ...["--clients", `127.0.0.1:${clientsPort}`],
   ...["--etcd", `127.0.0.1:${etcdPort}`]
 ]
 
-/** Ann may read `public/`. The key `k` is not for her, and has the lease that is returned. */
-const setUp = Effect.fnUntraced(function* ({ call }: EtcdClient.EtcdClient) {
-  yield* Effect.retry(call("Range", publicKeys), Schedule.spaced(50))
-  const { ID: lease } = yield* call("LeaseGrant", { TTL: 3600 })
-  yield* call("Put", { key: bytes("k"), value: bytes("classified"), lease })
-  yield* call("Put", { key: bytes("public/a"), value: bytes("hello") })
-  yield* call("UserAdd", { name: "root", password: "r:t" })
-  yield* call("UserGrantRole", { user: "root", role: "root" })
-  yield* call("UserAdd", { name: "ann", password: "änn" })
-  yield* call("RoleAdd", { name: "public" })
-  yield* call("RoleGrantPermission", { name: "public", perm: publicKeys })
-  yield* call("UserGrantRole", { user: "ann", role: "public" })
-  yield* call("AuthEnable", {})
-  return lease
-})
-
-const native = ({ clientsPort }: Serving.Place, tls?: Files, exactlyOnce = false) =>
-  NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], tls, exactlyOnce })
+const native = ({ clientsPort }: Serving.Place) =>
+  NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], exactlyOnce: false })
 
 /** A client of Ann with default options. */
 const logIn = ({ clientsPort }: Serving.Place, password: string) => {
@@ -62,141 +37,6 @@ const logIn = ({ clientsPort }: Serving.Place, password: string) => {
     Context.get(Kv)
   )
 }
-
-/** The routes that answer Ann, who names no permitted key. */
-const openRoutes = [
-  "/status",
-  "/health",
-  "/livez",
-  "/readyz",
-  "/ok-to-stop",
-  "/groups",
-  "/metrics",
-  "/reports",
-  "/docs",
-  "/openapi.json"
-]
-
-const tryHttp = Effect.fnUntraced(function* (place: Serving.Place, ann: Files) {
-  const ask = Requests.makeHttp(place.httpPort, ann)
-  const refused = new Set<string>()
-  const questions = yield* Requests.httpQuestions
-  for (const question of questions) {
-    const { method, path } = question
-    const { status, text } = yield* ask(question)
-    expect(text).not.toMatch(/classified|Y2xhc3NpZmllZA/)
-    if (status === 403) refused.add(path.replace(/\?.*/, ""))
-    const mayBeAnswered = openRoutes.includes(path) && /^(GET|HEAD)$/.test(method)
-    // The others did not get as far as the check: wrong method, body or type of body.
-    if (!mayBeAnswered) expect([403, 400, 405, 415], `${method} ${path}: ${text}`).toContain(status)
-  }
-  const paths = new Set(questions.map(({ path }) => path.replace(/\?.*/, "")))
-  expect([...paths].filter((path) => !refused.has(path) && !openRoutes.includes(path))).toEqual([])
-  expect((yield* ask({ method: "GET", path: "/kv?prefix=public/&values=text" })).text).toContain("hello")
-})
-
-/** Every command, query and stream of the machine. */
-const tryMachine = Effect.fnUntraced(function* (lease: bigint) {
-  const machine = yield* KvMachine
-  const methods = machine as unknown as Record<string, (payload: object) => Effect.Effect<unknown, RaftError>>
-  const calls = [...KvCalls.commands, ...KvCalls.queries].map((call) =>
-    "lease" in call ? { ...call, lease } : call
-  )
-  expect(new Set(calls.map(({ _tag }) => _tag))).toEqual(
-    new Set(
-      Object.keys({
-        ...KvMachine.internals.machine.definition.commands,
-        ...KvMachine.internals.machine.definition.queries
-      })
-    )
-  )
-  expect(Object.keys(KvMachine.internals.machine.definition.streams!)).toEqual(["Watch"])
-  const answered: Array<string> = []
-  for (const { _tag, ...payload } of calls) {
-    const error = yield* Effect.match(methods[_tag]!(payload), {
-      onSuccess: () => undefined,
-      onFailure: (error) => error
-    })
-    if (error === undefined) answered.push(_tag)
-    else
-      expect(specificOf(error.reason), _tag).toMatchObject({ _tag: "AccessDenied", kind: "PermissionDenied" })
-  }
-  expect(answered).toEqual(["Revision", "AuthUser"])
-  const everything = { range: { from: "", to: null }, after: 0, entries: "First", previous: true } as const
-  const { reason } = yield* Effect.flip(Stream.runHead(machine.Watch(() => everything)))
-  expect(specificOf(reason)._tag).toBe("AccessDenied")
-  expect((yield* machine.Get({ key: "public/a" }))?.key).toBe("public/a")
-})
-
-/** Every method, by gRPC and in the JSON gateway. */
-const tryEtcd = Effect.fnUntraced(function* ({ etcdPort }: Serving.Place, ann: Files, lease: bigint) {
-  const etcd = yield* EtcdClient.make({ endpoint: `https://127.0.0.1:${etcdPort}`, tls: ann })
-  const ask = Requests.makeHttp(etcdPort, ann)
-  const requests = EtcdRequests.requests(lease)
-  const refusal = /permission denied|authentication failed/
-  const answered: Array<string> = []
-  for (const name of Methods.names) {
-    const { kind, paths, request: codec } = Methods.any(name)
-    const request = requests[name] as never
-    const response =
-      kind === "Unary"
-        ? etcd.call(name as "Range", request)
-        : Effect.flatMap(
-            Stream.runHead(etcd.stream(name as "Watch", Stream.make(request))),
-            Effect.fromOption
-          )
-    const text = yield* Effect.match(response as Effect.Effect<{ readonly cancel_reason?: string }, Error>, {
-      onSuccess: ({ cancel_reason }) => cancel_reason ?? "",
-      onFailure: ({ message }) => message
-    })
-    if (!refusal.test(text)) answered.push(name)
-    // The response to a watch has no end.
-    else if (name !== "Watch")
-      for (const path of paths) {
-        const body = JSON.stringify(Json.from(codec().descriptor, codec().decode(codec().encode(request))))
-        expect((yield* ask({ method: "POST", path: `/v3/${path}`, body })).text, path).toMatch(refusal)
-      }
-  }
-  expect(answered).toEqual(["MemberList", "Status", "Check", "Watch/health"])
-  expect((yield* etcd.call("Range", publicKeys)).count).toBe(1)
-})
-
-scenario(
-  "a user who may read one prefix reads nothing else and writes nothing, with no route and no RPC",
-  () =>
-    Effect.gen(function* () {
-      const [authority, directory] = [new Authority(), yield* temporaryDirectory]
-      const issue = (name: string, role: string) => authority.issue(directory, { name, role })
-      const place = (yield* Serving.places(1))[0]!
-      const own = issue("n1", "node")
-      const tls = ["--tls-cert", own.certificateFile, "--tls-key", own.keyFile, "--tls-ca", own.authorityFile]
-      yield* InProcess.serve(place, [...portsOf(place), ...tls])
-      // The role of her certificate must not be what stops her.
-      const [ann, root] = [issue("ann", "operator"), issue("root", "operator")]
-      const asRoot = yield* EtcdClient.make({ endpoint: `https://127.0.0.1:${place.etcdPort}`, tls: root })
-      const lease = yield* setUp(asRoot)
-      const state = Effect.all([
-        asRoot.call("Range", { key: bytes("\0"), range_end: bytes("\0"), revision: 0 }),
-        asRoot.call("LeaseLeases", {}),
-        asRoot.call("MemberList", {}),
-        asRoot.call("AuthStatus", {})
-      ])
-      const before = yield* state
-
-      yield* tryHttp(place, ann)
-      yield* tryEtcd(place, ann, lease)
-      yield* Effect.provide(tryMachine(lease), native(place, ann))
-      const inSession = (tls: Files) =>
-        Effect.provide(
-          KvMachine.use(({ Delete }) => Delete({ key: "none" })),
-          native(place, tls, true)
-        )
-      expect((yield* Effect.flip(inSession(ann))).message).toContain("may not write any key")
-      expect(yield* inSession(root)).toBe(false)
-
-      expect(yield* state).toEqual(before)
-    })
-)
 
 const basic = (user: string) => ({ authorization: `Basic ${Buffer.from(user).toString("base64")}` })
 

@@ -1,7 +1,7 @@
 /** A valid request for every method of the etcd API, about the key `k`, a lease, or other users. */
 import type * as Methods from "@effect-raft/etcd/internal/protocol/Methods"
+import { bytes } from "./Users.ts"
 
-const bytes = (text: string) => new TextEncoder().encode(text)
 const key = bytes("k")
 const all = { key: bytes("\0"), range_end: bytes("\0") }
 const leader = { name: key, key, rev: 1 }
@@ -20,7 +20,7 @@ export const requests = (lease: bigint): { readonly [Name in Methods.Name]: Meth
   LeaseLeases: {},
   Lock: { name: bytes("public"), lease },
   Unlock: { key },
-  Campaign: { name: bytes("public") },
+  Campaign: { name: bytes("public"), lease },
   Proclaim: { leader },
   Resign: { leader },
   Leader: { name: key },

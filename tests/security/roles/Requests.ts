@@ -1,21 +1,21 @@
-/**
- * Every request that a node can get, over HTTP and over the native protocol. They are made from the node's
- * own routes and kinds of requests, so a new one is among them.
- */
+/** Sends requests to a node over HTTPS and over the native protocol. */
 import * as NodeFs from "node:fs"
 import * as NodeHttps from "node:https"
-import { RaftStorage, RaftTransport } from "@effect-raft/core"
-import type { ClientRequest } from "@effect-raft/core/RaftClientTransport"
-import * as Dashboard from "@effect-raft/dashboard/Dashboard"
-import * as KvHttp from "@effect-raft/kv/KvHttp"
+import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
+import { Term } from "@effect-raft/core/internal/raft/model/Term"
+import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
+import * as SessionRecord from "@effect-raft/core/internal/machines/sessions/SessionRecord"
+import {
+  type ClientAnswer,
+  type ClientRequest,
+  RaftClientTransport
+} from "@effect-raft/core/internal/service/ports/RaftClientTransport"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as Admin from "@effect-raft/node/Admin"
-import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import type { Files } from "@effect-raft/test-certificates/Authority"
 import * as ClientFrame from "@effect-raft/transport-tcp/internal/clients/ClientFrame"
+import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
-import type * as HttpApi from "effect/http-api/HttpApi"
+import * as Latch from "effect/Latch"
 
 const certificateOf = ({ authorityFile, certificateFile, keyFile }: Files) => ({
   cert: NodeFs.readFileSync(certificateFile),
@@ -25,33 +25,6 @@ const certificateOf = ({ authorityFile, certificateFile, keyFile }: Files) => ({
 
 // --- HTTP ------------------------------------------------------------------------------------------------
 
-/** The paths of all routes of a node: those of its APIs, and those that the dashboard adds. */
-const paths = Effect.gen(function* () {
-  const found = [Admin.api, KvHttp.api].flatMap((api) =>
-    Object.values((api as unknown as HttpApi.Top).groups).flatMap(({ endpoints }) =>
-      Object.values(endpoints).map(({ path }) => path)
-    )
-  )
-  const recording = Layer.effect(
-    NodeHttp.Server,
-    Effect.map(NodeHttp.Server, (server) => ({
-      ...server,
-      addRoute: ({ path }) => Effect.sync(() => void found.push(path))
-    }))
-  )
-  yield* Layer.build(
-    Dashboard.layer.pipe(
-      Layer.provide(recording),
-      Layer.provide(NodeHttp.layer({ listen: "127.0.0.1:0" })),
-      Layer.provide(KvMachine.layer({ nodeId: "n1", members: { n1: "memory:1" } })),
-      Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
-    )
-  )
-  return [...found, "/docs", "/openapi.json"]
-}).pipe(Effect.scoped)
-
-const methods = ["GET", "HEAD", "OPTIONS", "POST", "PUT", "DELETE", "PATCH"] as const
-
 export interface HttpQuestion {
   readonly method: string
   readonly path: string
@@ -59,44 +32,24 @@ export interface HttpQuestion {
   readonly body?: Uint8Array | string
 }
 
-const command = { _tag: "Put", key: "k", value: new Uint8Array(1) }
-const put = KvMachine.internals.machine.command.encode(command)
-
-const json = (body: unknown) => ({ type: "application/json", body: JSON.stringify(body) })
-
-/** Bodies that the routes accept. */
-const bodies = [
-  json({ _tag: "Remove", nodeId: "n2" }),
-  json({}),
-  json({ name: KvMachine.key, id: "1" }),
-  { type: "application/octet-stream", body: put }
-]
-
-/** Every method on every path, a POST with every body. */
-export const httpQuestions: Effect.Effect<ReadonlyArray<HttpQuestion>> = Effect.map(
-  Effect.orDie(paths),
-  (all) =>
-    all
-      .flatMap((path) => ["membership", "leadership"].map((name) => path.replace(":operation", name)))
-      .map((path) =>
-        path
-          .replace(/:file\(.*\)$/, "main.js")
-          .replace(/:\w+/, "k")
-          .replace("/history", "/history?key=k")
-      )
-      .filter((path, at, filled) => filled.indexOf(path) === at)
-      .flatMap((path) =>
-        methods.flatMap((method): ReadonlyArray<HttpQuestion> =>
-          method === "GET" || method === "HEAD" || method === "OPTIONS"
-            ? [{ method, path }]
-            : bodies.slice(method === "POST" ? 0 : -1).map((body) => ({ method, path, ...body }))
-        )
-      )
-)
+/**
+ * A request for a route such as `GET /kv/:key`. A POST is empty, because its body is read after the checks.
+ */
+export const toQuestion = (route: string): HttpQuestion => {
+  const [method = "", pattern = ""] = route.split(" ")
+  const path = pattern
+    .replace(":file", "main.js")
+    .replace("schedule/:operation", "schedule/retry")
+    .replace(":operation", "membership")
+    .replace(/:\w+/, "k")
+    .replace("/history", "/history?key=k")
+  if (method === "POST") return { method, path, type: "application/json", body: "{}" }
+  return method === "PUT" ? { method, path, type: "application/octet-stream", body: "new" } : { method, path }
+}
 
 export interface HttpAnswer {
   readonly status: number
-  /** Empty if the answer has no end. */
+  /** Empty if the answer has no end, except for a stream of etcd, of which it is the beginning. */
   readonly text: string
 }
 
@@ -124,6 +77,11 @@ export const makeHttp = (port: number, files: Files) => {
             done()
             request.destroy()
           } else response.on("end", done)
+          response.on("data", () => {
+            if (!text.startsWith('{"result":')) return
+            done()
+            request.destroy()
+          })
         }
       )
       // The server may close an idle connection in the moment in which it is used again.
@@ -137,19 +95,54 @@ export const makeHttp = (port: number, files: Files) => {
 
 // --- the native protocol -----------------------------------------------------------------------------------
 
-const traceParent = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`
+const traceParent = Buffer.from(`00-${"1".repeat(32)}-${"2".repeat(16)}-01`)
 
-/** Every kind of request with each of these bodies that it accepts, also with the span of a caller. */
-export const nativeRequests = (record: Uint8Array): ReadonlyArray<ClientRequest> => {
-  const traced = Buffer.concat([Buffer.from(traceParent), put])
-  const bodies = [put, record, traced, Buffer.concat([Buffer.from(traceParent), record]), Buffer.from("n1")]
-  const requests = Object.entries(ClientFrame.requestKinds).flatMap(([name, kind]) => {
-    const accepted = [kind, kind + 128].flatMap((kind) => bodies.flatMap((bytes) => toRequest(kind, bytes)))
-    if (accepted.length === 0) throw new Error(`Add a body that a request of the kind ${name} accepts`)
-    return accepted
-  })
+const { command, query } = KvMachine.internals.machine
+const put = { _tag: "Put", key: "k", value: new Uint8Array(1) }
+const bodies = [
+  command.encode(put),
+  query.encode({ _tag: "Revision" }),
+  SessionRecord.encode({ _tag: "Close", session: { index: LogIndex.make(1), term: Term.make(1) } }),
+  Buffer.from("n2")
+].flatMap((body) => [body, Buffer.concat([traceParent, body])])
+
+/** A kind of request with each of these bodies that it accepts, also with `failFast` and a caller's span. */
+export const nativeRequests = (kind: number): ReadonlyArray<ClientRequest> => {
+  const requests = [0, 64, 128, 192].flatMap((flags) =>
+    bodies.flatMap((body) => toRequest(kind + flags, body))
+  )
+  if (requests.length === 0) throw new Error(`Add a body that a request of the kind ${kind} accepts`)
   return requests.map((request, id) => ({ ...request, id }))
 }
+
+/**
+ * Sends requests on one connection, and returns the answers that the node gives at once, as it does with
+ * refusals. Some kinds are never answered, so one more request marks the end.
+ */
+export const sendNative = (port: number, tls: Files, requests: ReadonlyArray<ClientRequest>) =>
+  Effect.gen(function* () {
+    const answers: Array<ClientAnswer> = []
+    const last = { _tag: "AwaitLeader", id: requests.length, otherThan: NodeId.make("n2") } as const
+    const ended = yield* Latch.make()
+    const { connect } = yield* RaftClientTransport
+    const { send } = yield* connect({
+      endpoint: `127.0.0.1:${port}`,
+      clusterName: ClusterName.make("effect-raft"),
+      clusterId: null,
+      groupId: defaultGroup,
+      machineName: KvMachine.key,
+      handler: {
+        onAnswers: (batch) => {
+          answers.push(...batch.filter(({ id }) => id !== last.id))
+          if (batch.some(({ id }) => id === last.id)) ended.openUnsafe()
+        },
+        onLost: () => void ended.openUnsafe()
+      }
+    })
+    for (const request of [...requests, last]) send(request)
+    yield* ended.await
+    return answers
+  }).pipe(Effect.scoped, Effect.provide(TcpClientTransport.layerTls({ tls })))
 
 const toRequest = (kind: number, bytes: Uint8Array): ReadonlyArray<ClientRequest> => {
   try {

@@ -118,9 +118,9 @@ const counted = (lines: Stream.Stream<Uint8Array>, account: Account) =>
     return Effect.succeed(Effect.andThen(hold(0), take))
   })
 
-/** The server does not listen: the listener passes it connections. */
-export const make = Effect.fnUntraced(function* ({ metrics, probes, queues, routes, version }: Options) {
-  const pages = new Map<string, (peer: Peer) => Effect.Effect<HttpServerResponse.HttpServerResponse>>([
+/** The paths that are neither methods nor probes. */
+export const makePages = ({ metrics, version }: Pick<Options, "metrics" | "version">) =>
+  new Map<string, (peer: Peer) => Effect.Effect<HttpServerResponse.HttpServerResponse>>([
     [
       "/version",
       () =>
@@ -136,6 +136,10 @@ export const make = Effect.fnUntraced(function* ({ metrics, probes, queues, rout
           : Effect.map(metrics, (text) => HttpServerResponse.text(text))
     ]
   ])
+
+/** The server does not listen: the listener passes it connections. */
+export const make = Effect.fnUntraced(function* ({ metrics, probes, queues, routes, version }: Options) {
+  const pages = makePages({ metrics, version })
 
   const serve = Effect.fnUntraced(function* (
     request: HttpServerRequest,
