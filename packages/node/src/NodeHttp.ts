@@ -126,10 +126,12 @@ export const layerServer = (
 
 /**
  * An `HttpClient` for nodes with TLS. It presents the certificate in these files, and picks up a renewed one.
- * Without TLS, any `HttpClient` works.
+ * It sends nothing to a server that is not a node, or to an `http:` URL. Without files, it presents no
+ * certificate, allows `http:`, and trusts the system's authorities, which suits a proxy. Without TLS, any
+ * `HttpClient` works.
  *
  * @since 0.1.0
  * @category layers
  */
-export const layerClient = (tls: TlsFiles): Layer.Layer<HttpClient, CredentialsInvalid> =>
+export const layerClient = (tls?: TlsFiles): Layer.Layer<HttpClient, CredentialsInvalid> =>
   Layer.unwrap(Effect.promise(async () => (await import("./internal/http/HttpClient.ts")).layer(tls)))

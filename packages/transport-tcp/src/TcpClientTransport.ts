@@ -32,7 +32,7 @@ import * as Outbox from "./internal/net/Outbox.ts"
 import type { CredentialsInvalid, TlsFiles } from "./internal/tls/Credentials.ts"
 import * as Credentials from "./internal/tls/Credentials.ts"
 import { ConnectionLost, DialFailed } from "./internal/tls/PeerError.ts"
-import * as SecureSocket from "./internal/tls/SecureSocket.ts"
+import { dialServer } from "./internal/tls/ServerCheck.ts"
 
 /**
  * Settings of a client's transport; all have a default.
@@ -143,7 +143,7 @@ const connect: (
     const login = settings.authorization && { authorization: Redacted.value(settings.authorization) }
     const { connection, welcome } = yield* Effect.fromResult(Address.parse(endpoint)).pipe(
       Effect.mapError((detail) => new DialFailed({ detail, isPortClosed: false })),
-      Effect.flatMap((target) => SecureSocket.dial(target, settings.security)),
+      Effect.flatMap((target) => dialServer(target, settings.security, "node")),
       Effect.flatMap((socket) => ClientHandshake.sendHello(socket, { ...options, ...login })),
       Effect.mapError(
         ({ _tag, detail }) => new ConnectFailed({ endpoint, detail, isRefusal: _tag === "Refused" })

@@ -1,7 +1,7 @@
 /**
- * The internals that the HTTP, etcd and web servers and the command share with the transports: the listener
- * behind all ports of a node, with its connection limit, its memory budget, its request queue and its HTTP
- * server, the TLS credentials, and the DNS lookup.
+ * The internals that the HTTP, etcd and web servers, the runners and the command share with the transports:
+ * the listener behind all ports of a node, with its connection limit, its memory budget, its request queue
+ * and its HTTP server, the TLS credentials, and the DNS lookup.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *
@@ -16,11 +16,14 @@ export { makeHttpServer } from "./internal/requests/HttpRequests.ts"
 export { make as makePortQueues, type PortQueues } from "./internal/requests/PortQueues.ts"
 export type { EndRequest, RequestQueue, WaitingRequest } from "./internal/requests/RequestQueue.ts"
 export {
-  checkServer,
   isLoopback,
   make as makeCredentials,
+  makeSecurity,
+  type Options as SecurityOptions,
   ReloadRequested,
+  type Security,
   securityFields,
   tlsSchema
 } from "./internal/tls/Credentials.ts"
+export { checkServer, dialServer, makeUntrustedError } from "./internal/tls/ServerCheck.ts"
 export { toCaller } from "./internal/tls/CertificateCaller.ts"

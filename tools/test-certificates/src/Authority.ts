@@ -25,6 +25,8 @@ export interface Wanted {
   readonly role?: string
   /** DNS names beside it. Default: the common name. */
   readonly dnsNames?: ReadonlyArray<string>
+  /** Its IP address. Default: 127.0.0.1. */
+  readonly ip?: string
   /** The first and last moment of its life, as milliseconds from now. Default: an hour ago, and a day. */
   readonly fromMillis?: number
   readonly toMillis?: number
@@ -95,7 +97,7 @@ export class Authority {
     certificate.setExtensions([
       { name: "basicConstraints", cA: false },
       { name: "extKeyUsage", ...Object.fromEntries(usages.map((usage) => [usage, true])) },
-      { name: "subjectAltName", altNames: [...dnsNames, { type: ipAddress, ip: "127.0.0.1" }] }
+      { name: "subjectAltName", altNames: [...dnsNames, { type: ipAddress, ip: wanted.ip ?? "127.0.0.1" }] }
     ])
     certificate.sign(this.root.keys.private, forge.md.sha256.create())
     return forge.pki.certificateToPem(certificate)

@@ -5,12 +5,13 @@ import type * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import type * as Tls from "@effect-raft/transport-tcp/Tls"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Redacted from "effect/Redacted"
 import * as Result from "effect/Result"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
-import type * as HttpClient from "effect/http/HttpClient"
+import * as HttpClient from "effect/http/HttpClient"
 import * as Host from "effect/net/Host"
 import { type CommandFailed, fail, misuse } from "../ExitCode.ts"
 import * as TlsFlags from "../flags/TlsFlags.ts"
@@ -19,19 +20,31 @@ import * as TlsFlags from "../flags/TlsFlags.ts"
 export const layerHttp = (
   tls: TlsFlags.Flags | undefined
 ): Layer.Layer<HttpClient.HttpClient, CommandFailed> =>
-  tls === undefined
-    ? FetchHttpClient.layer
-    : Layer.unwrap(Effect.map(TlsFlags.requireFiles(tls), layerHttpWith))
+  Layer.unwrap(Effect.map(TlsFlags.requireFiles(tls ?? TlsFlags.none), layerHttpWith))
 
 /** An HTTP client with the certificate in these files, if there are any. */
 export const layerHttpWith = (
   files: Tls.TlsFiles | undefined
 ): Layer.Layer<HttpClient.HttpClient, CommandFailed> =>
   files === undefined
-    ? FetchHttpClient.layer
+    ? layerWithoutCertificate
     : Layer.catch(NodeHttp.layerClient(files), ({ message }) =>
         Layer.effectContext(Effect.fail(fail(message)))
       )
+
+/** `fetch` cannot check the role of a server, so it gets only the requests without TLS. */
+const layerWithoutCertificate = Layer.effect(
+  HttpClient.HttpClient,
+  Effect.gen(function* () {
+    const checking = Context.get(
+      yield* Effect.orDie(Layer.build(NodeHttp.layerClient())),
+      HttpClient.HttpClient
+    )
+    return HttpClient.transform(yield* HttpClient.HttpClient, (fetched, request) =>
+      request.url.startsWith("http:") ? fetched : checking.execute(request)
+    )
+  })
+).pipe(Layer.provide(FetchHttpClient.layer))
 
 /** `raft://HOST:PORT` or `raft://HOST:PORT/CLUSTER`. */
 const pattern = /^raft:\/\/([^/]+)(?:\/([A-Za-z0-9][A-Za-z0-9._-]{0,63}))?\/?$/

@@ -47,7 +47,7 @@ it.live.each(["reader", "writer", "operator"] as const)(
     Effect.gen(function* () {
       const { get, requests } = yield* start({ name: "thief", role })
       const { reason } = yield* Effect.flip(get)
-      assert.include(String(reason.cause), `has the role ${role}, which is for clients`)
+      assert.include(String(reason.cause), `has the role ${role}, but needs the role node`)
       assert.isEmpty(requests)
     })
 )

@@ -65,7 +65,7 @@ describe("clients with certificates", () => {
     })
   )
 
-  it.live("send nothing to a node with another node's certificate", () =>
+  it.live("refuse a node with another node's certificate", () =>
     Effect.gen(function* () {
       const { address } = yield* serve(yield* filesOf("n2"))
       const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
@@ -77,7 +77,7 @@ describe("clients with certificates", () => {
     Effect.gen(function* () {
       const { address } = yield* serve(yield* filesOf("n1", authority, { role: "reader" }))
       const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
-      assert.match(error.message, /has the role reader, which is not for nodes/)
+      assert.match(error.message, /has the role reader, but needs the role node/)
     })
   )
 

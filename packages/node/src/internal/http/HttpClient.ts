@@ -2,12 +2,18 @@
  * HTTP clients that present a certificate.
  */
 import { RoleOf } from "@effect-raft/core/CertificateRole"
-import { checkServer, lookupForSocket, makeCredentials } from "@effect-raft/transport-tcp/unstable"
+import {
+  checkServer,
+  lookupForSocket,
+  makeCredentials,
+  makeUntrustedError
+} from "@effect-raft/transport-tcp/unstable"
 import type * as Tls from "@effect-raft/transport-tcp/Tls"
 import * as NodeHttpClient from "@effect/platform-node/NodeHttpClient"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type { HttpClient } from "effect/http/HttpClient"
+import { Socket } from "node:net"
 import type { TLSSocket } from "node:tls"
 
 /**
@@ -38,6 +44,13 @@ export const layer = (files: Tls.TlsFiles | undefined): Layer.Layer<HttpClient, 
           const socket = connect(options) as TLSSocket
           return socket.once("secureConnect", () => supervise(socket))
         }
+        // A server without TLS proves nothing, and would get the password in plain text.
+        agents.http.createConnection = () =>
+          new Socket().destroy(
+            makeUntrustedError(
+              "a client with a certificate does not use plain HTTP; use https: instead of http:, or leave out the certificate"
+            )
+          )
         return agents
       })
     )

@@ -69,10 +69,8 @@ const buffers = { slabBytes: 4 * 1024, useInPlaceFromBytes: 1 }
 
 const open = (socket: CheckedSocket) => Connection.open(socket, new FrameReader(Handshake.maxBytes, buffers))
 
-/** The client's part. It sends nothing to a node that it does not trust. */
+/** The client's part. The hello may contain a password, so the socket must come from `dialServer`. */
 export const sendHello = Effect.fnUntraced(function* (socket: CheckedSocket, hello: Hello) {
-  const { authorizationError, mismatchWith } = socket.proof
-  if (authorizationError !== undefined) return yield* new CertificateRejected({ detail: authorizationError })
   const connection = yield* open(socket)
   yield* connection.write(Buffer.concat([Preamble.encode(protocol), Hello.encode(hello)]))
   yield* Handshake.receiveVersion(connection, protocol)
@@ -80,7 +78,7 @@ export const sendHello = Effect.fnUntraced(function* (socket: CheckedSocket, hel
     frame.type === frameTypes.NotOpen ? NotOpen.decode(frame) : Welcome.decode(frame)
   )
   if (typeof welcome === "string") return yield* new NotOpenYet({ detail: printable(welcome) })
-  const mismatch = mismatchWith(welcome.nodeId)
+  const mismatch = socket.proof.mismatchWith(welcome.nodeId)
   if (mismatch !== undefined) return yield* new CertificateRejected({ detail: mismatch })
   return { connection, welcome }
 })

@@ -61,6 +61,8 @@ export interface Options extends Credentials.Options {
 export interface Listener {
   /** The address, with the actual port if port 0 was requested. */
   readonly address: string
+  /** The IP address to which its host has resolved. */
+  readonly ip: string
   readonly port: number
   readonly security: Credentials.Security
   readonly memory: MemoryBudget
@@ -177,14 +179,14 @@ export const make: (options: Options) => Effect.Effect<Listener, TransportError,
       }),
       () => Effect.all([drain, closeAll], { concurrency: "unbounded" })
     )
-    const { port } = server.address() as Net.AddressInfo
+    const { address: ip, port } = server.address() as Net.AddressInfo
     const address = Host.formatHostPort(Host.hostPortUnsafe(target.host, port))
     const serve: Listener["serve"] = (handler) =>
       Effect.suspend(() => {
         handle = handler
         return Effect.asVoid(isServing.open)
       })
-    return { address, port, security, memory, warn, serve, drain, closeAll }
+    return { address, ip, port, security, memory, warn, serve, drain, closeAll }
   })
 
 /** The system's keep-alive ends connections whose other end has vanished, in protocols without pings. */

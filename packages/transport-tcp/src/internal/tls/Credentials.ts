@@ -328,6 +328,8 @@ export interface Proof {
   readonly role: CertificateRole.CertificateRole
   /** The owner of a trusted certificate. */
   readonly caller: Caller.Caller
+  /** The certificate, if it is trusted. */
+  readonly certificate?: X509Certificate
 }
 
 /** Without TLS no certificate is required. */
@@ -370,30 +372,11 @@ export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): 
         ? undefined
         : `its certificate (${namesOf(certificate)}) has the role ${role}, which is not for nodes`
     },
+    certificate,
     role,
     caller: toCaller(certificate, roleOf)
   }
 }
-
-/**
- * The `checkServerIdentity` of a client that reaches a node by its host name. Besides Node's check of that
- * name, it rejects a certificate with a client's role: its owner could otherwise pose as a node and collect
- * passwords. A certificate without a role, such as a proxy's, is accepted.
- *
- * @since 0.1.0
- * @category functions
- */
-export const checkServer =
-  (roleOf: CertificateRole.RoleOf) =>
-  (host: string, peer: Tls.PeerCertificate): Error | undefined => {
-    const certificate = new NodeCrypto.X509Certificate(peer.raw)
-    const role = roleOf(certificate) ?? "node"
-    return role === "node"
-      ? Tls.checkServerIdentity(host, peer)
-      : new Error(
-          `the server's certificate (${namesOf(certificate)}) has the role ${role}, which is for clients. Check the endpoint`
-        )
-  }
 
 /** Whether a certificate belongs to this node. */
 const isFor = (certificate: X509Certificate, nodeId: NodeId): boolean =>
@@ -428,7 +411,7 @@ const serverAuth = "1.3.6.1.5.5.7.3.1"
 const clientAuth = "1.3.6.1.5.5.7.3.2"
 
 /** The names in a certificate, for a log: `CN=n1, DNS:n1, IP Address:127.0.0.1`. */
-const namesOf = ({ subject, subjectAltName }: X509Certificate): string =>
+export const namesOf = ({ subject, subjectAltName }: X509Certificate): string =>
   [subject, subjectAltName]
     .filter((names) => names !== undefined && names !== "")
     .join(", ")

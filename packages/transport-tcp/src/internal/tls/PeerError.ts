@@ -8,7 +8,9 @@ import * as Schema from "effect/Schema"
 export class DialFailed extends Schema.TaggedError<DialFailed>()("DialFailed", {
   detail: Schema.String,
   /** The host refused the connection, so the peer's process has exited. */
-  isPortClosed: Schema.Boolean
+  isPortClosed: Schema.Boolean,
+  /** The system's error, if there is one. */
+  cause: Schema.optionalKey(Schema.Unknown)
 }) {
   override get message() {
     return this.detail

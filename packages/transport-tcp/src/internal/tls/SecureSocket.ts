@@ -168,7 +168,8 @@ const connected = Effect.fnUntraced(function* <S extends Net.Socket>(
     // Stays registered while the socket exists: an error without a listener would end the process.
     socket.on("error", (error) => {
       const isPortClosed = "code" in error && error.code === "ECONNREFUSED"
-      Deferred.doneUnsafe(outcome, Effect.fail(new DialFailed({ detail: describe(error), isPortClosed })))
+      const failure = new DialFailed({ detail: describe(error), isPortClosed, cause: error })
+      Deferred.doneUnsafe(outcome, Effect.fail(failure))
     })
     return socket
   })
