@@ -438,6 +438,9 @@ importers:
       '@effect-raft/node':
         specifier: workspace:*
         version: link:../node
+      '@effect-raft/transport-tcp':
+        specifier: workspace:*
+        version: link:../transport-tcp
     devDependencies:
       '@effect/platform-node':
         specifier: 'catalog:'

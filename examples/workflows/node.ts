@@ -62,6 +62,7 @@ const Reports = ClusterCron.make({
 const [nodeId = "n1", ...hosts] = process.argv.slice(2)
 const [n1, n2, n3] = hosts
 const host = hosts[Number(nodeId.slice(1)) - 1]!
+const tls = { certificateFile: `${nodeId}.crt`, keyFile: `${nodeId}.key`, authorityFile: "authority.crt" }
 
 // The list can also have state machines of your own.
 const node = NodeRaft.layer([ClusterMachine], {
@@ -70,9 +71,9 @@ const node = NodeRaft.layer([ClusterMachine], {
   http: `${host}:7101`,
   clients: `${host}:7201`,
   directory: `data/${nodeId}`,
-  tls: { certificateFile: `${nodeId}.crt`, keyFile: `${nodeId}.key`, authorityFile: "authority.crt" }
+  tls
 })
-const runner = RaftCluster.layer({ runner: `${host}:7301`, keepFinished: "1 day" })
+const runner = RaftCluster.layer({ runner: `${host}:7301`, tls, keepFinished: "1 day" })
 const cluster = Layer.provideMerge(runner, node)
 
 const app = Layer.mergeAll(CustomerLive, CustomerRetention, ReportLive, Reports)

@@ -5,18 +5,22 @@
  *
  * @since 0.1.0
  */
-import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { OptionSchema } from "@effect-raft/core/unstable"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
-import * as NodeClusterSocket from "@effect/platform-node/NodeClusterSocket"
+import type { CredentialsInvalid, TlsFiles } from "@effect-raft/transport-tcp/Tls"
+import { securityFields } from "@effect-raft/transport-tcp/unstable"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import type { MessageStorage } from "effect/cluster/MessageStorage"
 import * as RunnerAddress from "effect/cluster/RunnerAddress"
+import * as RunnerHealth from "effect/cluster/RunnerHealth"
+import * as Runners from "effect/cluster/Runners"
 import type { Sharding } from "effect/cluster/Sharding"
 import * as ShardingConfig from "effect/cluster/ShardingConfig"
+import * as SocketRunner from "effect/cluster/SocketRunner"
 import type { ConfigError } from "effect/Config"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -25,10 +29,12 @@ import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import type { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import type { ClusterMachine } from "./ClusterMachine.ts"
 import * as DeadRunners from "./internal/runner/DeadRunners.ts"
 import * as MemoryRunners from "./internal/runner/MemoryRunners.ts"
+import * as RunnerSockets from "./internal/runner/RunnerSockets.ts"
 import * as RaftClusterStorage from "./RaftClusterStorage.ts"
 import * as RaftWorkflowsHttp from "./RaftWorkflowsHttp.ts"
 import * as RaftMessageStorage from "./internal/storage/RaftMessageStorage.ts"
@@ -42,10 +48,17 @@ import * as RaftMessageStorage from "./internal/storage/RaftMessageStorage.ts"
 export interface Options extends RaftClusterStorage.Options {
   /**
    * The address at which the other runners reach this one, such as "10.0.0.1:7301". Each process needs its
-   * own. These connections are Effect's: they are neither encrypted nor authenticated. With `false`, the
-   * process only sends requests.
+   * own. With `false`, the process only sends requests.
    */
   readonly runner: string | false
+  /**
+   * This process's certificate for the connections with runners, also with `runner: false`. Both ends need
+   * the role `writer` or a higher one. The node's `tls` does not apply to these connections. Default: none,
+   * so whoever reaches the port can call every entity.
+   */
+  readonly tls?: TlsFiles | undefined
+  /** Whether connections without `tls` may leave this machine. Default: false. */
+  readonly insecure?: boolean | undefined
   /**
    * Effect's other settings, such as `shardLockExpiration` and `runnerListenAddress`.
    * `entityTerminationTimeout`, the time that running steps and requests get when their runner stops or their
@@ -73,6 +86,7 @@ const schema = OptionSchema.struct<Options>()({
     ),
     Schema.Literal(false)
   ]),
+  ...securityFields,
   sharding: Schema.optional(Schema.Struct(shardingFields)),
   fastFailover: OptionSchema.flag(false),
   ...RaftMessageStorage.schema.fields
@@ -91,8 +105,9 @@ export type Services = Sharding | WorkflowEngine | MessageStorage
  * {@link ClusterMachine} from a node (`NodeRaft.layer`) or from a client (`NodeRaft.layerClient`). On a node
  * with `http`, it adds the workflow routes and metrics.
  *
- * It fails with `InvalidOptions` if an option is invalid or the port is in use, and with `ConfigError` if one
- * of Effect's settings in the environment is invalid.
+ * It fails with `InvalidOptions` if an option is invalid or the port is in use, with `CredentialsInvalid` if
+ * the files of `tls` cannot be used, and with `ConfigError` if one of Effect's settings in the environment is
+ * invalid.
  *
  * **Example**
  *
@@ -116,11 +131,13 @@ export type Services = Sharding | WorkflowEngine | MessageStorage
  */
 export const layer = (
   options: Options
-): Layer.Layer<Services, InvalidOptions | ConfigError, ClusterMachine> =>
+): Layer.Layer<Services, InvalidOptions | CredentialsInvalid | ConfigError, ClusterMachine> =>
   Layer.unwrap(
-    Effect.map(OptionSchema.decode(schema, options), ({ fastFailover }) => {
-      const deadRunners = fastFailover ? DeadRunners.layer(DeadRunners.holdConnection) : Layer.empty
-      return Layer.mergeAll(layerRunner(options), deadRunners, layerHttp)
+    Effect.gen(function* () {
+      const { fastFailover, insecure, tls } = yield* OptionSchema.decode(schema, options)
+      const dial = yield* RunnerSockets.makeDial({ insecure, tls })
+      const deadRunners = fastFailover ? DeadRunners.layer(DeadRunners.holdConnection(dial)) : Layer.empty
+      return Layer.mergeAll(layerRunner(options, dial), deadRunners, layerHttp)
     })
   )
 
@@ -172,20 +189,23 @@ const shardingDefaults = {
   entityTerminationTimeout: "2 seconds"
 } as const
 
-const layerRunner = ({ keepFinished, maxBytes, runner, sharding }: Options) => {
+const layerRunner = (
+  { insecure, keepFinished, maxBytes, runner, sharding, tls }: Options,
+  dial: RunnerSockets.Dial
+) => {
   const runnerAddress = runner === false ? Option.none() : parseRunner(runner)
-  const shardingConfig = { ...shardingDefaults, ...sharding, runnerAddress }
-  return RaftClusterStorage.layer(
-    NodeClusterSocket.layer({ storage: "byo", clientOnly: runner === false, shardingConfig }),
-    { keepFinished, maxBytes }
-  ).pipe(
-    Layer.catchTag("SocketServerError", ({ reason }) => {
-      const detail = `cannot listen on ${runner}: ${String(reason.cause)}`
-      return Layer.effectContext<unknown, InvalidOptions, never>(
-        Effect.fail(new InvalidOptions({ option: "runner", detail }))
-      )
-    })
+  const server = SocketRunner.layer.pipe(
+    Layer.provide(RunnerSockets.layerServer({ insecure, tls })),
+    Layer.provide(Layer.provide(RunnerHealth.layerPing, Runners.layerRpc))
   )
+  const connected = Layer.provide(
+    runner === false ? SocketRunner.layerClientOnly : server,
+    RunnerSockets.layerClient(dial)
+  ).pipe(
+    Layer.provide(ShardingConfig.layerFromEnv({ ...shardingDefaults, ...sharding, runnerAddress })),
+    Layer.provide(RpcSerialization.layerSchemaBinary())
+  )
+  return RaftClusterStorage.layer(connected, { keepFinished, maxBytes })
 }
 
 const parseRunner = (runner: string): Option.Option<RunnerAddress.RunnerAddress> =>

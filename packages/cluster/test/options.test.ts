@@ -1,6 +1,7 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as RaftCluster from "../src/RaftCluster.ts"
 import * as NodeSocketServer from "@effect/platform-node/NodeSocketServer"
@@ -16,6 +17,12 @@ it.effect.each([
   [{ runner: "10.0.0.1" }, 'runner: invalid value "10.0.0.1"'],
   [{ runner: "0.0.0.0:7301" }, 'runner: invalid value "0.0.0.0:7301"'],
   [{ runner: "127.0.0.1:0" }, 'runner: invalid value "127.0.0.1:0"'],
+  [{ runner: "192.0.2.1:7301" }, "192.0.2.1 is outside this machine"],
+  [
+    { runner: "127.0.0.1:7301", sharding: { runnerListenAddress: Option.some({ host: "::", port: 7301 }) } },
+    ":: is outside this machine"
+  ],
+  [{ runner: "192.0.2.1:7301", insecure: true }, "this machine has no such address"],
   [{ maxBytes: "much" }, 'maxBytes: invalid value "much"'],
   [{ keepFinished: "1 fortnight" }, 'keepFinished: invalid value "1 fortnight"'],
   [{ sharding: { shardLockExpiration: "6s" } }, 'sharding.shardLockExpiration: invalid value "6s"'],
@@ -33,6 +40,6 @@ it.live("a runner whose port is in use fails with a typed error", () =>
     const { address } = yield* NodeSocketServer.make({ host: "127.0.0.1", port: 0 })
     const runner = `127.0.0.1:${(address as NetAddress.InetAddress).port}`
     const error = yield* failureOf({ runner })
-    assert.match(error.message, /^runner: cannot listen on 127.0.0.1:\d+: .*EADDRINUSE/)
+    assert.match(error.message, /^runner: Cannot listen for runners at 127.0.0.1:\d+: .*EADDRINUSE/)
   })
 )

@@ -11,6 +11,7 @@ import * as TestClock from "effect/testing/TestClock"
 import * as Net from "node:net"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as DeadRunners from "../../src/internal/runner/DeadRunners.ts"
+import { makeDial } from "../../src/internal/runner/RunnerSockets.ts"
 import * as VirtualRunner from "../support/VirtualRunner.ts"
 
 const quiet = Effect.provideService(References.MinimumLogLevel, "None")
@@ -121,7 +122,7 @@ it.live(
       const cluster = yield* ClusterMachine
       const port = yield* listen
       yield* addRunner(port.address)
-      yield* Layer.build(DeadRunners.layer(DeadRunners.holdConnection))
+      yield* Layer.build(DeadRunners.layer(DeadRunners.holdConnection(yield* makeDial({}))))
       ;(yield* port.nextConnection).destroy()
       const second = yield* port.nextConnection
       assert.deepStrictEqual(yield* takeShards, [])
@@ -140,7 +141,7 @@ it.live("fastFailover leaves the shards with a runner whose address has never an
     unreachable.close()
     yield* addRunner(unreachable.address)
     yield* addRunner(dying.address)
-    yield* Layer.build(DeadRunners.layer(DeadRunners.holdConnection))
+    yield* Layer.build(DeadRunners.layer(DeadRunners.holdConnection(yield* makeDial({}))))
     const connection = yield* dying.nextConnection
     dying.close()
     connection.destroy()

@@ -14,6 +14,7 @@ import * as Schedule from "effect/Schedule"
 import type { SocketError } from "effect/socket/Socket"
 import * as Stream from "effect/Stream"
 import { ClusterMachine } from "../../ClusterMachine.ts"
+import type { Dial } from "./RunnerSockets.ts"
 
 /** Watches a runner until its connection ends or cannot be opened, and says why. */
 export type Probe = (runner: {
@@ -30,23 +31,17 @@ const isRefusal = (cause: unknown): boolean =>
 const outcomeOf = ({ reason }: SocketError) =>
   reason._tag !== "SocketOpenError" ? "broken" : isRefusal(reason.cause) ? "refused" : "unreachable"
 
-/**
- * Connects to a runner, sends nothing, and waits until the connection ends. Keep-alives end one to a lost
- * machine.
- */
-export const holdConnection: Probe = ({ address }) =>
-  Effect.gen(function* () {
-    // Effect writes an IPv6 address without brackets.
-    const colon = address.lastIndexOf(":")
-    const socket = yield* NodeSocket.makeNet({
-      host: address.slice(0, colon),
-      port: Number(address.slice(colon + 1)),
-      openTimeout: "5 seconds",
-      keepAlive: true,
-      keepAliveInitialDelay: 30_000
-    })
-    return yield* Effect.forever((yield* socket.reader).pull)
-  }).pipe(Effect.scoped, Effect.flip, Effect.map(outcomeOf))
+/** Connects to a runner, sends nothing, and waits until the connection ends. */
+export const holdConnection =
+  (dial: Dial): Probe =>
+  ({ address }) =>
+    Effect.gen(function* () {
+      // Effect writes an IPv6 address without brackets.
+      const colon = address.lastIndexOf(":")
+      const runner = { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) }
+      const socket = yield* NodeSocket.fromDuplex(dial(runner), { openTimeout: "5 seconds" })
+      return yield* Effect.forever((yield* socket.reader).pull)
+    }).pipe(Effect.scoped, Effect.flip, Effect.map(outcomeOf))
 
 export const layer = (probe: Probe): Layer.Layer<never, never, ClusterMachine> =>
   Layer.effectDiscard(

@@ -21,7 +21,7 @@ import type { RaftMessage } from "../model/RaftMessage.ts"
  * @category errors
  */
 export class ListenFailed extends Schema.TaggedError<ListenFailed>()("ListenFailed", {
-  connectionsFrom: Schema.Literals(["peers", "clients", "HTTP clients", "etcd clients"]).pipe(
+  connectionsFrom: Schema.Literals(["peers", "clients", "HTTP clients", "etcd clients", "runners"]).pipe(
     Schema.withConstructorDefault(Effect.succeed("peers"))
   ),
   address: Schema.String,
