@@ -9,7 +9,7 @@ Max locked memory         67108864             67108864             bytes
 `
 
 describe("a process that may open few files", () => {
-  it("keeps more than a quarter of them for its own use when all listeners are full", () => {
+  it("keeps more than a quarter of them for its own use when the usual listeners are full", () => {
     const limit = ConnectionLimit.limitIn(limits)
     assert.strictEqual(limit, 128)
     const ports = ["web", "clients", "clients", "peers"] as const
@@ -17,6 +17,15 @@ describe("a process that may open few files", () => {
       ports.map((port) => ConnectionLimit.maxConnections(port, limit)),
       [42, 16, 16, 16]
     )
+  })
+
+  it("keeps some even with etcd's port and a runner, and an eighth more connections that are closing", () => {
+    const ports = ["peers", "clients", "clients", "clients", "runners"] as const
+    const open = ports.reduce(
+      (sum, port) => sum + (ConnectionLimit.maxConnections(port, 1024) * 9) / 8,
+      ConnectionLimit.maxConnections("web", 1024)
+    )
+    assert.isAtLeast(1024 - open, 64)
   })
 })
 

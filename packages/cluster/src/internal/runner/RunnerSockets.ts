@@ -101,7 +101,7 @@ const listen = Effect.fnUntraced(function* (options: Tcp.SecurityOptions) {
     connectionsFrom: "runners",
     listen: format(Option.getOrThrow(Option.orElse(runnerListenAddress, () => runnerAddress))),
     handshakeTimeoutMillis: 5000,
-    maxConnections: Tcp.defaultMaxConnections("clients"),
+    maxConnections: Tcp.defaultMaxConnections("runners"),
     acceptsPlaintext: true
   }).pipe(Effect.mapError(({ message }) => new InvalidOptions({ option: "runner", detail: message })))
 

@@ -23,7 +23,7 @@ const limitOfProcess = (): number => {
 /**
  * How many connections a port accepts: a third of the limit for the web, and an eighth each for peers, native
  * clients and the admin API. When all four are full, about a quarter remains for the node's own files and
- * connections.
+ * connections. etcd's port takes another eighth, so only a small share is left for a runner.
  *
  * @since 0.1.0
  * @category functions
@@ -39,6 +39,7 @@ export const maxConnections = (
 const shares = {
   web: { most: 20_000, share: 1 / 3 },
   clients: { most: 10_000, share: 1 / 8 },
+  runners: { most: 10_000, share: 1 / 32 },
   peers: { most: 1024, share: 1 / 8 }
 } as const
 
