@@ -100,6 +100,8 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Laye
  * node, and can have buttons that break the cluster. All other requests are forwarded to the leader. The
  * nodes need {@link layer}; provide `NodeHttp.layerServer`.
  *
+ * It is for development: it reaches the nodes without TLS, even if its own server has a certificate.
+ *
  * @since 0.1.0
  * @category layers
  */

@@ -33,6 +33,18 @@ const start = Effect.gen(function* () {
   return { node, url, cause }
 })
 
+it.live("a node with TLS is refused, because the gateway would not check its role", () =>
+  Effect.gen(function* () {
+    const nodes = () => [{ id: "n1", url: "https://127.0.0.1:7101" }]
+    const { message } = yield* Dashboard.layerGateway({ nodes, stateOf: () => undefined }).pipe(
+      Layer.provide(NodeHttp.layerServer({ listen: "127.0.0.1:0" })),
+      Layer.build,
+      Effect.flip
+    )
+    expect(message).toContain('nodes: invalid URL "https://127.0.0.1:7101"')
+  })
+)
+
 const ann = { authorization: "Bearer ann" }
 
 it.live("while no node answers, a client is rejected, also one that was admitted earlier", () =>

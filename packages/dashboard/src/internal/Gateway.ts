@@ -2,6 +2,7 @@
  * The page in a process that has started the nodes. All that the page asks of a node goes through this
  * server, because a page may only ask the server from which it came.
  */
+import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { OptionSchema } from "@effect-raft/core/unstable"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as ByteSize from "effect/ByteSize"
@@ -68,6 +69,12 @@ const idleTimeToLive = "10 seconds"
 export const start = Effect.fnUntraced(function* (options: GatewayOptions) {
   yield* OptionSchema.decode(schema, options)
   const { cause, cut = () => [], isSampleLoadOn, nodes, stateOf } = options
+  // `fetch` checks no role, and a certificate of the gateway would lend its rights to every visitor.
+  const withTls = nodes().find(({ url }) => /^https:/i.test(url))
+  if (withTls !== undefined) {
+    const detail = `invalid URL "${withTls.url}": expected one with http:. With TLS, open a node's own dashboard`
+    return yield* new InvalidOptions({ option: "nodes", detail })
+  }
   const server = yield* NodeHttp.Server
   const notes = yield* Notes.make
   const isReadOnly = cause === undefined
