@@ -92,8 +92,8 @@ export const layer = (roleOf: RoleOf): Layer.Layer<never> => Layer.succeed(RoleO
  * The role of the other end of a connection, or `null` if it has no permissions. `own` is this end's
  * certificate.
  *
- * If `own` has the role `node`, every other certificate needs a role. Otherwise a certificate without a role
- * has full access.
+ * If `own` has a role, every other certificate needs one too. Otherwise a certificate without a role has full
+ * access.
  *
  * @since 0.1.0
  * @category constructors
@@ -107,5 +107,5 @@ export const ofPeer = (
   const role = roleOf(certificate)
   if (role !== undefined) return role
   // A connection that has ended does not have its certificates any more.
-  return own === undefined || roleOf(own) === "node" ? null : "node"
+  return own === undefined || roleOf(own) !== undefined ? null : "node"
 }

@@ -32,12 +32,13 @@ describe("the role of a certificate", () => {
       Effect.map(roleOf(subject), (role) => assert.strictEqual(role, expected))
     )
 
-  it.effect("is needed if the own certificate has the role node, or the connection has ended", () =>
+  it.effect("is needed if the own certificate has one, or the connection has ended", () =>
     Effect.gen(function* () {
       const roleOf = yield* CertificateRole.RoleOf
       const [blank, node, reader] = ["CN=n1", "OU=node\nCN=n1", "OU=reader\nCN=me"].map(certificate)
       assert.strictEqual(CertificateRole.ofPeer(blank, blank, roleOf), "node")
       assert.strictEqual(CertificateRole.ofPeer(blank, node, roleOf), null)
+      assert.strictEqual(CertificateRole.ofPeer(blank, reader, roleOf), null)
       assert.strictEqual(CertificateRole.ofPeer(undefined, undefined, roleOf), null)
       assert.strictEqual(CertificateRole.ofPeer(undefined, blank, roleOf), null)
       assert.strictEqual(CertificateRole.ofPeer(reader, blank, roleOf), "reader")

@@ -10,7 +10,7 @@ import * as TestClock from "effect/testing/TestClock"
 import * as NodeFs from "node:fs"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { dialTls } from "../support/DialTls.ts"
-import { anyPort, logged } from "../support/Peers.ts"
+import { anyPort, captureLog, logged } from "../support/Peers.ts"
 import * as Sites from "../support/Sites.ts"
 
 const authority = new Authority()
@@ -120,11 +120,12 @@ describe("certificate files", () => {
       })
     )
 
-  it.effect("a renewed certificate without a role does not replace one with the role node", () =>
+  it.effect.each(["node", "writer"])("a certificate without a role does not replace that of a %s", (role) =>
     Effect.gen(function* () {
       const { directory } = yield* good
-      const tls = authority.issue(directory, { name: "a", role: "node" })
-      const { lines } = yield* Sites.start("a", { tls })
+      const tls = authority.issue(directory, { name: "a", role })
+      const { layer, lines } = yield* captureLog
+      yield* Effect.provide(TcpTransport.make({ ...anyPort, tls }), layer)
       NodeFs.writeFileSync(tls.certificateFile, authority.sign({ name: "a" }))
       yield* TestClock.adjust(10_000)
       yield* logged(lines, /^Error: .*a\.crt has no role.*the previous certificate stays/)

@@ -1,4 +1,5 @@
 /** Certificates at the port for clients: which clients are accepted, and the error that each side reports. */
+import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import { Authority, type Wanted } from "@effect-raft/test-certificates/Authority"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
@@ -78,6 +79,16 @@ describe("clients with certificates", () => {
       const { address } = yield* serve(yield* filesOf("n1", authority, { role: "reader" }))
       const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
       assert.match(error.message, /has the role reader, but needs the role node/)
+    })
+  )
+
+  it.live("need a role, even at a port that was given a client's certificate", () =>
+    Effect.gen(function* () {
+      const { address } = yield* serve(yield* filesOf("n1", authority, { role: "writer" }))
+      // An attacker skips the checks at its own end.
+      const trustAll = CertificateRole.layer(() => "node")
+      const error = yield* Effect.flip(Effect.provide(connect(address, yield* filesOf("me")), trustAll))
+      assert.match(error.message, /refuses this client: .*has no role/)
     })
   )
 

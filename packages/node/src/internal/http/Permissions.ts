@@ -32,10 +32,7 @@ export const roles = (roleOf: CertificateRole.RoleOf) => {
   // Once for each connection, because it takes longer than a request.
   const grantAt = Function.memoize((socket: TlsSocket) => {
     const certificate = socket.authorized ? socket.getPeerX509Certificate() : undefined
-    const own = socket.getX509Certificate()
-    // A gateway has the role of a client, which also shows that its cluster uses roles.
-    const lacksRole = own && certificate && roleOf(own) !== undefined && roleOf(certificate) === undefined
-    const role = lacksRole ? null : CertificateRole.ofPeer(certificate, own, roleOf)
+    const role = CertificateRole.ofPeer(certificate, socket.getX509Certificate(), roleOf)
     return { role, expiresMillis: certificate?.validToDate.getTime() ?? Infinity }
   })
   return (request: HttpServerRequest): CertificateRole.CertificateRole | null | undefined => {

@@ -154,9 +154,10 @@ export const make: (files: TlsFiles) => Effect.Effect<Credentials, CredentialsIn
           if (problem !== undefined) return keepCurrent(problem, Effect.logError)
         }
         // Clients without a role could do everything then.
-        if (roleOf(current.certificate) === "node" && roleOf(loaded.certificate) === undefined)
+        const role = roleOf(current.certificate)
+        if (role !== undefined && roleOf(loaded.certificate) === undefined)
           return keepCurrent(
-            `the new certificate in ${files.certificateFile} has no role, but the current one has the role node`,
+            `the new certificate in ${files.certificateFile} has no role, but the current one has the role ${role}`,
             Effect.logError
           )
         lastWarning = ""
@@ -349,7 +350,11 @@ export const rejectedProof = (authorizationError: string): Proof => ({
 })
 
 /** The proof from an open TLS connection. */
-export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): Proof => {
+export const proofOf = (
+  socket: Tls.TLSSocket,
+  roleOf: CertificateRole.RoleOf,
+  origin: "accepted" | "dialled"
+): Proof => {
   const certificate = socket.getPeerX509Certificate()
   if (certificate === undefined) return rejectedProof("it presented no certificate")
   if (!socket.authorized) {
@@ -357,7 +362,10 @@ export const proofOf = (socket: Tls.TLSSocket, roleOf: CertificateRole.RoleOf): 
       `its certificate (${namesOf(certificate)}) ${flawOf(certificate, socket.authorizationError)}`
     )
   }
-  const role = CertificateRole.ofPeer(certificate, socket.getX509Certificate(), roleOf)
+  const own = socket.getX509Certificate()
+  // Clients get their roles before the nodes do. `ServerCheck` checks the host of a server without a role.
+  const isClient = origin === "dialled" && own !== undefined && roleOf(own) !== "node"
+  const role = isClient ? (roleOf(certificate) ?? "node") : CertificateRole.ofPeer(certificate, own, roleOf)
   if (role === null) {
     return rejectedProof(
       `its certificate (${namesOf(certificate)}) has no role, and this end requires one (docs/guides/operate/tls.md)`
@@ -473,7 +481,7 @@ export const checkPlainText = (security: Security, host: Host.Host): string | un
   security._tag === "Tls" || security.anywhere || isLoopback(host)
     ? undefined
     : `${Host.formatHost(host)} is outside this machine, and without encryption others could read and change the messages; ` +
-      "configure certificates (tls, --tls-cert), or allow unencrypted connections (insecure: true, --insecure) on a trusted network"
+      "give this layer the option tls, or insecure: true on a trusted network (for the effect-raft command: --tls-cert or --insecure)"
 
 /**
  * Whether a host is guaranteed to be this machine. A name other than `localhost` may resolve to any address.

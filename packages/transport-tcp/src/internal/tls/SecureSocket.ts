@@ -59,12 +59,16 @@ const acceptTls = Effect.fnUntraced(function* (
     return { socket: raw, proof: Credentials.rejectedProof(withoutTls) }
   }
   const socket = yield* tlsHandshake(raw, credentials, protocols)
-  return secure(socket, credentials)
+  return secure(socket, credentials, "accepted")
 })
 
-const secure = (socket: Tls.TLSSocket, credentials: Credentials.Credentials): CheckedSocket => {
+const secure = (
+  socket: Tls.TLSSocket,
+  credentials: Credentials.Credentials,
+  origin: "accepted" | "dialled"
+): CheckedSocket => {
   credentials.supervise(socket)
-  return { socket, proof: Credentials.proofOf(socket, credentials.roleOf) }
+  return { socket, proof: Credentials.proofOf(socket, credentials.roleOf, origin) }
 }
 
 const withoutTls = "it does not use TLS, but this end requires it; start it with a certificate"
@@ -150,7 +154,7 @@ export const dial: (
       checkServerIdentity: () => undefined
     }).setNoDelay(true)
   )
-  return secure(socket, security.credentials)
+  return secure(socket, security.credentials, "dialled")
 })
 
 /**
