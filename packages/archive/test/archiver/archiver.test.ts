@@ -85,8 +85,8 @@ describe("the archiver", () => {
         yield* cluster.advance("1 hour")
         expect((yield* cluster.node(leader).status).appliedIndex).toBeGreaterThan(index)
         expect(requests.filter((name) => !name.startsWith("list "))).toEqual([])
-        // Each minute has two listings by the leader and one by each node. Two more are for the retention.
-        expect(requests.length).toBeLessThanOrEqual(302)
+        // Each minute has two listings by the leader and one by each node. Three more are for the retention.
+        expect(requests.length).toBeLessThanOrEqual(303)
       })
     )
 

@@ -168,3 +168,27 @@ it.effect("a cluster whose disks were rolled back writes nothing, and archives a
     expect(yield* listHistories(store)).toEqual(before)
   })
 )
+
+it.effect(
+  "a leader that sees only a fork's marker keeps archiving, but deletes nothing until it is gone",
+  () =>
+    Effect.gen(function* () {
+      const { cluster, status, store, write } = yield* start({
+        backupAfterSegments: 2,
+        retention: "8 seconds"
+      })
+      const { backups, name } = (yield* listHistories(store))[0]!
+      const marker = Keys.toForkKey(name)
+      yield* store.put(marker, Stream.succeed(new Uint8Array(1)))
+      const state = yield* write([[2], [3], [4], [5]])
+      yield* cluster.advance("30 seconds")
+      expect(yield* listAll(store, backups[0]!.key)).toHaveLength(1)
+      expect((yield* status).problem).toContain(`retention is paused, because ${marker}`)
+      expect(yield* logTo([])(exportState(store))).toEqual(state)
+
+      yield* store.delete(marker)
+      yield* cluster.advance("30 seconds")
+      expect(yield* listAll(store, backups[0]!.key)).toEqual([])
+      expect((yield* status).problem).toBeNull()
+    })
+)

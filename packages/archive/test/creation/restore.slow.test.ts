@@ -14,7 +14,15 @@ import { makeOn } from "../../src/internal/archiver/Layer.ts"
 import * as Restorer from "../../src/internal/creation/Restorer.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, intercept, listHistories, logTo, unavailable, listAll } from "../support/Archiving.ts"
+import {
+  Chain,
+  intercept,
+  layerDigest,
+  listHistories,
+  logTo,
+  unavailable,
+  listAll
+} from "../support/Archiving.ts"
 
 const until = <E>(condition: Effect.Effect<boolean, E>) =>
   Effect.repeat(condition, { until: (holds) => holds, schedule: Schedule.spaced(10) })
@@ -27,16 +35,16 @@ const setUp = Effect.gen(function* () {
   const log: Array<string> = []
   const start = (
     folder: string,
-    { nodeId = "n1", restore, size = 1, through = store }: StartOptions = {}
+    { config = {}, nodeId = "n1", restore, size = 1, through = store }: StartOptions = {}
   ) => {
     const members = Object.fromEntries(["n1", "n2"].slice(0, size).map((id) => [id, `memory:${id}`]))
     const directory = `${root}/${folder}`
     const archive = makeOn(through, { restore, interval: 10 }, 0)
     const node = Archived.layer(Chain, { archive, directory, members, nodeId }, (wrap) =>
-      Layer.provide(wrap(StateMachine.layer(Chain, { nodeId, members, config: Patient.soleConfig })), [
-        transport,
-        FileStorage.layer({ directory })
-      ])
+      Layer.provide(
+        wrap(StateMachine.layer(Chain, { nodeId, members, config: { ...Patient.soleConfig, ...config } })),
+        [transport, FileStorage.layer({ directory })]
+      )
     )
     return Effect.map(Layer.build(node), (context) => ({
       node: Context.get(context, RaftNode),
@@ -55,6 +63,7 @@ const setUp = Effect.gen(function* () {
 })
 
 interface StartOptions {
+  readonly config?: { readonly consistencyCheckInterval?: number }
   readonly nodeId?: string
   readonly size?: number
   readonly restore?: string | undefined
@@ -201,4 +210,27 @@ test("only the lowest member restores, and is not ready until the other one is a
     expect((yield* node.status).membership.voters).toHaveLength(2)
     expect(yield* chain.state()).toEqual(given.states[1])
     yield* until(Effect.sync(() => readdirSync(`${given.root}/n1`).every((name) => !name.startsWith("."))))
+  }))
+
+test("a restore whose replay meets no digest logs that it was not checked", (given) =>
+  Effect.gen(function* () {
+    yield* given.start("new", { restore: given.history })
+    expect(given.log.join()).toMatch(/The replay after the backup at index \d+ was not checked/)
+  }))
+
+test("a restore logs up to which index its replay was checked", (given) =>
+  Effect.gen(function* () {
+    const readCheckedIndex = Archive.export(given.store, { at: "latest", machines: [Chain] }).pipe(
+      Effect.map(({ checkedIndex }) => checkedIndex),
+      Effect.scoped,
+      Effect.provide(layerDigest)
+    )
+    yield* Effect.gen(function* () {
+      const { chain } = yield* given.start("lost", { config: { consistencyCheckInterval: 50 } })
+      const isChecked = Effect.map(readCheckedIndex, (index) => index !== undefined)
+      yield* until(Effect.andThen(chain.Add({ value: 3 }), isChecked))
+    }).pipe(Effect.scoped)
+    const checkedIndex = yield* readCheckedIndex
+    yield* given.start("new", { restore: given.history })
+    expect(given.log.join()).toContain(`digests up to index ${checkedIndex} of `)
   }))

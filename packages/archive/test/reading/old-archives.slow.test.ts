@@ -193,3 +193,28 @@ it.effect("the retention deletes from a backlog whose listing would take an hour
     expect((yield* cluster.node("n1").status).archive).toMatchObject({ problem: null })
   })
 )
+
+it.effect("readers refuse a server that ends every listing after one page", () =>
+  Effect.gen(function* () {
+    const { store } = yield* makeOld(0.02)
+    const cut: ObjectStore.Service = { ...store, list: (...range) => Stream.take(store.list(...range), 1000) }
+    const errors = [
+      yield* Effect.flip(Archive.export(cut, { at: "latest" })),
+      yield* Effect.flip(Archive.summarize(cut))
+    ]
+    for (const { message } of errors) expect(message).toContain("out of a listing")
+  }).pipe(Effect.provide(layerDigest))
+)
+
+it.effect("a history that grows between any two listings is not taken for a faulty one", () =>
+  Effect.gen(function* () {
+    const { store } = yield* makeOld(0.001)
+    let lastIndex = 10
+    const list: ObjectStore.Service["list"] = (...range) => {
+      const lastKey = toSegmentKey(++lastIndex)
+      return Stream.filter(store.list(...range), ({ key }) => key <= lastKey)
+    }
+    const [summary] = yield* Archive.summarize({ ...store, list })
+    expect(summary!.span!.lastIndex).toBe(lastIndex)
+  })
+)

@@ -50,6 +50,7 @@ it.live.each([
   ["an object without a key", [page(`${complete}<Contents><Size>1</Size></Contents>`)]],
   ["the objects of another prefix", [page(complete + object("other/a"))]],
   ["a truncated list without a token", [page(truncated + object("shop/a"))]],
+  ["pages that are not in order", [continued, page(complete + object("shop/0"))]],
   ["the same token again", [continued]],
   ["a proxy's page in place of the second page", [continued, "<html></html>"]]
 ] as const)("a listing that is answered with %s fails", ([, answers]) =>

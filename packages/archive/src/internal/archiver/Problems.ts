@@ -24,11 +24,21 @@ export class ForkFound extends Schema.TaggedError<ForkFound>()("ForkFound", {
   }
 }
 
+/** Some leader has found a fork of this history, although this one sees none. */
+export class ForkMarked extends Schema.TaggedError<ForkMarked>()("ForkMarked", { key: Schema.String }) {
+  override get message() {
+    return (
+      `${this.key} says that a cluster with copied or rolled-back disks has used this archive. Stop that cluster. ` +
+      "If `effect-raft archive list` then shows branches, give the real cluster a new archive URL; otherwise delete the marker"
+    )
+  }
+}
+
 export type Problems = ReturnType<typeof make>
 
 export const make = () => {
-  /** The tasks that fail, and whether a fork is the reason. */
-  const failing = new Map<string, boolean>()
+  /** The tasks that fail, each with its error if a fork is the reason. */
+  const failing = new Map<string, ForkFound | ForkMarked | undefined>()
 
   /**
    * Runs `attempt` until it succeeds. `task` completes the phrase "it cannot …". A defect must not end the
@@ -42,9 +52,10 @@ export const make = () => {
           if (failures > 0) yield* Effect.logInfo(`The archiver can ${task} again`)
           return exit.value
         }
-        const isFork = Cause.squash(exit.cause) instanceof ForkFound
-        const isNew = failing.get(task) !== isFork
-        failing.set(task, isFork)
+        const error = Cause.squash(exit.cause)
+        const fork = error instanceof ForkFound || error instanceof ForkMarked ? error : undefined
+        const isNew = failing.get(task)?._tag !== fork?._tag
+        failing.set(task, fork)
         if (isNew || failures % attemptsPerWarning === 0) {
           const cause = Cause.hasDies(exit.cause)
             ? Cause.pretty(exit.cause)
@@ -64,9 +75,13 @@ export const make = () => {
   return {
     retry,
     describe: (): string | null => {
-      if ([...failing.values()].includes(true))
+      const forks = [...failing.values()]
+      if (forks.some((fork) => fork instanceof ForkFound))
         return "it has found a fork: a cluster with copied or rolled-back disks uses the same archive; its log says what to do"
-      return failing.size === 0 ? null : `it cannot ${failing.keys().next().value}; its log has the cause`
+      // A marker can stay for days, and must not hide that uploads fail.
+      for (const [task, fork] of failing)
+        if (fork === undefined) return `it cannot ${task}; its log has the cause`
+      return forks[0] === undefined ? null : `its retention is paused, because ${forks[0].message}`
     }
   }
 }

@@ -6,7 +6,7 @@
  *
  * A leader that finds a fork when its term begins writes only a marker, because it is probably the copy. One
  * that finds it later continues with its segments, so that its branch has all writes, but takes no backup and
- * deletes nothing.
+ * deletes nothing. While the marker exists, no other leader deletes anything either.
  */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
@@ -19,7 +19,7 @@ import * as Keys from "../Keys.ts"
 import * as Listing from "../Listing.ts"
 import * as Segment from "../Segment.ts"
 import * as Inspection from "./Inspection.ts"
-import type { Problems } from "./Problems.ts"
+import { ForkMarked, type Problems } from "./Problems.ts"
 import * as Retention from "./Retention.ts"
 
 export interface Parts extends Inspection.Parts {
@@ -206,6 +206,9 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
   const deleteExpired = Effect.gen(function* () {
     const listed = yield* checkLatest
     if (listed === undefined) return
+    // A copy that is far ahead sees no fork at its own end, and would delete the real cluster's backups.
+    const forkKey = Keys.toForkKey(history)
+    if (yield* requests.has(forkKey)) return yield* new ForkMarked({ key: forkKey })
     // One clock that is ahead must not delete anything, so this takes the voters' median, unless the log's
     // time is earlier.
     const nowMillis = Math.min(logMillis(), yield* readClockMillis)
@@ -264,10 +267,10 @@ export const resume = Effect.fnUntraced(function* (parts: Parts) {
     yield* Effect.sleep(clockDelayMillis)
     yield* problems.retry(
       "apply the retention policy",
-      deleteExpired,
+      // Backups that become due with time must not wait for a retention that is paused.
+      Effect.ensuring(deleteExpired, mayNeedBackup.open),
       Math.min(60_000, retentionIntervalMillis)
     )
-    yield* mayNeedBackup.open
     yield* Effect.sleep(retentionIntervalMillis - clockDelayMillis)
   })
 

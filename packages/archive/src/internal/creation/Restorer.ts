@@ -75,6 +75,15 @@ const makeProgressLog = (history: string): ExportOptions["onProgress"] => {
   })
 }
 
+const describeCheck = (
+  lastIndex: number,
+  replayedEntries: number,
+  checkedIndex: number | undefined
+): string =>
+  checkedIndex === undefined
+    ? `The replay after the backup at index ${lastIndex - replayedEntries} was not checked, because the archive has no digest for it`
+    : `The replay was checked against the old cluster's digests up to index ${checkedIndex} of ${lastIndex}`
+
 export const make = (store: Service, place: Place) => {
   const { directory, machines, members = {}, nodeId } = place
   const restored = join(directory, ".restored")
@@ -85,7 +94,13 @@ export const make = (store: Service, place: Place) => {
       const replay = yield* makeScratch(join(directory, ".replay"))
       const restoring = yield* makeScratch(join(directory, ".restoring"))
       const onProgress = makeProgressLog(history)
-      const { bytes } = yield* exportBackup(store, { at, history, machines, directory: replay, onProgress })
+      const { bytes, checkedIndex, replayedEntries } = yield* exportBackup(store, {
+        at,
+        history,
+        machines,
+        directory: replay,
+        onProgress
+      })
       const { contents, header } = yield* Backup.open(bytes)
       // The group "b_c" of the cluster "a" has the same prefix as the group "c" of "a_b".
       if (header.clusterName !== owner.clusterName)
@@ -95,6 +110,8 @@ export const make = (store: Service, place: Place) => {
           `A listing of ${history} was incomplete: it ended before index ${lastIndex}`
         )
       yield* Effect.logInfo(`Restoring ${history} from the archive, up to index ${header.snapshot.lastIndex}`)
+      if (replayedEntries > 0)
+        yield* Effect.logInfo(describeCheck(header.snapshot.lastIndex, replayedEntries, checkedIndex))
       const { voters } = Membership.ofVoters(members)
       const membership: Membership.Membership = {
         _tag: "Simple",

@@ -15,6 +15,7 @@ import * as Forks from "../Forks.ts"
 import * as Keys from "../Keys.ts"
 import * as Listing from "../Listing.ts"
 import * as Segment from "../Segment.ts"
+import { misconfigured } from "../stores/ObjectStoreError.ts"
 import { ArchiveError, BadObject, withoutObjects } from "./ArchiveError.ts"
 import * as ClockWarning from "./ClockWarning.ts"
 import { scan } from "./Scan.ts"
@@ -48,12 +49,35 @@ export interface ReadOptions {
 export const readOutlines = (store: ObjectStore.Service, prefix = "") =>
   Effect.map(Listing.listOutline(store, prefix), Catalog.toOutlines)
 
-const withSegments = (store: ObjectStore.Service, outline: Catalog.Outline, window: Listing.Window) =>
+const listWindow = (store: ObjectStore.Service, outline: Catalog.Outline, window: Listing.Window) =>
   Effect.map(Stream.runCollect(Listing.listSegments(store, outline.name, window)), (segments) => ({
     ...outline,
     // A history without a backup must not become empty, even if its segments were just deleted.
     segments: segments.length === 0 ? outline.segments : segments
   }))
+
+/**
+ * A segment that a listing leaves out in the middle shows as a gap, but one at the end would go unnoticed. So
+ * this also asks for the segments after the end.
+ */
+const withSegments = Effect.fnUntraced(function* (
+  store: ObjectStore.Service,
+  outline: Catalog.Outline,
+  window: Listing.Window
+) {
+  const history = yield* listWindow(store, outline, window)
+  if (window.to !== Infinity) return history
+  const afterEnd = { from: Catalog.findEnd(history).lastIndex + 1, to: Infinity }
+  const later = yield* Stream.runHead(Listing.listSegments(store, outline.name, afterEnd))
+  if (later._tag === "None") return history
+  // A running cluster may have uploaded that segment just now.
+  const grown = yield* listWindow(store, outline, window)
+  if (grown.segments.some(({ key }) => key === later.value.key)) return grown
+  return yield* misconfigured(
+    `The archive ${store.url} has left ${later.value.key} out of a listing. Its server must list all keys, in order. ` +
+      "Check any proxy in front of it, or copy the archive to a directory and read it there."
+  )
+})
 
 /** The branches of a history, which only a listing of all its segments can tell apart. */
 export const readBranches = Effect.fnUntraced(function* (
