@@ -33,8 +33,8 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 1,
     claim: oneCut,
     file: "machines/database/DatabaseFiles.ts",
-    find: "this.files.export(onPinned),\n          ({ position }) => DatabasePosition.codec.decode(position).meta.lastIndex === index,",
-    replace: "Effect.andThen(onPinned, this.files.export(Effect.void)),\n          () => true,",
+    find: "this.files.export(onPinned)),\n          ({ position }) => DatabasePosition.codec.decode(position).meta.lastIndex === index,",
+    replace: "Effect.andThen(onPinned, this.files.export(Effect.void))),\n          () => true,",
     aim: Aims.all(Aims.backingUp, Aims.compacting, Aims.slowDisks, Aims.busy)
   },
   {

@@ -139,6 +139,20 @@ describe("a store", () => {
     })
   )
 
+  it.effect("deletes as many files as a copy of the database needs, and reports the size of the rest", () =>
+    Effect.gen(function* () {
+      const files = yield* withEight
+      const freeBytes = () => 3000 * mebibyte + (8 - retainedIn(files).length) * segmentBytes
+      const store = yield* openStore(onVolume(files.layer, 8000 * mebibyte, freeBytes), smallSegments)
+      for (const lacking of [0, 3, 8]) {
+        yield* store.entries.makeRoom(2000 * mebibyte + lacking * segmentBytes)
+        assert.lengthOf(retainedIn(files), 8 - lacking)
+        assert.strictEqual(store.entries.retainedBytes(), (8 - lacking) * segmentBytes)
+        yield* expectEntries(store, eightCovered, 3 * lacking)
+      }
+    })
+  )
+
   it.effect("keeps its files while a removed copy is about to free enough space", () =>
     Effect.gen(function* () {
       const files = yield* withEight

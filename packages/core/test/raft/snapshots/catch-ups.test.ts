@@ -37,6 +37,8 @@ const fork = <E>(_name: string, effect: Effect.Effect<never, E>) =>
   Effect.forkScoped(effect, { startImmediately: true })
 
 const noEntries: StoredEntries = {
+  retainedBytes: () => 0,
+  makeRoom: () => Effect.void,
   bytesFrom: () => undefined,
   read: () => Effect.succeed([]),
   retain: () => {}

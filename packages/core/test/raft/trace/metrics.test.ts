@@ -154,6 +154,18 @@ describe("the metrics of a node", () => {
     )
   })
 
+  it.effect("have the size of the retained entries", () =>
+    Effect.gen(function* () {
+      const config = { snapshotEveryEntries: 5, snapshotTrailingBytes: 0 }
+      const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "3", config })
+      yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+      assert.strictEqual(Number((yield* valuesOf("n1"))["raft_retained_bytes"]), 0)
+      yield* cluster.stop("n3")
+      for (let i = 0; i < 20; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+      assert.isAbove(Number((yield* valuesOf("n1"))["raft_retained_bytes"]), 0)
+    }).pipe(separately)
+  )
+
   it.effect("have the size of the newest snapshot and the time to write it", () =>
     Effect.gen(function* () {
       const cluster = yield* TestCluster.make(Bank, {

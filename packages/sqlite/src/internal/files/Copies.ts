@@ -17,7 +17,7 @@ import * as Thread from "./Thread.ts"
 export const checkSpace = Effect.fnUntraced(function* (directory: string, sizeBytes: number) {
   const [free, needed] = [(yield* Disk.space(directory)).freeBytes, sizeBytes + diskReserveBytes]
   if (free >= needed) return
-  const detail = `the disk is too full for a copy of the database: ${free} bytes are free, ${needed} are needed; free up space, for example by lowering maxRetainedBytes`
+  const detail = `the disk is too full for a copy of the database: ${free} bytes are free, ${needed} are needed; free up space, or enlarge the volume`
   return yield* ioFailed("copy", directory, detail)
 })
 

@@ -30,10 +30,14 @@ const start = Effect.gen(function* () {
   let release: ReadonlyArray<TestCluster.Version> = [First, SeatsV0]
   const disk = MemoryDisk.make()
   const stores = new Map<string, StoredEntries>()
+  /** The bytes for which each node has asked its store to make room. */
+  const room = new Map<string, number>()
   const open: typeof disk.storage.open = (owner) =>
-    Effect.tap(disk.storage.open(owner), ({ entries }) =>
-      Effect.sync(() => stores.set(owner.nodeId, entries))
-    )
+    Effect.map(disk.storage.open(owner), (store) => {
+      stores.set(owner.nodeId, store.entries)
+      const makeRoom = (bytes: number) => Effect.sync(() => void room.set(owner.nodeId, bytes))
+      return { ...store, entries: { ...store.entries, makeRoom } }
+    })
   const received = { snapshots: 0, kindsInPages: new Set<LogEntry.EntryKind>() }
   const cluster = yield* TestCluster.make(
     [First, Seats],
@@ -76,6 +80,7 @@ const start = Effect.gen(function* () {
   return {
     cluster,
     received,
+    room,
     /** n3 gets the release when it returns. */
     deploy: Effect.fnUntraced(function* (...machines: ReadonlyArray<TestCluster.Version>) {
       release = machines
@@ -162,5 +167,14 @@ scenario(
     yield* deploy(OnAnotherSqlite, SeatsV0)
     yield* bringBack
     expect(received.snapshots).toBe(1)
+  }
+)
+
+scenario(
+  "retained entries give way to the leader's copy, and to its install",
+  function* ({ bringBack, cluster, deploy, room }) {
+    yield* deploy(OnAnotherSqlite, SeatsV0)
+    yield* bringBack
+    for (const id of [yield* cluster.awaitLeader(), "n3"]) expect(room.get(id)).toBeGreaterThan(0)
   }
 )

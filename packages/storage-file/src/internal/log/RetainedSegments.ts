@@ -64,7 +64,9 @@ export const open = Effect.fnUntraced(function* (log: OpenLog) {
   const bytes = totalBytesOf(retained)
   log.retention = () => ({ bytes, maxBytes: Infinity })
   yield* makeRoom(log)
-  const check = log.hasRetained.whenOpen(Effect.delay(trimOrWarn(log, stepBytes), checkMillis))
+  const check = log.hasRetained.whenOpen(
+    Effect.delay(trimOrWarn(log, { maxSurplusBytes: stepBytes }), checkMillis)
+  )
   yield* Effect.forkIn(Effect.forever(check), log.scope)
 })
 
@@ -84,15 +86,23 @@ export const add = (log: OpenLog, covered: ReadonlyArray<SegmentFiles.ClosedSegm
         log.closed = log.closed.slice(1)
         log.retained.push(kept)
       }
-      yield* trim(log, totalBytesOf(covered), maxRetired - log.retired.length)
+      yield* trim(log, { maxSurplusBytes: totalBytesOf(covered), maxReused: maxRetired - log.retired.length })
     })
   )
 
-/** Deletes retained segments if the volume is running low. */
-export const makeRoom = (log: OpenLog): Effect.Effect<void> => trimOrWarn(log, 0)
+/** Deletes retained segments if the volume is running low, or would be after `neededBytes` are written. */
+export const makeRoom = (log: OpenLog, neededBytes = 0): Effect.Effect<void> =>
+  trimOrWarn(log, { neededBytes })
 
-const trimOrWarn = (log: OpenLog, maxSurplusBytes: number) =>
-  Effect.catch(log.names.withPermit(trim(log, maxSurplusBytes, 0)), (error) =>
+interface Trimming {
+  /** The size of a file that is about to be written to the volume. */
+  readonly neededBytes?: number
+  readonly maxSurplusBytes?: number
+  readonly maxReused?: number
+}
+
+const trimOrWarn = (log: OpenLog, trimming: Trimming) =>
+  Effect.catch(log.names.withPermit(trim(log, trimming)), (error) =>
     Effect.logWarning("A segment that is no longer needed could not be removed", error)
   )
 
@@ -100,7 +110,8 @@ const trimOrWarn = (log: OpenLog, maxSurplusBytes: number) =>
  * Gives up the oldest segments: as many as the volume needs, and about `maxSurplusBytes` of unwanted ones. Up
  * to `maxReused` of the files are kept for reuse.
  */
-const trim = Effect.fnUntraced(function* (log: OpenLog, maxSurplusBytes: number, maxReused: number) {
+const trim = Effect.fnUntraced(function* (log: OpenLog, trimming: Trimming) {
+  const { maxReused = 0, maxSurplusBytes = 0, neededBytes = 0 } = trimming
   const { directory, retained, slices } = log
   if (retained.length === 0) return void log.hasRetained.closeUnsafe()
   log.hasRetained.openUnsafe()
@@ -109,7 +120,7 @@ const trim = Effect.fnUntraced(function* (log: OpenLog, maxSurplusBytes: number,
   const { bytes, maxBytes = partBytes } = log.retention()
   // The copy for a peer may itself take most of the free space, and is useless without the entries after it.
   const spareBytes = bytes === Infinity ? partBytes / 4 : partBytes
-  const lackingBytes = Math.max(spareBytes, 2 * diskReserveBytes) - freeBytes - freeingBytes
+  const lackingBytes = neededBytes + Math.max(spareBytes, 2 * diskReserveBytes) - freeBytes - freeingBytes
   const totalBytes = totalBytesOf(retained)
   const reusable: Array<number> = []
   for (let freedBytes = 0; retained.length > 0;) {
@@ -146,6 +157,8 @@ const giveUp = ({ directory }: OpenLog, segment: SegmentHeader.RetainedSegment, 
 
 export const toEntries = (log: OpenLog): StoredEntries => ({
   retain: (wanted) => void (log.retention = wanted),
+  retainedBytes: () => totalBytesOf(log.retained),
+  makeRoom: (bytes) => makeRoom(log, bytes),
   bytesFrom: (from) => Slices.bytesFrom(log.slices, from),
   read: (from) => log.names.withPermit(Effect.suspend(() => read(log, from)))
 })

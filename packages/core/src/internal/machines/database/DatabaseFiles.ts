@@ -25,7 +25,8 @@ import {
   type SnapshotReader,
   type SnapshotStore,
   type SnapshotWriter,
-  StorageError
+  StorageError,
+  type StoredEntries
 } from "../../raft/ports/RaftStorage.ts"
 import type { LogClock } from "../model/ApplyMeta.ts"
 import { explainFault } from "./MigrationHistory.ts"
@@ -58,6 +59,7 @@ export class DatabaseFiles {
   /** Each commit names the store. A new one gets its id after this is opened, and before the first commit. */
   storeId: StoreId | undefined
   private readonly snapshots: SnapshotStore
+  private readonly entries: StoredEntries
   private readonly directory: string
   /** Held while the state changes or is committed, so that a commit is between two entries. */
   private readonly changing = Semaphore.makeUnsafe(1)
@@ -71,13 +73,14 @@ export class DatabaseFiles {
   constructor(
     machine: string,
     files: Files<unknown>,
-    snapshots: SnapshotStore,
+    { entries, snapshots }: Pick<Store, "entries" | "snapshots">,
     directory: string,
     storeId?: StoreId
   ) {
     this.machine = machine
     this.files = files
     this.snapshots = snapshots
+    this.entries = entries
     this.directory = directory
     this.storeId = storeId
     const found = files.recovered && DatabasePosition.codec.decode(files.recovered)
@@ -186,6 +189,7 @@ export class DatabaseFiles {
     return Effect.gen({ self: this }, function* () {
       const tables = Bytes.concat(yield* Stream.runCollect(bytesOf(reader, offset, stateOffset)))
       const position = { meta: { ...rest, machines: [section] }, tables }
+      yield* this.entries.makeRoom(sizeBytes - stateOffset)
       yield* replace(
         yield* this.files.install(bytesOf(reader, stateOffset, sizeBytes), this.encode(position))
       )
@@ -209,7 +213,7 @@ export class DatabaseFiles {
     const replaced = () => this.ioFailed("copy", "a leader's snapshot is replacing the state")
     return this.index === index
       ? Effect.filterOrFail(
-          this.files.export(onPinned),
+          Effect.andThen(this.entries.makeRoom(this.files.sizeBytes()), this.files.export(onPinned)),
           ({ position }) => DatabasePosition.codec.decode(position).meta.lastIndex === index,
           replaced
         )
@@ -257,7 +261,7 @@ const isIn = ({ machines = [] }: SnapshotMeta, name: string): boolean =>
 
 /** Opens the files until the Scope closes. Returns `undefined` if all states are in memory. */
 export const open = Effect.fnUntraced(function* (
-  { directory, recovered: { identity, snapshot }, snapshots }: Store,
+  { directory, entries, recovered: { identity, snapshot }, snapshots }: Store,
   machines: ReadonlyArray<Pick<Machine, "name" | "databasePort">>
 ) {
   const machine = machines.find(({ databasePort }) => databasePort !== undefined)
@@ -265,7 +269,7 @@ export const open = Effect.fnUntraced(function* (
   const damaged = (detail: string) => toDamageError(directory, detail)
   const files = yield* machine.databasePort!.open(directory)
   const disk = yield* Effect.try({
-    try: () => new DatabaseFiles(machine.name, files, snapshots, directory, identity?.storeId),
+    try: () => new DatabaseFiles(machine.name, files, { entries, snapshots }, directory, identity?.storeId),
     catch: (cause) => damaged(`the state files have an invalid position: ${messageOf(cause)}`)
   })
   const owner = disk.position?.meta.machines?.[0]?.name ?? machine.name

@@ -152,5 +152,6 @@ export const register = Effect.fnUntraced(function* (raft: Raft, sources: Source
     gauge(Metric.withAttributes(RaftMetrics.waitingCalls, { kind }), () => countWaiting(raft, queued())[kind])
   histogram(RaftMetrics.proposalSeconds, proposals.durations)
   gauge(RaftMetrics.oldestProposalSeconds, oldestSeconds)
+  gauge(RaftMetrics.retainedBytes, () => node.store.entries.retainedBytes())
   gauge(RaftMetrics.snapshotBytes, snapshotBytes)
 })

@@ -21,10 +21,8 @@ export interface MemoryEntries extends RaftStorage.StoredEntries {
 export const make = (state: RaftStorage.StoredState): MemoryEntries => {
   /** Ends with the base of the log. */
   let retained = RaftLog.empty(state.base)
-  const unchanged = (): RaftStorage.Retention => ({
-    bytes: RaftLog.bytesBetween(retained, retained.base.index, retained.lastIndex),
-    maxBytes: Infinity
-  })
+  const retainedBytes = () => RaftLog.bytesBetween(retained, retained.base.index, retained.lastIndex)
+  const unchanged = (): RaftStorage.Retention => ({ bytes: retainedBytes(), maxBytes: Infinity })
   let wanted = unchanged
 
   /** Retains the entries up to `base`, unless the log lacks some of them. */
@@ -54,6 +52,8 @@ export const make = (state: RaftStorage.StoredState): MemoryEntries => {
       RaftStorage.applyBatch(state, batch)
     },
     retain: (given) => void (wanted = given),
+    retainedBytes,
+    makeRoom: () => Effect.void,
     release: () => void (wanted = unchanged),
     bytesFrom: (from) =>
       has(from)

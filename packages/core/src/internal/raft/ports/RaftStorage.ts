@@ -158,6 +158,14 @@ export interface StoredEntries {
    * opened.
    */
   readonly retain: (wanted: () => Retention) => void
+  /** The space that the retained entries take, for the metric `raft_retained_bytes`. */
+  readonly retainedBytes: () => number
+  /**
+   * Called before the node writes a copy of its database, of this size, beside the store. If the copy would
+   * leave the store short of space, it deletes retained entries now. A store that doesn't share a volume with
+   * the database does nothing.
+   */
+  readonly makeRoom: (bytes: number) => Effect.Effect<void>
 }
 
 /**

@@ -130,6 +130,10 @@ export const runningEngineCallSeconds = Metric.gauge("raft_engine_running_call_s
   description: "How long the current call of an OnDiskStateMachine has been running; 0 if there is none"
 })
 
+export const retainedBytes = Metric.gauge("raft_retained_bytes", {
+  description: "Size of the compacted log that is retained for peers that are behind"
+})
+
 export const snapshotBytes = Metric.gauge("raft_snapshot_bytes", {
   description: "Size of the newest snapshot"
 })
