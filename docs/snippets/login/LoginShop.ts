@@ -1,4 +1,4 @@
-import type { Caller } from "@effect-raft/core"
+import { type Caller, Contract } from "@effect-raft/core"
 import { SqlMachine } from "@effect-raft/sqlite"
 import { Schema } from "effect"
 import { contract } from "./contract.ts"
@@ -28,20 +28,21 @@ const Seats = SqlMachine.implement(contract, {
   }
 })
 
+// Only for operators, so this is not in the contract that gets routes.
+const bans = { commands: { Ban: { payload: { id: Schema.String } } } }
+const Bans = SqlMachine.implement(bans, {
+  Ban: {
+    allow: () => false,
+    apply: (sql, { id }) => {
+      sql.run`INSERT INTO banned VALUES (${id})`
+    }
+  }
+})
+
 export class LoginShop extends SqlMachine.Service<LoginShop>()("app/LoginShop", {
   migrations: [
     "CREATE TABLE seats (seat TEXT PRIMARY KEY, owner TEXT NOT NULL)",
     "CREATE TABLE banned (id TEXT PRIMARY KEY)"
   ],
-  queries: Seats.queries,
-  commands: {
-    ...Seats.commands,
-    // Not in the contract, and without `allow`: only for operators.
-    Ban: {
-      payload: { id: Schema.String },
-      apply: (sql, { id }) => {
-        sql.run`INSERT INTO banned VALUES (${id})`
-      }
-    }
-  }
+  ...Contract.merge(Seats, Bans)
 }) {}

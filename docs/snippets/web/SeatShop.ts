@@ -19,6 +19,5 @@ const Seats = SqlMachine.implement(contract, {
 
 export class SeatShop extends SqlMachine.Service<SeatShop>()("app/SeatShop", {
   migrations: ["CREATE TABLE seats (seat TEXT PRIMARY KEY)"],
-  commands: Seats.commands,
-  queries: Seats.queries
+  ...Seats
 }) {}

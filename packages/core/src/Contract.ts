@@ -120,7 +120,6 @@ export const merge = <const Parts extends ReadonlyArray<Contract<object>>>(
     commands: Object.fromEntries(commands),
     queries: Object.fromEntries(queries),
     jobs: Object.fromEntries(jobs),
-    // An empty field would replace the crons of the previous version.
     ...(crons.length > 0 && { [cronsKey]: Object.fromEntries(crons) })
   } as never
 }

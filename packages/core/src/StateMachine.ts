@@ -394,13 +394,16 @@ export const Service =
        */
       readonly state?: S
       /**
-       * The class of the previous version, unchanged. This version inherits its state, methods, jobs and
-       * `allow`, except those that it redefines. A new `state` needs `migrate`. If that state does more than
-       * add top-level fields, only the jobs are inherited. A node runs the previous version until every
-       * member supports this one; see the guide "Rolling upgrade".
+       * The class of the previous version, unchanged. This version inherits its state, methods, jobs, crons
+       * and `allow`, except those that it redefines. A new `state` needs `migrate`. If that state does more
+       * than add top-level fields, only the jobs and crons are inherited. A node runs the previous version
+       * until every member supports this one; see the guide "Rolling upgrade".
        */
       readonly previous?: Previous
-      /** The methods of the previous version that this one drops, or `"allow"`. A job cannot be dropped. */
+      /**
+       * The methods of the previous version that this one drops, or `"allow"`. The crons that run a dropped
+       * command end too. A job cannot be dropped.
+       */
       readonly without?: ReadonlyArray<Without>
       /**
        * Which clients are operators. Default: every client that the node's ports accept. Web users need the
@@ -444,8 +447,9 @@ export const Service =
       /**
        * Commands and jobs that run periodically. Each occurrence runs once, even if the last run failed or
        * the machine is over its quota. Occurrences missed during an outage or a pause are coalesced into one
-       * run. The leader's crons are the ones in effect, so they may change without a new version. Default:
-       * the previous version's crons.
+       * run. The leader's crons are the ones in effect, so they may change without a new version. A version
+       * inherits the crons that it does not redefine. To end one, delete it from each version that defines
+       * it.
        */
       readonly crons?: NoInfer<
         D.Crons<
@@ -477,7 +481,8 @@ export const Service =
  *
  * Each command needs `allow` and `apply`, and each query `allow` and `read`; otherwise this throws. A command
  * that only timers and operators run has `allow: () => false`. A job may have {@link JobOptions}.
- * `options.state` is the machine's `state`.
+ * `options.state` must be the same object as the `state` of the version that lists the feature. Later
+ * versions inherit the feature, and don't list it again.
  *
  * **Example**
  *
@@ -507,21 +512,22 @@ export const Service =
 export const implement = <
   const C extends Contract.Contract,
   S extends D.PlainSchema | D.AnyStructure,
-  const Others extends ReadonlyArray<Contract.Contract> = []
+  const Others extends ReadonlyArray<Contract.Contract> = [],
+  const H extends Handlers<C, S, Others[number]> = Handlers<C, S, Others[number]>
 >(
   contract: C,
-  handlers: NoInfer<
-    Feature.Handlers<
-      C,
-      Others[number],
-      D.StateOf<S>,
-      D.StateOf<S>,
-      CommandMeta<Feature.Item<C | Others[number]>>,
-      ApplyResults<D.StateOf<S>, Contract.Methods<C, "commands">>
-    >
-  >,
+  handlers: H & NoInfer<Feature.KnownNames<S, H, Handlers<C, S, Others[number]>>>,
   options: Feature.Options<C, Others> & { readonly state: S }
 ): Feature.Feature<C, D.StateOf<S>> => Feature.make(contract, handlers, options) as never
+
+type Handlers<C, S, Others> = Feature.Handlers<
+  C,
+  Others,
+  D.StateOf<S>,
+  D.StateOf<S>,
+  CommandMeta<Feature.Item<C | Others>>,
+  ApplyResults<D.StateOf<S>, Contract.Methods<C, "commands">>
+>
 
 type ApplyResults<State, All> = {
   readonly [K in keyof All]: D.ApplyResult<State, Contract.Success<All[K]>, Contract.Failure<All[K]>>

@@ -16,6 +16,7 @@
  *
  * @since 0.1.0
  */
+import type { AccessDenied } from "@effect-raft/core/RaftError"
 import type * as Contract from "@effect-raft/core/Contract"
 import type * as StateMachine from "@effect-raft/core/StateMachine"
 import { Feature } from "@effect-raft/core/unstable"
@@ -39,7 +40,7 @@ export { ConstraintViolated, type ReadSql, type Row, type Sql, type Value } from
 export type ApplyResult<A, E> =
   | ([A] extends [void] ? void : never)
   | { readonly success: A; readonly error?: undefined }
-  | { readonly error: E | ConstraintViolated }
+  | { readonly error: E | ConstraintViolated | AccessDenied }
 
 /**
  * The class of any SQL machine.

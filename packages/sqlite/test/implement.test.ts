@@ -139,6 +139,28 @@ expectTypeOf(() => {
   implement(mail, { Notify }, { crons: { often: { cron, run: "Send" } } })
   // @ts-expect-error a wrong state
   StateMachine.implement(mail, { Notify: { allow, apply: () => ({ state: 1 }) } }, { state })
+  const inMemory = StateMachine.implement
+  // @ts-expect-error a misspelled field of the state
+  inMemory(mail, { Notify: { allow, apply: (old) => ({ state: { ...old, titels: [] } }) } }, { state })
+  // @ts-expect-error a misspelled option
+  inMemory(mail, { Notify: { allow, apply: (old) => ({ state: old }), roel: "operator" } }, { state })
+  // @ts-expect-error not in the contract
+  inMemory(mail, { Notify: { allow, apply: (old) => ({ state: old }) }, Sent: {} }, { state })
+  // No mistake: an error beside a state, a literal, and another feature's command.
+  inMemory(
+    cards,
+    {
+      Titles,
+      Add: {
+        allow,
+        apply: (old, { title }, meta) => {
+          meta.schedule("Send", { title })
+          return title === "" ? { error: "Empty" } : { state: { ...old, titles: [] }, success: 1 }
+        }
+      }
+    },
+    { state, schedules: [mail] }
+  )
   // @ts-expect-error a feature for another state
   return StateMachine.Service()("Other", { state: Schema.Int, initial: 0, ...InMemory })
 }).toBeFunction()

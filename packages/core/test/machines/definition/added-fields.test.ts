@@ -58,6 +58,7 @@ const V2 = define(name, {
       payload,
       success: Schema.Int,
       error: Negative,
+      allow: () => true,
       apply: (state, { by }, meta, previous) => previous({ ...state, last: by }, { by: 2 * by }, meta)
     }
   }
@@ -101,6 +102,7 @@ it.effect("a handler calls the previous one across several versions, with and wi
         payload,
         success: Schema.Int,
         error: Negative,
+        allow: () => true,
         apply: (state, { by }, meta, previous) => previous(state, { by: by + 1 }, meta)
       }
     }

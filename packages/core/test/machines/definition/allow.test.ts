@@ -217,7 +217,13 @@ it("a client that may not forward web users cannot read their idempotency keys",
 
 class NextBoard extends StateMachine.Service<NextBoard>()("test/Board", {
   previous: Board,
-  commands: { Post: { payload: { text: Schema.optionalKey(Schema.String) }, apply: (state) => ({ state }) } },
+  commands: {
+    Post: {
+      payload: { text: Schema.optionalKey(Schema.String) },
+      allow: () => false,
+      apply: (state) => ({ state })
+    }
+  },
   queries: { Count: { success: Schema.Int, read: (count) => count } }
 }) {}
 

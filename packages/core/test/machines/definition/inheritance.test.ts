@@ -1,8 +1,10 @@
 /** What a version inherits. mistakes.process.test.ts has what the compiler says about it. */
 import { assert, it } from "@effect/vitest"
+import * as Cron from "effect/Cron"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { TestClock } from "effect/testing"
+import * as Contract from "../../../src/Contract.ts"
 import { AccessDenied } from "../../../src/RaftError.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
@@ -67,6 +69,7 @@ const newState = { previous: V0, state: Schema.Int, migrate: () => 0 }
 it.each<readonly [message: string, definition: object]>([
   ["would lose Deposit, Double, Balance, allow. Define each again", newState],
   ['without: ["allow"]', { ...newState, without: ["Deposit", "Double", "Balance"] }],
+  ["initial would be ignored", { previous: V0, initial: { balance: 1 } }],
   ["a new state needs migrate", { previous: V0, state: Schema.Int }],
   ["must list names of the previous version: Deposit, ", { previous: V0, without: ["Dubble"] }],
   ['without is "Double", but must list', { previous: V0, without: "Double" }],
@@ -100,3 +103,74 @@ it.each<readonly [message: string, definition: object]>([
 
 it("a version may add an optional field to a job, also one with required parts", () =>
   assert.doesNotThrow(() => defineAfterMail(withMail({ to, copy: Schema.optional(Schema.Struct({ to })) }))))
+
+const defineClub = (definition: object) => StateMachine.Service<never>()("test/Club", definition as never)
+const state = Schema.Struct({ count: Schema.Int })
+const allow = () => true
+const apply = (current: typeof state.Type) => ({ state: current })
+const cron = Cron.parseUnsafe("* * * * *")
+const Count = { success: Schema.Int, read: () => 0 }
+const Billing = StateMachine.implement(
+  { commands: { Bill: {}, Purge: {} }, queries: { Count: { success: Schema.Int } }, jobs: { Mail: {} } },
+  {
+    Bill: { allow, apply },
+    Purge: { allow, apply, role: "operator", freesSpace: true, renewsLease: true },
+    Count: { allow, read: Count.read },
+    Mail: { maxAttempts: 3, timeout: 5, onFailure: "Purge" }
+  },
+  { state, crons: { billing: { cron, run: "Bill" }, mail: { cron, run: "Mail" } } }
+)
+const Club = defineClub({
+  state,
+  initial: { count: 0 },
+  allow: { operate: allow, session: allow },
+  ...Billing
+})
+const afterClub = (definition: object) => defineClub({ previous: Club, ...definition })
+
+it.each<readonly [string, object, ReadonlyArray<string>]>([
+  ["adds one", { crons: { purge: { cron, run: "Purge" } } }, ["billing Bill", "mail Mail", "purge Purge"]],
+  ["replaces one", { crons: { billing: { cron, run: "Purge" } } }, ["billing Purge", "mail Mail"]],
+  ["drops the command of one", { without: ["Bill"] }, ["mail Mail"]]
+])("the other crons remain when a version %s", (_, definition, expected) =>
+  assert.deepEqual(
+    afterClub(definition).internals.machine.crons.map(({ label, name }) => `${label} ${name}`),
+    expected
+  )
+)
+
+it("a command, a job and allow keep the options that a version leaves out", () => {
+  const { definition } = afterClub({
+    allow: { operate: allow },
+    commands: { Purge: { allow, apply, renewsLease: false } },
+    jobs: { Mail: { timeout: undefined } }
+  }).internals.machine
+  assert.include(definition.commands["Purge"], { role: "operator", freesSpace: true, renewsLease: false })
+  assert.deepEqual(definition.jobs, { Mail: { maxAttempts: 3, timeout: undefined, onFailure: "Purge" } })
+  assert.isFunction(definition.allow?.session)
+})
+
+const larger = Schema.Struct({ ...state.fields, note: Schema.optional(Schema.String) })
+const migrate = (before: unknown) => before
+
+it.each<readonly [message: string, definition: object]>([
+  ["Bill is defined again without the allow rule", { commands: { Bill: { apply } } }],
+  ["Count is defined again without the allow rule", { queries: { Count } }],
+  [
+    "would lose allow.session",
+    { state: Schema.Int, migrate, allow: { operate: allow }, without: ["Bill", "Purge", "Count"] }
+  ],
+  ["Bill was implemented for a different state", { state: larger, migrate, ...Contract.merge(Billing) }],
+  ["list only the new ones", { previous: afterClub({ state: larger, migrate }), ...Billing }],
+  ["Pass the same Schema", { previous: undefined, state: larger, initial: { count: 0 }, ...Billing }],
+  ["bring back the Bill that version 1", { previous: afterClub({ without: ["Bill"] }), ...Billing }],
+  [
+    "bring back the Count that version 1",
+    { previous: afterClub({ queries: { Count: { ...Count, allow } } }), ...Billing }
+  ]
+])("a version that would lose a part of an earlier one is refused: %s", (message, definition) =>
+  assert.throws(() => afterClub(definition), message)
+)
+
+it("a feature may be listed again while neither it nor the state has changed", () =>
+  assert.doesNotThrow(() => afterClub({ previous: afterClub(Billing), ...Billing })))

@@ -8,13 +8,13 @@ import * as Record from "effect/Record"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
-import { fromReason, QuotaExceeded, VersionNotActive } from "../../../RaftError.ts"
+import { AccessDenied, fromReason, QuotaExceeded, VersionNotActive } from "../../../RaftError.ts"
 import { messageOf } from "../../util/ErrorText.ts"
 import type { HandlerMeta } from "../model/ApplyMeta.ts"
 import { machineIdOf } from "../model/StateDigest.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 import * as Variants from "./Variants.ts"
-import { lastHandler } from "../model/Handler.ts"
+import { CommandDefect, lastHandler } from "../model/Handler.ts"
 import { formatWords } from "../model/FormatWords.ts"
 import * as Signature from "../model/Signature.ts"
 import * as Authorization from "./Authorization.ts"
@@ -123,7 +123,9 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
         ? { state: outcome.state, result: { tag, version, isError: false, value: outcome.success } }
         : { state, result: { tag, version, isError: true, value: outcome.error } }
     } catch (cause) {
-      if (!(cause instanceof QuotaExceeded)) throw cause
+      // No caller would repeat a timer's command, so the schedule must keep it as failed.
+      if (cause instanceof AccessDenied && meta.caller?.kind === "timer") throw new CommandDefect(cause)
+      if (!(cause instanceof QuotaExceeded || cause instanceof AccessDenied)) throw cause
       return { state, result: { tag, version, isError: true, value: fromReason(cause) } }
     }
   }

@@ -293,6 +293,8 @@ export type Failure<S> = unknown extends S ? never : S extends Schema.Top ? S["T
 
 /**
  * The result of `apply`: the next state and the reply, or an error, which leaves the state unchanged.
+ * `AccessDenied` need not be declared. It refuses the call as `allow` does, also that of an operator, and is
+ * not kept under the idempotency key.
  *
  * @since 0.1.0
  * @category models
@@ -301,18 +303,24 @@ export type ApplyResult<State, A, E> =
   | ([A] extends [void]
       ? { readonly state: State; readonly success?: A; readonly error?: undefined }
       : { readonly state: State; readonly success: A; readonly error?: undefined })
-  | { readonly error: [E] extends [never] ? UndeclaredError : E; readonly state?: undefined }
+  | {
+      readonly error: ([E] extends [never] ? AddItsSchemaToTheMethodAsError : E) | AccessDenied
+      readonly state?: undefined
+    }
 
-/** No value has this type. The compiler prints it, which tells the user what to do. */
-type UndeclaredError = { readonly "the command declares no error: add its Schema as error": never }
+/** No value has this type. The compiler prints its name, which tells the user what to do. */
+type AddItsSchemaToTheMethodAsError = { readonly "~undeclared": never }
 
 /**
- * The result of `read`: the answer, or an error.
+ * The result of `read`: the answer, or an error. `AccessDenied` need not be declared, and refuses the call as
+ * `allow` does.
  *
  * @since 0.1.0
  * @category models
  */
-export type ReadResult<A, E> = A | ([E] extends [never] ? never : { readonly error: E })
+export type ReadResult<A, E> =
+  | A
+  | { readonly error: ([E] extends [never] ? AddItsSchemaToTheMethodAsError : E) | AccessDenied }
 
 /**
  * The compiler does not look for excess properties in a result, so a misspelled field after a spread would
@@ -466,13 +474,14 @@ type Appliers<State, P, A, Out, Meta, Kind, ReadState, Replaced> = {
     readonly role?: CertificateRole
     /**
      * Lets the command run even while the machine is over its quota, when other commands fail with
-     * `QuotaExceeded`. For an in-memory machine, this flag may change only in a new version. Default:
-     * `false`.
+     * `QuotaExceeded`. For an in-memory machine, this flag may change only in a new version. Default: the
+     * value in the previous version, or `false`.
      */
     readonly freesSpace?: boolean
     /**
      * Marks a cheap command that keeps a lease or a lock alive. When the leader is overloaded, such commands
-     * get their own queue, with an equal share of the leader's time. Default: `false`.
+     * get their own queue, with an equal share of the leader's time. Default: the value in the previous
+     * version, or `false`.
      */
     readonly renewsLease?: boolean
     /** Decides who may call this method. Without it, only operators may. */
@@ -551,7 +560,7 @@ export interface MachineAllow<State> {
   readonly operate: (state: State, caller: Caller) => boolean | AccessDenied
   /**
    * Whether a client that is not an operator may open a session, which it needs for commands with
-   * `exactlyOnce`. Default: no.
+   * `exactlyOnce`. Default: the rule of the previous version, or no.
    */
   readonly session?: (state: State, caller: Caller) => boolean | AccessDenied
 }

@@ -9,8 +9,9 @@ import type { Contract, Failure, Methods, Payload, Success } from "../../../Cont
 import * as OptionSchema from "../../util/OptionSchema.ts"
 import type { QueryMeta } from "../model/ApplyMeta.ts"
 import { cronsKey } from "../model/CronsKey.ts"
-import type { Allow, Crons, ReadResult } from "./Definition.ts"
+import type { Allow, Crons, KnownFields, ReadResult } from "./Definition.ts"
 import type { JobOptions } from "./JobPolicy.ts"
+import type { WrittenDefinition } from "./Machine.ts"
 
 type Commands<C> = Methods<C, "commands">
 type Queries<C> = Methods<C, "queries">
@@ -57,6 +58,20 @@ export type Handlers<C, Others, State, ReadState, Meta, Results> = {
   }
 }
 
+/**
+ * Finds misspelled names in the handlers `H`, including the fields of the states that they return. `Expected`
+ * is their {@link Handlers}.
+ */
+export type KnownNames<S, H, Expected> = {
+  readonly [K in keyof H]: K extends keyof Expected
+    ? {
+        readonly [Field in Exclude<keyof H[K], keyof NonNullable<Expected[K]>>]: "an unknown field"
+      } & (H[K] extends { readonly apply: (...args: infer Args) => infer Result }
+        ? { readonly apply: (...args: Args) => KnownFields<S, Result> & object }
+        : unknown)
+    : "a name that the contract lacks"
+}
+
 export interface Options<C, Others extends ReadonlyArray<Contract>> {
   /**
    * The contracts of other features of the machine, whose commands and jobs `meta.schedule`, `onFailure` and
@@ -94,7 +109,40 @@ export interface Feature<C, State, ReadState = State> {
 
 export { cronsKey }
 
-/** `state` and `schedules` only give the handlers their types. */
+/** The field with which `implement` marks a method. All methods of a feature have the same object there. */
+const featureKey = Symbol.for("effect-raft/Feature")
+
+const featureOf = (method: object | undefined) =>
+  (method as { readonly [featureKey]?: { readonly state: unknown } } | undefined)?.[featureKey]
+
+/**
+ * Throws if a version lists a feature that would erase fields, or undo what an earlier version has changed.
+ */
+export const checkUse = (name: string, own: WrittenDefinition): void => {
+  const previous = own.previous?.internals.machine
+  const state = own.state ?? previous?.unchecked.state
+  const advice = "A version inherits the features of the previous one, so list only the new ones"
+  // A handler returns the whole state. The compiler accepts one for fewer fields, because the larger state
+  // fits its parameter.
+  for (const [tag, command] of Object.entries(own.commands ?? {}))
+    if ((featureOf(command)?.state ?? state) !== state)
+      throw new Error(
+        `${name}: ${tag} was implemented for a different state, and could erase fields of this one. ` +
+          `Pass the same Schema object to implement and to the machine${previous ? `. ${advice}` : ""}`
+      )
+  for (const kind of ["commands", "queries"] as const)
+    for (const [tag, method] of Object.entries<object>(own[kind] ?? {})) {
+      const feature = featureOf(method)
+      if (feature === undefined || feature === featureOf(previous?.unchecked[kind]?.[tag])) continue
+      for (let earlier = previous; earlier !== undefined; earlier = earlier.previous)
+        if (feature === featureOf(earlier.unchecked[kind]?.[tag]))
+          throw new Error(
+            `${name}: a feature would bring back the ${tag} that version ${earlier.version + 1} has replaced or dropped. ${advice}`
+          )
+    }
+}
+
+/** `schedules` only gives the handlers their types. */
 const schema = OptionSchema.struct<Options<Contract, []> & { readonly state?: unknown }>()({
   state: Schema.optional(Schema.Unknown),
   schedules: Schema.optional(Schema.Array(Schema.Unknown)),
@@ -103,7 +151,8 @@ const schema = OptionSchema.struct<Options<Contract, []> & { readonly state?: un
 
 /** Node runs TypeScript without checking its types, so this repeats what they require. */
 export const make = (contract: Contract, handlers: object, options: object | undefined): object => {
-  const { crons } = OptionSchema.decodeOrThrow(schema, options, "implement")
+  const { crons, state } = OptionSchema.decodeOrThrow(schema, options, "implement")
+  const feature = { state }
   const names = Object.keys({ ...contract.commands, ...contract.queries, ...contract.jobs })
   const unknown = Object.keys(handlers).find((name) => !names.includes(name))
   if (unknown !== undefined)
@@ -113,7 +162,7 @@ export const make = (contract: Contract, handlers: object, options: object | und
       const handler = (handlers as Record<string, Record<string, unknown>>)[name]
       const missing = required.find((field) => typeof handler?.[field] !== "function")
       if (missing !== undefined) throw new Error(`implement: "${name}" needs the function ${missing}`)
-      return { ...schemas, ...handler }
+      return { ...schemas, ...handler, ...(kind !== "jobs" && { [featureKey]: feature }) }
     })
   return {
     commands: join("commands", ["apply", "allow"]),

@@ -1,11 +1,13 @@
 /** A version of a state machine inherits from the previous one what it does not replace. */
 import { identity } from "effect/Function"
 import * as Record from "effect/Record"
+import * as Struct from "effect/Struct"
 import { cronsKey } from "../model/CronsKey.ts"
 import * as AddedFields from "./AddedFields.ts"
+import * as Feature from "./Feature.ts"
 import type { AnyCommand, AnyDefinition, AnySchemas, WrittenDefinition } from "./Machine.ts"
 import * as PreviousPayload from "./PreviousPayload.ts"
-import { synchronous } from "./Results.ts"
+import { synchronous, throwIfDenied } from "./Results.ts"
 import * as Classes from "./Classes.ts"
 
 /** The names of all functions that take the state as an argument. */
@@ -33,8 +35,24 @@ const withPrevious = (tag: string, command: AnyCommand, replaced: AnyCommand): A
   // Made at first use, when `checkDefinition` has accepted the Schemas.
   let convert: ((payload: object) => object) | undefined
   const previous: AnyCommand["apply"] = (state, payload, meta) =>
-    applyReplaced(state, (convert ??= PreviousPayload.makeConverter(tag, replaced, command))(payload), meta)
+    throwIfDenied(
+      applyReplaced(state, (convert ??= PreviousPayload.makeConverter(tag, replaced, command))(payload), meta)
+    )
   return { ...command, apply: (state, payload, meta) => apply(state, payload, meta, previous) }
+}
+
+/**
+ * The rule of a replaced method is not inherited, because it would not check what the new handler does or
+ * takes. But without a rule, the switch would lock out all web users.
+ */
+const checkMethodRules = (name: string, own: WrittenDefinition, before: AnyDefinition): void => {
+  for (const kind of ["commands", "queries", "streams"] as const)
+    for (const [tag, { allow }] of Object.entries<Pick<AnyCommand, "allow">>(own[kind] ?? {}))
+      if (allow === undefined && before[kind]?.[tag]?.allow !== undefined)
+        throw new Error(
+          `${name}: ${tag} is defined again without the allow rule that it had. ` +
+            "Repeat the rule, or write allow: () => false to admit only operators"
+        )
 }
 
 /** The complete definition. Throws if it would lose a handler that `without` does not name. */
@@ -45,11 +63,18 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
       throw new Error(
         `${name}: without needs a previous version. Set previous to the class of that version, or remove without`
       )
+    Feature.checkUse(name, own)
     return { ...own, commands: own.commands ?? {} } as AnyDefinition
   }
   if (own.previous?.internals === undefined)
     throw new Error(`${name}: previous must be the class of the previous version`)
   const before = own.previous.internals.machine.unchecked
+  Feature.checkUse(name, own)
+  checkMethodRules(name, own, before)
+  if (own.initial !== undefined)
+    throw new Error(
+      `${name}: initial would be ignored, because a new cluster starts at the first version. Remove it, and change the state with migrate`
+    )
   const handlers = listHandlers(before)
   const known = [...handlers, ...Object.keys(before.jobs ?? {})]
   if (!Array.isArray(without) || without.some((each: string) => !known.includes(each)))
@@ -77,27 +102,39 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
     Record.filter(methods, (_, tag) => !without.includes(tag))
   const ownCommands = Record.map(own.commands ?? {}, (command, tag): AnyCommand => {
     const replaced = Object.hasOwn(commands, tag) ? commands[tag] : undefined
-    // Otherwise the fix of a handler would open its command to every writer.
-    const role = command.role ?? replaced?.role
-    const withRole = role === undefined ? command : { ...command, role }
-    if (replaced !== undefined && change === undefined) return withPrevious(tag, withRole, replaced)
+    // Otherwise the fix of a handler would, for example, open its command to every writer.
+    const withOptions = { ...command }
+    for (const key of ["role", "freesSpace", "renewsLease"] as const)
+      Object.assign(withOptions, { [key]: command[key] ?? replaced?.[key] })
+    if (replaced !== undefined && change === undefined) return withPrevious(tag, withOptions, replaced)
     // Otherwise the command would fail only after the switch, which cannot be undone.
     if (written.commands![tag]!.apply.length > 3)
       throw new Error(
         `${name}: the handler of ${tag} takes the previous handler as its fourth argument, but there is none. ` +
           (replaced === undefined ? "The previous version has no such command" : reason)
       )
-    return withRole
+    return withOptions
   })
-  const rules = own.allow ?? (without.includes("allow") ? undefined : allow)
+  const ownJobs = Record.map(own.jobs ?? {}, (job, tag) => ({
+    ...Struct.omit(jobs[tag] ?? job, ["payload"]),
+    ...job
+  }))
+  const keptCrons = Record.filter(before.crons ?? {}, ({ run }) => !without.includes(run))
+  const keptRules = without.includes("allow") ? undefined : allow
+  if (change !== undefined && keptRules?.session !== undefined && own.allow?.session === undefined)
+    throw new Error(`${name}: this version would lose allow.session. Define it again. ${reason}`)
+  const rules =
+    own.allow === undefined
+      ? keptRules
+      : { ...(keptRules?.session && { session: keptRules.session }), ...own.allow }
   return {
     ...own,
     state: own.state ?? before.state,
     migrate: own.migrate ?? identity,
     ...(rules && { allow: rules }),
     commands: { ...keep(commands), ...ownCommands },
-    jobs: { ...keep(jobs), ...own.jobs },
-    crons: own.crons ?? before.crons ?? {},
+    jobs: { ...keep(jobs), ...ownJobs },
+    crons: { ...keptCrons, ...own.crons },
     queries: { ...keep(queries), ...own.queries },
     streams: { ...keep(streams), ...own.streams }
   }

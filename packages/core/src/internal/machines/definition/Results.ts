@@ -123,6 +123,16 @@ const matcher = (schema: PlainSchema | undefined): ((value: unknown) => boolean)
     (is ??= Schema.is(schema as Schema.Codec<unknown>))(value)
 }
 
+/**
+ * Any command or query may refuse with `AccessDenied`. No Schema declares that error, so it continues as an
+ * exception, like a denial that the handler has thrown itself.
+ */
+export const throwIfDenied = <A>(result: A): A => {
+  const error = (result as { readonly error?: unknown } | null | undefined)?.error
+  if (error instanceof AccessDenied) throw error
+  return result
+}
+
 // --- commands -----------------------------------------------------------------------------------------
 
 /**
@@ -152,6 +162,7 @@ export const prepareHandler = (tag: string, command: AnyCommand, form: AnyDefini
     if (!isOutcome(outcome)) throw failure("", outcome, "Return { state }, { state, success } or { error }")
     const { error, state: next, success } = outcome
     if (error !== undefined) {
+      throwIfDenied(outcome)
       if (isError(error)) return outcome
       const fix = "Add its Schema to the command's error, or return an error that matches"
       throw new CommandDefect(
@@ -205,7 +216,7 @@ const checkedRead = (where: string, query: AnyQuery): AnyQuery["read"] => {
   const read = synchronous(where, query.read)
   const isAnswer = matcher(query.success)
   return (state, payload, meta) => {
-    const answer = read(state, payload, meta)
+    const answer = throwIfDenied(read(state, payload, meta))
     if ((answer instanceof Error || isLazy(answer)) && !isAnswer(answer))
       throw new Error(explain(`${where} returned`, answer, "Return the answer, or { error }"))
     return answer

@@ -29,7 +29,7 @@ import { AccessDenied, type Overloaded, type SpecificReason } from "../../../Raf
 import { KeptAnswers } from "./KeptAnswers.ts"
 import * as TimeBudget from "./TimeBudget.ts"
 
-/** What a caller gets for a query: the encoded answer, or the refusal of its `allow` rule. */
+/** What a caller gets for a query: the encoded answer, or the refusal of its `allow` rule or its handler. */
 export type Outcome = Uint8Array | AccessDenied
 
 export interface Watch extends Subscription<Outcome> {
@@ -50,7 +50,7 @@ export type LiveQueries = ReturnType<typeof make>
 /** A query with its payload, or the check whether one caller may ask it. */
 interface Computation {
   readonly key: string
-  readonly compute: (at: StateAt<unknown>) => Outcome
+  readonly compute: (at: StateAt<unknown>) => Uint8Array
   /** Until its first run has ended, this is one of `firstCosts`. */
   cost: TimeBudget.Cost
   subscribers: number
@@ -96,14 +96,16 @@ const isSame = (before: Outcome | undefined, after: Outcome): before is Outcome 
 }
 
 /**
- * A denial is returned, so that what the rule has read is tracked. A rule that has thrown is a failure like
- * any other.
+ * A denial is returned, so that what was read for it is tracked. A rule that has thrown anything else is a
+ * failure like any other.
  */
-const checkAccess = (machine: Machine, at: StateAt<unknown>, caller: Sender, asked: Tagged): Outcome => {
-  const admitted = Authorization.admit(machine, at, caller, () => asked)
-  if (!(admitted instanceof Error)) return allowed
-  if (admitted instanceof AccessDenied && admitted.isDefect !== true) return admitted
-  throw admitted
+const computeOutcome = ({ compute }: Computation, at: StateAt<unknown>): Outcome => {
+  try {
+    return compute(at)
+  } catch (cause) {
+    if (cause instanceof AccessDenied && cause.isDefect !== true) return cause
+    throw cause
+  }
 }
 
 /**
@@ -223,7 +225,7 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     const beganMillis = budget.nowMillis()
     const result = Result.try(() => {
       let outcome!: Outcome
-      const run = () => void (outcome = computation.compute(at))
+      const run = () => void (outcome = computeOutcome(computation, at))
       // Before the switch to this version, a query may read a migrated copy instead of the state.
       if (trackReads !== undefined && at.version === machine.version)
         computation.stopTracking = trackReads(at.state, run, makeInvalidate(computation))
@@ -268,7 +270,10 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
     const name = `${asked._tag} ${caller?.id}`
     const permission =
       caller &&
-      acquire(`allow ${callerKey}`, `allow ${name}`, (at) => checkAccess(machine, at, caller, asked))
+      acquire(`allow ${callerKey}`, `allow ${name}`, (at) => {
+        Authorization.admitOrThrow(machine, at, caller, asked)
+        return allowed
+      })
     if (permission?.result !== undefined) invalidate(permission)
     const answerShared: Computation["compute"] = (at) => {
       countRun(asked)
@@ -280,7 +285,7 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
         Versions.answer(machine, at, asked, { caller: Authorization.identify(machine, at, caller) })
       )
     }
-    // A denied subscriber has neither of these, so it makes no query run.
+    // A subscriber whom the rule denies has neither of these, so it makes no query run.
     let shared: Computation | undefined
     let personal: Computation | undefined
     /**
@@ -332,12 +337,11 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
       computation.waiting.set(listener, computation === permission ? undefined : permission)
       return outcome
     }
-    const takeAnswer = (): Uint8Array => {
+    const takeAnswer = (): Outcome => {
       const answer = take((shared ??= acquire(key, name, answerShared)))
-      if (answer === dependsOnCaller)
-        return take((personal ??= acquire(callerKey, name, answerPersonal))) as Uint8Array
+      if (answer === dependsOnCaller) return take((personal ??= acquire(callerKey, name, answerPersonal)))
       personal = leave(personal)
-      return answer as Uint8Array
+      return answer
     }
 
     return {
@@ -350,12 +354,13 @@ export const make = (machine: Machine, applied: AppliedState, { budget, kept } =
           invalidate(permission)
         const access = permission && take(permission)
         const before = denial ?? held.last
-        denial = access instanceof AccessDenied ? access : undefined
-        const latest = denial ?? takeAnswer()
-        if (latest instanceof Uint8Array) {
+        const latest = access instanceof AccessDenied ? access : takeAnswer()
+        denial = latest instanceof AccessDenied ? latest : undefined
+        if (access instanceof AccessDenied) dropAnswer()
+        else {
           hold("next", undefined)
-          hold("last", latest)
-        } else dropAnswer()
+          hold("last", latest instanceof Uint8Array ? latest : undefined)
+        }
         if (refusal !== undefined) throw refusal
         return isSame(before, latest) ? undefined : latest
       },
