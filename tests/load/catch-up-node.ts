@@ -1,10 +1,12 @@
 /**
- * A node of `catch-up.faults.test.ts`, with the default settings. It writes when the test tells it to, and
- * prints each write's latency, each chunk of a snapshot that it sends, and its memory.
+ * A node of `catch-up.faults.test.ts`. It writes when the test tells it to, and prints each write's latency,
+ * each chunk of a snapshot that it sends, and its memory.
  */
 import { randomBytes, randomUUID } from "node:crypto"
 import { createServer } from "node:http"
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
+import { Kv } from "@effect-raft/kv/Kv"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
@@ -16,7 +18,9 @@ import { layer as layerLog, Log } from "../../examples/message-log/Log.ts"
 import * as Partition from "../../examples/message-log/Partition.ts"
 
 export interface Options {
-  readonly kind: "LevelDB" | "SQL"
+  readonly kind: "LevelDB" | "SQL" | "store"
+  /** With this, n3 also collects its garbage for each report of its buffers. */
+  readonly config?: { readonly snapshotEveryBytes: number } | undefined
   readonly members: Record<string, string>
   /** A proxy for each member. All connections to and from n3 use them. */
   readonly proxies: Record<string, string>
@@ -70,12 +74,12 @@ const mapTransport = (transport: RaftTransport["Service"]): RaftTransport["Servi
  */
 const reportMemory = Effect.suspend(() => {
   const usedBytes = ({ arrayBuffers, heapUsed } = process.memoryUsage()) => arrayBuffers + heapUsed
-  if (usedBytes() > 290e6) {
+  if (given.config === undefined ? usedBytes() > 290e6 : nodeId === "n3") {
     // The buffers that one collection finds are counted until the next one.
     gc!()
     gc!()
   }
-  return Console.log(`memory ${usedBytes()}`)
+  return Console.log(`memory ${usedBytes()}\nbuffers ${process.memoryUsage().arrayBuffers}`)
 }).pipe(Effect.repeat(Schedule.spaced("500 millis")))
 
 const serve = Effect.fnUntraced(function* (add: (body: string) => Effect.Effect<unknown, Error>) {
@@ -115,6 +119,9 @@ const options = { ...given, nodeId, directory: `${directory}/raft`, autopilot: t
 if (kind === "SQL") {
   const main = Messages.use(({ Add }) => serve((body) => Add({ body })))
   NodeRuntime.runMain(NodeRaft.launch(NodeRaft.layer(Messages, options), main))
+} else if (kind === "store") {
+  const main = Kv.use((kv) => serve((body) => kv.put(randomUUID(), Buffer.from(body))))
+  NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(Kv.layer, NodeRaft.layer(KvMachine, options)), main))
 } else {
   const app = layerLog.pipe(
     Layer.provideMerge(NodeRaft.layerOnDisk(options)),

@@ -3,9 +3,11 @@
  * state has 64 MiB. With `TEST_SCALE=8` it has 512 MiB, and more than 200 MiB are written during its
  * transfer.
  *
+ * The last tests measure what a returning node holds in memory, with a state of 300 MiB.
+ *
  * More than an eighth of the temporary directory's volume must be free, or the nodes retain nothing.
  */
-import { rmSync } from "node:fs"
+import { globSync, rmSync, statSync } from "node:fs"
 import { connect, createServer } from "node:net"
 import { loadavg } from "node:os"
 import { join } from "node:path"
@@ -62,7 +64,7 @@ const startProxy = (address: string, target: string, link: { readonly isSlow: bo
 }
 
 /** The rest of each line that begins with `word`. */
-const valuesOf = (output: string, word: "chunk" | "failed" | "memory" | "wrote") =>
+const valuesOf = (output: string, word: "buffers" | "chunk" | "failed" | "memory" | "wrote") =>
   Array.from(output.matchAll(new RegExp(`^${word} (.*)$`, "gm")), (match) => match[1]!)
 
 const describeLatency = (output: string) => {
@@ -73,7 +75,7 @@ const describeLatency = (output: string) => {
   return `p50 ${quantile(0.5)} ms, p99 ${quantile(0.99)} ms`
 }
 
-const makeCluster = Effect.fnUntraced(function* (kind: Options["kind"]) {
+const makeCluster = Effect.fnUntraced(function* (kind: Options["kind"], config?: Options["config"]) {
   const root = yield* Command.temporaryDirectory
   const [members, proxies] = [yield* Command.addresses, yield* Command.addresses]
   const [http, orders] = [yield* Command.addresses, yield* Command.addresses]
@@ -94,24 +96,37 @@ const makeCluster = Effect.fnUntraced(function* (kind: Options["kind"]) {
   })
   const order = (body: Order) => post(`http://${orders.n1}`, body)
 
+  const launch = Effect.fnUntraced(function* (nodeId: NodeId) {
+    const own = { directory: join(root, nodeId), http: http[nodeId], orderPort: portOf(orders[nodeId]) }
+    const options: Options = { kind, config, members, proxies, writesPerMebibyte, ...own }
+    const running = yield* Command.start([nodeId, JSON.stringify(options)], "", {
+      program: join(import.meta.dirname, "catch-up-node.ts"),
+      env: { NODE_OPTIONS: "--expose-gc", NODE_COMPILE_CACHE: Command.compileCache }
+    })
+    processes.push({ ...running, nodeId })
+    yield* running.waitForOutput(/^memory/m)
+  })
+
   return {
     link,
     order,
     processes,
     statusOf,
+    awaitStatus,
+    launch,
     /** Waits until the node is a healthy voter. */
-    start: Effect.fnUntraced(function* (nodeId: NodeId) {
-      const own = { directory: join(root, nodeId), http: http[nodeId], orderPort: portOf(orders[nodeId]) }
-      const options: Options = { kind, members, proxies, writesPerMebibyte, ...own }
-      const running = yield* Command.start([nodeId, JSON.stringify(options)], "", {
-        program: join(import.meta.dirname, "catch-up-node.ts"),
-        env: { NODE_OPTIONS: "--expose-gc", NODE_COMPILE_CACHE: Command.compileCache }
-      })
-      processes.push({ ...running, nodeId })
-      yield* running.waitForOutput(/^memory/m)
-      yield* awaitStatus(nodeId, ({ health }) => health.state === "Healthy")
-    }),
+    start: (id: NodeId) =>
+      Effect.andThen(
+        launch(id),
+        awaitStatus(id, ({ health }) => health.state === "Healthy")
+      ),
     kill: (id: NodeId) => Shell.kill([processOf(id)]),
+    /** The log that the node has not compacted, which it also holds in memory. */
+    logMebibytesOf: (id: NodeId) =>
+      globSync(join(root, id, "raft/*.wal")).reduce(
+        (sum, file) => sum + (statSync(file, { throwIfNoEntry: false })?.size ?? 0) / 2 ** 20,
+        0
+      ),
     empty: (id: NodeId) => Effect.sync(() => rmSync(join(root, id), { recursive: true })),
     electN1: Effect.gen(function* () {
       const { leader } = yield* statusOf("n1")
@@ -196,3 +211,66 @@ for (const kind of ["LevelDB", "SQL"] as const)
       }
     })
   )
+
+const snapshotEveryMebibytes = 8
+
+/** Writes a state of 300 MiB, and returns a function that lets n3 miss some more and catch up by entries. */
+const prepareReturns = Effect.fnUntraced(function* (kind: Options["kind"]) {
+  const cluster = yield* makeCluster(kind, { snapshotEveryBytes: snapshotEveryMebibytes * 2 ** 20 })
+  yield* Effect.forEach(nodeIds, cluster.start, { concurrency: "unbounded" })
+  yield* cluster.electN1
+  yield* cluster.write(300)
+
+  return Effect.fnUntraced(function* (mebibytes: number, { isKilledHalfWay = false } = {}) {
+    const before = yield* cluster.statusOf("n1")
+    // The log that is left from earlier writes must not count.
+    yield* cluster.awaitStatus(
+      "n3",
+      ({ appliedIndex }) => appliedIndex >= before.commitIndex && cluster.logMebibytesOf("n3") <= 64
+    )
+    yield* cluster.kill("n3")
+    yield* cluster.write(mebibytes)
+    const { commitIndex } = yield* cluster.statusOf("n1")
+    const earlierProcesses = cluster.processes.length
+    let logMebibytes = 0
+    const runUntil = (isDone: (status: Status) => boolean) =>
+      Effect.andThen(
+        cluster.launch("n3"),
+        cluster.awaitStatus("n3", (status) => {
+          logMebibytes = Math.max(logMebibytes, cluster.logMebibytesOf("n3"))
+          return isDone(status)
+        })
+      )
+    if (isKilledHalfWay) {
+      yield* runUntil(({ appliedIndex }) => appliedIndex > (before.commitIndex + commitIndex) / 2)
+      yield* cluster.kill("n3")
+    }
+    yield* runUntil(({ health }) => health.state === "Healthy")
+    assert.isEmpty(cluster.processes.flatMap(({ stdout }) => valuesOf(stdout(), "chunk")))
+    const buffers = cluster.processes
+      .slice(earlierProcesses)
+      .flatMap(({ stdout }) => valuesOf(stdout(), "buffers"))
+    const peaks = { bufferMebibytes: Math.round(Math.max(...buffers.map(Number)) / 2 ** 20), logMebibytes }
+    yield* Console.log(`${kind}, missed ${mebibytes} MiB: ${JSON.stringify({ isKilledHalfWay, ...peaks })}`)
+    return peaks
+  })
+})
+
+Command.scenario("SQL: the buffers of a returning node do not grow with what it has missed", () =>
+  Effect.gen(function* () {
+    const miss = yield* prepareReturns("SQL")
+    const { bufferMebibytes } = yield* miss(140)
+    for (const isKilledHalfWay of [false, true])
+      expect.soft((yield* miss(280, { isKilledHalfWay })).bufferMebibytes).toBeLessThan(bufferMebibytes + 50)
+  })
+)
+
+Command.scenario("store: a returning node holds no more log than a healthy follower may", () =>
+  Effect.gen(function* () {
+    const miss = yield* prepareReturns("store")
+    // Any follower may hold 64 MiB of unapplied entries, 16 MiB before its snapshot and 8 MiB after it, and 8
+    // MiB that were in flight. The rest is for what arrives during a snapshot, and for partly used files of
+    // 16 MiB.
+    expect((yield* miss(280)).logMebibytes).toBeLessThanOrEqual(160)
+  })
+)

@@ -34,13 +34,14 @@ const [n1, n2, n3, n4] = [1, 2, 3, 4].map((n) => NodeId.make(`n${n}`)) as [NodeI
 const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>) {
   const binaries = new Map<NodeId, typeof Bank>()
   const accepting = new Set<NodeId>()
+  const overrides: { config?: { readonly snapshotEveryBytes: number } } = {}
   const cluster = yield* TestCluster.make(
     Bank,
     {
       size: 3,
       seed: "1",
       isDeterministic: false,
-      optionsOf: (nodeId) => ({ acceptHistory: accepting.has(nodeId) }),
+      optionsOf: (nodeId) => ({ acceptHistory: accepting.has(nodeId), ...overrides }),
       ...options,
       config: { consistencyCheckIntervalMillis: 600_000, ...options.config }
     },
@@ -52,6 +53,7 @@ const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>
   return {
     cluster,
     accepting,
+    overrides,
     healthOf,
     start: (nodeId: NodeId, binary: typeof Bank) =>
       Effect.suspend(() => (binaries.set(nodeId, binary), cluster.drive(cluster.start(nodeId)))),
@@ -213,6 +215,71 @@ describe.each([
       })
   )
 })
+
+describe.each([
+  ["in memory", inMemory],
+  ["on disk", inFiles]
+])("a node with a state %s that has missed more than snapshotEveryBytes", (_, kind) => {
+  type Running = Effect.Success<ReturnType<typeof setUp>>
+  const options = () => ({ ...kind(), config: { snapshotEveryBytes: 1024 } })
+  const snapshotIndexOf = ({ cluster }: Running) => cluster.local(n3).running.state().snapshot?.lastIndex ?? 0
+
+  /** Returns when n3 has taken a snapshot, and is still unchecked. */
+  const catchUp = Effect.fnUntraced(function* (bank: Running, binary: typeof Bank) {
+    yield* bank.ready(n1, n2, n3)
+    yield* bank.cluster.kill(n3)
+    yield* bank.deposit(60)
+    bank.cluster.network.configure({ requestDelayMillis: [50, 50], replyDelayMillis: [50, 50] })
+    yield* bank.start(n3, binary)
+    // A snapshot is considered after each batch of entries, and the answers to the check take longer.
+    yield* Effect.forkScoped(bank.deposit(10))
+    yield* bank.cluster.until("n3 has a snapshot", () => snapshotIndexOf(bank) > 0)
+    assert.match(bank.cluster.local(n3).running.state().snapshot!.id, /^n3-/)
+    assert.notEqual(bank.healthOf(n3), "Healthy")
+  })
+
+  test("saves early, and can be rolled back again once it has passed", options, (bank) =>
+    Effect.gen(function* () {
+      yield* catchUp(bank, Bank)
+      yield* bank.cluster.advance("5 seconds")
+      yield* bank.ready(n3)
+      yield* bank.cluster.kill(n3)
+      yield* bank.deposit(1)
+      yield* bank.start(n3, WithFee)
+      assert.notProperty(yield* bank.failureOf(n3), "isSaved")
+      yield* bank.cluster.stop(n3)
+      yield* bank.start(n3, Bank)
+      yield* bank.ready(n3)
+      assert.strictEqual(yield* bank.balanceAt(n3), 710)
+    })
+  )
+
+  test("stops after an edit, also after restarts and a rollback, and asks for a rebuild", options, (bank) =>
+    Effect.gen(function* () {
+      yield* catchUp(bank, WithFee)
+      for (const binary of [WithFee, Bank]) {
+        yield* bank.cluster.kill(n3)
+        yield* bank.start(n3, binary)
+        const { message } = yield* bank.failureOf(n3)
+        assert.match(message, /^The entries 1 to .* a rollback is not enough.* rebuild this node/)
+      }
+      yield* bank.ready(n1, n2)
+    })
+  )
+})
+
+test("a long log is not saved before it has matched the node's own record", inMemory, (bank) =>
+  Effect.gen(function* () {
+    yield* bank.deposit(60)
+    yield* bank.cluster.advance("1 second")
+    yield* bank.cluster.stop(n3)
+    bank.overrides.config = { snapshotEveryBytes: 1024 }
+    assert.deepInclude(yield* Effect.flip(bank.start(n3, WithFee)), { others: [] })
+    yield* bank.start(n3, Bank)
+    yield* bank.ready(n3)
+    assert.strictEqual(yield* bank.balanceAt(n3), 600)
+  })
+)
 
 describe("a restarted follower that keeps lagging by more than a request timeout", () => {
   const options = () => ({

@@ -49,11 +49,13 @@ const makeFibers = (
   {
     copyForPeer,
     entries = noEntries,
+    isSnapshotUnchecked = () => false,
     openSnapshot,
     send
   }: Pick<CatchUps.LeadingNode, "send"> & {
     readonly openSnapshot: SnapshotStore["reader"]
     readonly copyForPeer?: CatchUps.LeadingNode["copyForPeer"]
+    readonly isSnapshotUnchecked?: () => boolean
     readonly entries?: StoredEntries
   }
 ) => {
@@ -62,6 +64,7 @@ const makeFibers = (
   const store = { entries, snapshots: { reader: openSnapshot } }
   return CatchUps.make({
     ...view,
+    isSnapshotUnchecked,
     send,
     store,
     lag,
@@ -290,4 +293,35 @@ it.effect("the leader warns of a copy that takes very long", () =>
     assert.strictEqual((yield* Effect.scoped(stall(4, Effect.never))).log, "")
     assert.include((yield* stall(6, Effect.never)).log, "it has waited 5 minutes for a copy")
   })
+)
+
+it.effect.each(["it has passed its check", "the only other voter is gone"] as const)(
+  "a leader holds back an unchecked snapshot until %s",
+  (event) =>
+    Effect.gen(function* () {
+      const node = makeLeader()
+      const receivers = new Set<string>()
+      let happened: typeof event | undefined
+      const fibers = yield* makeFibers(node, {
+        send: (to) => receivers.add(to),
+        openSnapshot: Effect.succeed(readerOf(at(5, 1))),
+        isSnapshotUnchecked: () => happened !== "it has passed its check"
+      })
+      yield* fibers.reconcile([n2])
+      const runForAWhile = Effect.gen(function* () {
+        for (let step = 0; step < 6; step++) {
+          node.waits(node.state.config.requestTimeoutMillis / 2)
+          node.receives("n2", Build.accepted({ term: 3, match: 0 }))
+          if (happened !== "the only other voter is gone")
+            node.receives("n3", Build.accepted({ term: 3, match: 8 }))
+          fibers.onTurn()
+          yield* settle
+        }
+      })
+      yield* runForAWhile
+      assert.isEmpty(receivers)
+      happened = event
+      yield* runForAWhile
+      assert.hasAllKeys(receivers, ["n2"])
+    })
 )

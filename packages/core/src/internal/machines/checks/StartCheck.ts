@@ -10,8 +10,8 @@
  * A database takes only step 2, against damage and another version of SQLite.
  *
  * Until then it is not ready and saves no state, so the previous binary finds the directory as it has left
- * it. The one exception is readiness: after step 1, the node may be ready while a running migration holds up
- * the entry of step 2.
+ * it. There are two exceptions after step 1. The node may be ready while a running migration holds up the
+ * entry of step 2. And a follower saves early when its log would otherwise outgrow its memory.
  */
 import type * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
@@ -25,10 +25,12 @@ import * as SubscriptionRef from "effect/SubscriptionRef"
 import { HistoryChanged, type SpecificReason, StateDiverged } from "../../../RaftError.ts"
 import { until } from "../../util/Condition.ts"
 import * as Quorum from "../../raft/consensus/Quorum.ts"
+import * as RaftLog from "../../raft/consensus/RaftLog.ts"
 import { hasJoined } from "../../raft/model/ClusterIdentity.ts"
 import type { EntryId } from "../../raft/model/LogEntry.ts"
 import * as LogIndex from "../../raft/model/LogIndex.ts"
 import type { Captured, MachineDigests, RecordedDigests } from "../model/StateDigest.ts"
+import type { StoredIdentity } from "../model/Store.ts"
 import * as V8Version from "../model/V8Version.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as ConsistencyCheck from "./ConsistencyCheck.ts"
@@ -52,6 +54,7 @@ export interface Peers
 /** What the check and the recording of digests need of their node. */
 export interface CheckedNode
   extends Omit<RaftHandle<unknown>, "health" | "recovered">, Pick<WithHealth, "health"> {
+  readonly identity: () => StoredIdentity
   /** What the node found in its store when it started. */
   readonly recovered: {
     readonly snapshotIndex: LogIndex.LogIndex
@@ -114,6 +117,35 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
       node.v8
     )
   })
+
+  /** See `SnapshotHints`. */
+  const hints = {
+    isCheckingReplay: true,
+    maySaveUnchecked: false,
+    hasSavedUnchecked: node.identity().uncheckedAfterIndex !== undefined
+  }
+
+  /**
+   * The entry of step 2 follows all that the node has missed, and only a snapshot frees the log in memory.
+   */
+  const isLogFull = (appliedIndex: LogIndex.LogIndex): boolean => {
+    const { log, role, snapshot } = node.state()
+    const from = LogIndex.plus(snapshot?.lastIndex ?? LogIndex.zero, 1)
+    return (
+      role._tag === "Follower" && RaftLog.bytesBetween(log, from, appliedIndex) >= config.snapshotEveryBytes
+    )
+  }
+
+  /** The store is marked first, so that no restart takes an early snapshot for a checked one. */
+  const allowEarlySaving = Effect.gen(function* () {
+    const uncheckedAfterIndex = node.state().snapshot?.lastIndex ?? 0
+    yield* node.updateIdentity((identity) => ({ uncheckedAfterIndex, ...identity }))
+    hints.maySaveUnchecked = hints.hasSavedUnchecked = true
+  }).pipe(Effect.uninterruptible)
+
+  const saveEarlyIfFull = node
+    .untilApplied(isLogFull)
+    .pipe(Effect.andThen(allowEarlySaving), Effect.andThen(Effect.never))
 
   const isOnlyVoter = () => Quorum.isAlone(node.state())
 
@@ -182,13 +214,15 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
     if (peers.isDatabase(machine))
       return yield* new StateDiverged({ machine, index: verdict.index, others, database: { isOutvoted } })
     if (recovered.history === "Accept" && !isOutvoted) return
-    const sameIndex = Math.max(savedIndex(machine), peers.restoredIndex())
+    const sameIndex =
+      node.identity().uncheckedAfterIndex ?? Math.max(savedIndex(machine), peers.restoredIndex())
     return yield* new HistoryChanged({
       machine,
       fromIndex: LogIndex.LogIndex.make(sameIndex + 1),
       toIndex: verdict.index,
       others,
       isOutvoted,
+      ...(hints.hasSavedUnchecked && { isSaved: true }),
       v8: peers.compareV8(others)
     })
   })
@@ -223,16 +257,20 @@ export const make = (node: CheckedNode, replicas: Replicas) => {
     onBatchEnd: () => {
       if (captured.length > 0) Deferred.doneUnsafe(reached, Effect.void)
     },
+    hints,
     replayed: Deferred.await(replayed),
     run: Effect.fnUntraced(function* (peers: Peers) {
       yield* checkReplay
+      hints.isCheckingReplay = false
       // The latch opens before `replayed` lets the start end, so that a single node is ready at once.
       if (isOnlyVoter()) yield* node.markChecked
       yield* Deferred.succeed(replayed, undefined)
       // A node with a list of members may also turn out to join a cluster, whose history it must check.
       if (recovered.history === "None") yield* node.untilStatus(() => node.state().hasCluster)
       const hasNoHistory = recovered.history === "None" && !hasJoined(node.identity())
-      if (!node.checked.isOpen() && !hasNoHistory) yield* checkPeers(peers)
+      if (!node.checked.isOpen() && !hasNoHistory) yield* Effect.raceFirst(checkPeers(peers), saveEarlyIfFull)
+      if (hints.hasSavedUnchecked)
+        yield* node.updateIdentity(({ uncheckedAfterIndex: _, ...identity }) => identity)
       yield* node.markChecked
     })
   }

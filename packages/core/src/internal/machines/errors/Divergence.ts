@@ -91,6 +91,8 @@ export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
   others: Schema.Array(NodeId),
   /** Whether `others` share one state and are a majority. */
   isOutvoted: Schema.Boolean,
+  /** The node had to save this state while it caught up, so another binary cannot compute it again. */
+  isSaved: Schema.optionalKey(Schema.Boolean),
   /** The versions of V8, if the other state was computed on a different version. */
   v8: Schema.optional(V8Difference)
 }) {
@@ -98,6 +100,13 @@ export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
     const finding = `The entries ${this.fromIndex} to ${this.toIndex} give ${this.machine} a different state than`
     const cause = describeCause(this.v8)
     const others = this.others.join(", ")
+    if (this.isSaved === true)
+      return withSteps(
+        `${finding} on ${others}: ${cause}. This node had to save that state while it caught up, so a rollback is not enough`,
+        "Leave the running nodes as they are, and keep a copy of this node's directory",
+        `Give this node, and any other that is down, the binary and version of Node.js of ${this.others.join(" or ")}`,
+        `${ifOthersHaveLeader}, rebuild this node on an empty directory (docs/guides/operate/repair.md). If they can't form a majority, restore a backup as a new cluster`
+      )
     if (this.isOutvoted) return withSteps(`${finding} on ${others} (a majority): ${cause}`, ...majoritySteps)
     if (this.others.length > 0)
       return withSteps(

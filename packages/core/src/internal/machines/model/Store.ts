@@ -23,6 +23,8 @@ const StoredIdentity = Schema.Struct({
   bootstrapMachines: Schema.optionalKey(Schema.Array(Schema.String)),
   /** The last known digests of the state, against which the node checks its replay of the log. */
   digests: Schema.optionalKey(RecordedDigests),
+  /** The node may have saved states after this index that have not passed a start check. */
+  uncheckedAfterIndex: Schema.optionalKey(Schema.Natural),
   /** `acceptHistory` was used, and has no effect until the node has started without it. */
   hasAcceptedHistory: Schema.optionalKey(Schema.Boolean)
 })

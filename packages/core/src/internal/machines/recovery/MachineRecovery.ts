@@ -174,12 +174,13 @@ const describeMachines = (
   { recovered }: Store,
   { acceptHistory, machines, membership }: Options
 ): Prepared["identity"] => {
-  const { digests, hasAcceptedHistory } = recovered.identity ?? {}
+  const { digests, hasAcceptedHistory, uncheckedAfterIndex } = recovered.identity ?? {}
   const names = membership.voters.length === 0 ? [] : machines.map(({ name }) => name)
   // Until there is data, the node may be started with any other machines.
   const known = SchemaCheck.hasData(recovered) ? recovered.identity : undefined
   return {
     ...(digests !== undefined && { digests }),
+    ...(uncheckedAfterIndex !== undefined && { uncheckedAfterIndex }),
     ...(acceptHistory === true && hasAcceptedHistory === true && { hasAcceptedHistory }),
     machines: SchemaCheck.toStore(known?.machines ?? [], machines),
     bootstrapMachines: known?.bootstrapMachines ?? names

@@ -207,7 +207,7 @@ const acknowledge = (
   const { emit, isUnchecked } = context
   const isUncheckedLearner = isUnchecked === true && !countsAsVoter(state, state.self)
   const appliedIndex = isUncheckedLearner ? LogIndex.zero : context.appliedIndex
-  const isFull = Unapplied.isFull(state, context.appliedIndex)
+  const isFull = context.awaitsCompaction === true || Unapplied.isFull(state, context.appliedIndex)
   const wallMillis = ClockSkew.reportedMillis(context)
   const accepted = (matchIndex: LogIndex.LogIndex) =>
     ({

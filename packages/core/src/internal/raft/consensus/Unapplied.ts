@@ -28,3 +28,13 @@ export const bytes = ({ commitIndex, log, snapshot }: NodeState, appliedIndex: L
 
 export const isFull = (state: NodeState, appliedIndex: LogIndex.LogIndex): boolean =>
   appliedIndex < state.commitIndex && bytes(state, appliedIndex) >= state.config.maxUncommittedBytes
+
+/**
+ * Whether a returning node should take no more entries until it has written a snapshot. It receives them as
+ * fast as its link allows, so all that it has missed could arrive during one snapshot. The limit grows with a
+ * large snapshot, or the number of snapshots would grow along with the time that each takes.
+ */
+export const isLogTooLong = (state: NodeState, snapshotBytes: number): boolean => {
+  const { maxUncommittedBytes, snapshotEveryBytes } = state.config
+  return bytes(state, LogIndex.zero) >= snapshotEveryBytes + Math.max(maxUncommittedBytes, snapshotBytes / 8)
+}

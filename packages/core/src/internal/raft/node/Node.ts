@@ -131,9 +131,11 @@ export const make = Effect.fnUntraced(function* (options: Options, supervisor: S
     applied,
     /**
      * Opens once the application has checked its state, if it needs to. Until then the node takes no
-     * snapshots.
+     * snapshots, except with `SnapshotHints.maySaveUnchecked`.
      */
     checked,
+    /** See `StepContext`. `Snapshots.ts` sets this function when it starts. */
+    awaitsCompaction: MutableRef.make((): boolean => false),
     /** Set when the node is about to stop; see `StepContext`. */
     isStopping: MutableRef.make(false),
     health,

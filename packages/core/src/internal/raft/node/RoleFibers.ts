@@ -20,10 +20,24 @@ import type { Node } from "./Node.ts"
 export const make = Effect.fnUntraced(function* (
   { mailbox, nowMillis, state: currentState, store, supervisor: { fork } }: Node,
   send: RoleContext["send"],
-  { copyForPeer, lag }: Pick<CatchUps.LeadingNode, "copyForPeer" | "lag">
+  {
+    copyForPeer,
+    isSnapshotUnchecked,
+    lag
+  }: Pick<CatchUps.LeadingNode, "copyForPeer" | "isSnapshotUnchecked" | "lag">
 ) {
   const parent = yield* Effect.scope
-  const node = { state: currentState, nowMillis, send, post: mailbox.post, store, lag, copyForPeer, fork }
+  const node = {
+    state: currentState,
+    nowMillis,
+    send,
+    post: mailbox.post,
+    store,
+    lag,
+    copyForPeer,
+    isSnapshotUnchecked,
+    fork
+  }
   const readsWait = Latch.makeUnsafe(false)
 
   const enter = Effect.fnUntraced(function* (state: NodeState) {

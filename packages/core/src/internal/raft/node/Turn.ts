@@ -28,10 +28,12 @@ export const run = (node: Node, batch: ReadonlyArray<Mail>): Turn => {
   mailbox.onTaken(batch)
   const { events, proposed } = eventsOf(batch, node.reads)
   const actions: Array<Action> = []
+  const isUnchecked = !node.checked.isOpen()
   const context = {
     ...node.takeReadings(),
     appliedIndex: SubscriptionRef.getUnsafe(node.applied),
-    isUnchecked: !node.checked.isOpen(),
+    isUnchecked,
+    awaitsCompaction: isUnchecked && node.awaitsCompaction.current(),
     isStopping: node.isStopping.current,
     emit: (action: Action) => void actions.push(action)
   }

@@ -12,6 +12,7 @@ import * as Semaphore from "effect/Semaphore"
 import * as CatchUp from "../consensus/CatchUp.ts"
 import type { PageRead } from "../consensus/Event.ts"
 import { isResponding, type Progress } from "../consensus/Progress.ts"
+import * as Quorum from "../consensus/Quorum.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -27,6 +28,8 @@ export interface LeadingNode extends SnapshotSender.SendingNode {
   readonly lag: PeerLag
   /** Replaces the stored snapshot, if that leaves out the application's own files. */
   readonly copyForPeer: Effect.Effect<SnapshotReader, StorageError, Scope.Scope> | undefined
+  /** Whether the node has saved a state that it has not yet compared with that of its peers. */
+  readonly isSnapshotUnchecked: () => boolean
   readonly post: (event: PageRead) => void
   /** Starts a fiber in the current Scope, and stops the node if the fiber fails. */
   readonly fork: (
@@ -128,6 +131,7 @@ const serve = Effect.fnUntraced(function* (
         yield* node.lag.warnOfRepeat(catchingUp)
         catchingUp.receiving = "Snapshot"
         catchingUp.installed = undefined
+        if (node.isSnapshotUnchecked()) yield* awaitCheck(node, nextTurn)
         yield* send
       }
     }
@@ -135,6 +139,27 @@ const serve = Effect.fnUntraced(function* (
   }
   needed.closeUnsafe()
 }, Effect.scoped)
+
+/**
+ * Holds back an unchecked snapshot, because its receiver would side with this node even if its state is
+ * wrong. But the check needs a committed entry, so the wait ends when there has been no quorum without such
+ * receivers for a request timeout.
+ */
+const awaitCheck = Effect.fnUntraced(function* (node: LeadingNode, nextTurn: Effect.Effect<void>) {
+  const { config, self } = node.state()
+  const canAppend = (peer: NodeId): boolean => {
+    const progress = CatchUp.progressOf(node.state(), peer)
+    if (progress === undefined) return peer === self
+    return (
+      isResponding(progress, config, node.nowMillis()) && node.lag.describe(peer).receiving !== "Snapshot"
+    )
+  }
+  let lastQuorumMillis = node.nowMillis()
+  while (node.isSnapshotUnchecked() && node.nowMillis() - lastQuorumMillis < config.requestTimeoutMillis) {
+    yield* nextTurn
+    if (Quorum.isQuorum(node.state(), canAppend)) lastQuorumMillis = node.nowMillis()
+  }
+})
 
 /** Reads the peer's next entries; `undefined` if the store can't supply them. */
 const readPage = Effect.fnUntraced(
