@@ -120,4 +120,6 @@ it.effect("a query has the time of its node's Clock, unless it is followed", () 
 )
 
 it("allow has no time, because it also decides about commands", () =>
-  expect(() => inMemory([]).read((sql) => sql.get`SELECT date()`)).toThrow("only a command or a query"))
+  expect(() => inMemory([]).read((sql) => sql.get`SELECT date()`)).toThrow(
+    "only the handler of a command or a query"
+  ))

@@ -61,7 +61,10 @@ export const replace = (db: DatabaseSync, environment: Environment): void => {
   const nowMillis = (): number => {
     const { entry, query } = environment
     if (entry !== undefined) return entry.timestampMillis
-    if (query === undefined) throw new Error("only a command or a query can use the current time")
+    if (query === undefined)
+      throw new Error(
+        "only the handler of a command or a query can use SQL's 'now'. In an allow rule, bind Date.now(), or let a timer delete the row"
+      )
     return query.nowMillis()
   }
   const now = () => new Date(nowMillis()).toISOString()
