@@ -33,6 +33,24 @@ const measuringAnything: Mistake = ({ entries }) => ({
   entries: { ...entries, bytesFrom: (from) => entries.bytesFrom(from) ?? 0 }
 })
 
+const reporting =
+  (bytes: number): Mistake =>
+  ({ entries }) => ({ entries: { ...entries, retainedBytes: () => bytes } })
+
+const deletingAllFor =
+  (leastBytes: number): Mistake =>
+  ({ entries }) => {
+    let isDeleted = false
+    return {
+      entries: {
+        ...entries,
+        makeRoom: (bytes) => Effect.sync(() => void (isDeleted = bytes >= leastBytes)),
+        bytesFrom: (from) => (isDeleted ? undefined : entries.bytesFrom(from)),
+        read: (from) => (isDeleted ? Effect.succeed([]) : entries.read(from))
+      }
+    }
+  }
+
 const sharingSpool: Mistake = ({ snapshots }) => {
   let first: Parameters<typeof snapshots.spool>[1] | undefined
   return { snapshots: { ...snapshots, spool: (meta, fill) => snapshots.spool(meta, (first ??= fill)) } }
@@ -47,6 +65,10 @@ it.effect.each([
   ["returns entries that a snapshot has replaced", remembering, "snapshot has replaced", /wrong entry 1:/],
   ["begins before the index", beginningEarly, "while it writes and deletes", /it is at index/],
   ["measures entries that it lacks", measuringAnything, "they are compacted", /bytesFrom\(0\) is 0/],
+  ["counts its log as retained", reporting(1), "make room", /before any entry/],
+  ["never reports retained bytes", reporting(0), "make room", /is 0 after/],
+  ["makes room without need", deletingAllFor(0), "make room", /deleted entry 1$/],
+  ["makes room with its log", deletingAllFor(1), "make room", /not compacted/],
   ["has one spool for all copies", sharingSpool, "spools two", /byte 0 of the snapshot is wrong/]
 ] as const)("a store that $0 fails", ([, mistake, title, expected]) =>
   Effect.gen(function* () {

@@ -114,6 +114,27 @@ const expectDeletion = (leastRetained: number) =>
     }
   })
 
+/** A store may count whole files, and need not delete any for a copy. */
+const measureAndMakeRoom = Effect.fnUntraced(function* (store: LogStore) {
+  const { entries } = store
+  yield* Kit.writeAll(store, twelve)
+  if (entries.retainedBytes() !== 0)
+    return yield* violated(`retainedBytes is ${entries.retainedBytes()} before any entry is compacted`)
+  let last = 12
+  while (entries.retainedBytes() === 0) {
+    if (++last > 12 + 128) return yield* violated("retainedBytes is 0 after 128 MiB were compacted")
+    yield* Kit.writeAll(store, [append(block(last, 1, 1, mebibyte)), beginAfter(last, 1)])
+  }
+  yield* entries.makeRoom(0)
+  if (entries.bytesFrom(LogIndex.LogIndex.make(1)) === undefined)
+    return yield* violated("makeRoom(0) has deleted entry 1")
+  const uncompacted = three(last + 1, 1)
+  yield* Kit.writeAll(store, [append(uncompacted)])
+  yield* entries.makeRoom(Number.MAX_SAFE_INTEGER)
+  if (!(yield* checkRead(store, LogEntry.entries(uncompacted), last + 1)))
+    return yield* violated(`makeRoom has deleted entry ${last + 1}, which is not compacted`)
+})
+
 const spoolTwo = Effect.fnUntraced(function* (store: LogStore) {
   const spool = ({ bytes, meta }: Kit.Snapshot) =>
     store.snapshots.spool(meta, (write) =>
@@ -142,6 +163,10 @@ export const cases: ReadonlyArray<Kit.ContractCase> = [
   },
   { name: "retains about as much as is wanted", run: retaining({ bytes: 4 * mebibyte }, expectDeletion(2)) },
   { name: "deletes entries beyond the cap", run: retaining({ maxBytes: mebibyte }, expectDeletion(0)) },
+  {
+    name: "measures its retained entries, and deletes no others to make room",
+    run: retaining({}, measureAndMakeRoom)
+  },
   {
     name: "spools two copies beside a writer, and neither becomes the newest snapshot",
     run: Effect.flatMap(session(home, spoolTwo), (own) => Kit.expectReopenedWith(own))
