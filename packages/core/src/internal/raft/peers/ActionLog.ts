@@ -158,8 +158,9 @@ const describeNotAccepted = (peer: NodeId): string =>
   "Check this node's disk, where it must first save the cluster's id. If the disk works, restart this node to repeat the handshake, and report the bug"
 
 const describeFull = (leader: NodeId, limitBytes: number): string =>
-  `This node has asked ${leader} to send no more entries for now, because the committed entries that it has not applied have ` +
-  `reached maxUncommittedBytes (${limitBytes} bytes). Its state machine is slower than the leader's, or busy with one long entry ` +
+  `This node has asked ${leader} to send no more entries for now, to bound its memory. While it catches up after a start, it may be ` +
+  "waiting for its own snapshot or start check, which is normal. Otherwise the committed entries that it has not applied have " +
+  `reached maxUncommittedBytes (${limitBytes} bytes): its state machine is slower than the leader's, or busy with one long entry ` +
   "or a snapshot, or its service is not reading applyCh. If a majority needs this node, commands wait for it. If this persists, check its CPU and its disk"
 
 /** To Raft this is a rejected append, but that word would make an operator look for a fault. */
