@@ -163,6 +163,14 @@ it.each<readonly [message: string, definition: object]>([
   ["Bill was implemented for a different state", { state: larger, migrate, ...Contract.merge(Billing) }],
   ["list only the new ones", { previous: afterClub({ state: larger, migrate }), ...Billing }],
   ["Pass the same Schema", { previous: undefined, state: larger, initial: { count: 0 }, ...Billing }],
+  [
+    "bring back the billing that version 1",
+    { previous: afterClub({ crons: { billing: { cron, run: "Purge" } } }), ...Billing }
+  ],
+  [
+    "bring back the Mail that version 1",
+    { previous: afterClub({ jobs: { Mail: { maxAttempts: 9 } } }), ...Billing }
+  ],
   ["bring back the Bill that version 1", { previous: afterClub({ without: ["Bill"] }), ...Billing }],
   [
     "bring back the Count that version 1",

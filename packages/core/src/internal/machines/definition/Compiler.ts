@@ -34,6 +34,7 @@ import {
 } from "./Machine.ts"
 import * as Crons from "../model/Crons.ts"
 import { checkDefinition, checkEncodable, checkShape, formatIssue } from "./DefinitionCheck.ts"
+import * as Feature from "./Feature.ts"
 import * as Inheritance from "./Inheritance.ts"
 import * as JsonFormat from "./JsonFormat.ts"
 import * as Results from "./Results.ts"
@@ -201,7 +202,7 @@ export const compile = (name: string, written: WrittenDefinition): Machine => {
     definition,
     restrictsOperators,
     needsCaller,
-    crons: Crons.compile(name, unchecked.crons ?? {}, encodeItem),
+    crons: Crons.compile(name, Record.map(unchecked.crons ?? {}, Feature.unmark), encodeItem),
     runHandler,
     runQuery,
     openStream,

@@ -12,6 +12,7 @@ import { CertificateRole } from "../../../CertificateRole.ts"
 import { messageOf } from "../../util/ErrorText.ts"
 import { suggest } from "../../util/OptionErrors.ts"
 import type { Structure } from "./Definition.ts"
+import * as Feature from "./Feature.ts"
 import * as JobPolicy from "./JobPolicy.ts"
 import { hasFields } from "./Classes.ts"
 import * as Codecs from "./Codecs.ts"
@@ -166,7 +167,7 @@ const checkJobs = (name: string, { commands, jobs = {} }: AnyDefinition): void =
     )
     if (handler !== undefined)
       throw new Error(`${subject} defines the function "${handler[0]}", but its handler belongs in layerJobs`)
-    const { onFailure } = JobPolicy.resolve(`${name}: jobs.${tag}`, job)
+    const { onFailure } = JobPolicy.resolve(`${name}: jobs.${tag}`, Feature.unmark(job))
     if (onFailure === undefined) continue
     if (!Object.hasOwn(commands, onFailure))
       throw new Error(

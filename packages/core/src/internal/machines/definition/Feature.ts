@@ -109,11 +109,20 @@ export interface Feature<C, State, ReadState = State> {
 
 export { cronsKey }
 
-/** The field with which `implement` marks a method. All methods of a feature have the same object there. */
+/**
+ * The field with which `implement` marks each method, job and cron. All parts of a feature have the same
+ * object there.
+ */
 const featureKey = Symbol.for("effect-raft/Feature")
 
 const featureOf = (method: object | undefined) =>
   (method as { readonly [featureKey]?: { readonly state: unknown } } | undefined)?.[featureKey]
+
+/** A job or a cron without that mark, which is not one of its options. */
+export const unmark = <A extends object>(part: A): A => {
+  const { [featureKey]: _, ...rest } = part as A & { readonly [featureKey]?: unknown }
+  return rest as A
+}
 
 /**
  * Throws if a version lists a feature that would erase fields, or undo what an earlier version has changed.
@@ -130,7 +139,7 @@ export const checkUse = (name: string, own: WrittenDefinition): void => {
         `${name}: ${tag} was implemented for a different state, and could erase fields of this one. ` +
           `Pass the same Schema object to implement and to the machine${previous ? `. ${advice}` : ""}`
       )
-  for (const kind of ["commands", "queries"] as const)
+  for (const kind of ["commands", "queries", "jobs", "crons"] as const)
     for (const [tag, method] of Object.entries<object>(own[kind] ?? {})) {
       const feature = featureOf(method)
       if (feature === undefined || feature === featureOf(previous?.unchecked[kind]?.[tag])) continue
@@ -162,12 +171,14 @@ export const make = (contract: Contract, handlers: object, options: object | und
       const handler = (handlers as Record<string, Record<string, unknown>>)[name]
       const missing = required.find((field) => typeof handler?.[field] !== "function")
       if (missing !== undefined) throw new Error(`implement: "${name}" needs the function ${missing}`)
-      return { ...schemas, ...handler, ...(kind !== "jobs" && { [featureKey]: feature }) }
+      return { ...schemas, ...handler, [featureKey]: feature }
     })
   return {
     commands: join("commands", ["apply", "allow"]),
     queries: join("queries", ["read", "allow"]),
     jobs: join("jobs", []),
-    ...(crons !== undefined && { [cronsKey]: crons })
+    ...(crons !== undefined && {
+      [cronsKey]: Record.map(crons as Record<string, object>, (cron) => ({ ...cron, [featureKey]: feature }))
+    })
   }
 }

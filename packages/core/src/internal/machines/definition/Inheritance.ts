@@ -116,7 +116,7 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
     return withOptions
   })
   const ownJobs = Record.map(own.jobs ?? {}, (job, tag) => ({
-    ...Struct.omit(jobs[tag] ?? job, ["payload"]),
+    ...Struct.omit(Feature.unmark(jobs[tag] ?? job), ["payload"]),
     ...job
   }))
   const keptCrons = Record.filter(before.crons ?? {}, ({ run }) => !without.includes(run))

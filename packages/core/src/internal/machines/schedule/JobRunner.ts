@@ -14,6 +14,7 @@ import * as Random from "effect/Random"
 import type * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import { describeError } from "../../util/ErrorText.ts"
+import * as Feature from "../definition/Feature.ts"
 import * as JobPolicy from "../definition/JobPolicy.ts"
 import * as Classes from "../definition/Classes.ts"
 import * as Versions from "../definition/Versions.ts"
@@ -77,7 +78,7 @@ export const make = Effect.fnUntraced(function* (
   const jobs = Object.entries(handlers).map(([name, handler]): Job => ({
     name,
     handler,
-    ...JobPolicy.resolve(name, machine.definition.jobs![name]!)
+    ...JobPolicy.resolve(name, Feature.unmark(machine.definition.jobs![name]!))
   }))
   const runs = new Map<string, Run>()
   /** The queue of each name, in the latest term that this node has led. */
