@@ -221,7 +221,10 @@ const prepareReturns = Effect.fnUntraced(function* (kind: Options["kind"]) {
   yield* cluster.electN1
   yield* cluster.write(300)
 
-  return Effect.fnUntraced(function* (mebibytes: number, { isKilledHalfWay = false } = {}) {
+  return Effect.fnUntraced(function* (
+    mebibytes: number,
+    { isKilledHalfWay = false }: { readonly isKilledHalfWay?: boolean } = {}
+  ) {
     const before = yield* cluster.statusOf("n1")
     // The log that is left from earlier writes must not count.
     yield* cluster.awaitStatus(

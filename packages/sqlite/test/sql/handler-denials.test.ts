@@ -65,7 +65,11 @@ const isOpen = (sql: SqlMachine.ReadSql) => sql.get`SELECT 1 FROM gate WHERE ope
 class InSql extends SqlMachine.Service<InSql>()("test/Gate", {
   migrations: ["CREATE TABLE gate (open INTEGER); INSERT INTO gate VALUES (0); CREATE TABLE passes (id)"],
   commands: {
-    Toggle: { apply: (sql) => void sql.run`UPDATE gate SET open = NOT open` },
+    Toggle: {
+      apply: (sql) => {
+        sql.run`UPDATE gate SET open = NOT open`
+      }
+    },
     Pass: {
       payload,
       apply: (sql, { throws }, meta) => {

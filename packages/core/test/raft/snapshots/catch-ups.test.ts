@@ -301,18 +301,18 @@ it.effect.each(["it has passed its check", "the only other voter is gone"] as co
     Effect.gen(function* () {
       const node = makeLeader()
       const receivers = new Set<string>()
-      let happened: typeof event | undefined
+      const happened = new Set<typeof event>()
       const fibers = yield* makeFibers(node, {
         send: (to) => receivers.add(to),
         openSnapshot: Effect.succeed(readerOf(at(5, 1))),
-        isSnapshotUnchecked: () => happened !== "it has passed its check"
+        isSnapshotUnchecked: () => !happened.has("it has passed its check")
       })
       yield* fibers.reconcile([n2])
       const runForAWhile = Effect.gen(function* () {
         for (let step = 0; step < 6; step++) {
           node.waits(node.state.config.requestTimeoutMillis / 2)
           node.receives("n2", Build.accepted({ term: 3, match: 0 }))
-          if (happened !== "the only other voter is gone")
+          if (!happened.has("the only other voter is gone"))
             node.receives("n3", Build.accepted({ term: 3, match: 8 }))
           fibers.onTurn()
           yield* settle
@@ -320,7 +320,7 @@ it.effect.each(["it has passed its check", "the only other voter is gone"] as co
       })
       yield* runForAWhile
       assert.isEmpty(receivers)
-      happened = event
+      happened.add(event)
       yield* runForAWhile
       assert.hasAllKeys(receivers, ["n2"])
     })

@@ -137,7 +137,7 @@ export const checkUse = (name: string, own: WrittenDefinition): void => {
     if ((featureOf(command)?.state ?? state) !== state)
       throw new Error(
         `${name}: ${tag} was implemented for a different state, and could erase fields of this one. ` +
-          `Pass the same Schema object to implement and to the machine${previous ? `. ${advice}` : ""}`
+          `Pass the same Schema object to implement and to this version's state${previous ? `. ${advice}` : ""}`
       )
   for (const kind of ["commands", "queries", "jobs", "crons"] as const)
     for (const [tag, method] of Object.entries<object>(own[kind] ?? {})) {

@@ -79,7 +79,7 @@ export const resolve = (name: string, written: WrittenDefinition): AnyDefinition
   const known = [...handlers, ...Object.keys(before.jobs ?? {})]
   if (!Array.isArray(without) || without.some((each: string) => !known.includes(each)))
     throw new Error(
-      `${name}: without is ${JSON.stringify(without)}, but must list names of the previous version: ${known.join(", ")}`
+      `${name}: without is ${JSON.stringify(without)}, but must list names of the previous version: ${handlers.join(", ")}. To end a cron, delete it where it is defined`
     )
 
   if (own.state !== undefined && own.migrate === undefined)
