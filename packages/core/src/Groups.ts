@@ -181,7 +181,7 @@ export const Service =
       layerClient: (options) =>
         Effect.flatMap(
           Effect.andThen(checkSameCore([machine]), OptionSchema.decode(clientSchema, options)),
-          () =>
+          ({ connectTimeoutMillis }) =>
             build((index) =>
               machine.layerClient({
                 ...options,
@@ -190,7 +190,12 @@ export const Service =
               })
             ).pipe(
               Effect.updateService(RaftClientTransport, (transport) =>
-                GroupCountCheck.around(transport, GroupId.make(idOf(0, count)), options.endpoints(0))
+                GroupCountCheck.around(
+                  transport,
+                  GroupId.make(idOf(0, count)),
+                  options.endpoints(0),
+                  connectTimeoutMillis
+                )
               )
             )
         ).pipe(Effect.map(groupsOf), Layer.effect(Key)),

@@ -159,13 +159,14 @@ export interface ClientOptions {
    */
   readonly timeout?: Duration.Input | undefined
   /**
-   * The timeout for connecting to a node, including TLS. It doubles each time an attempt to reach that node
-   * times out, up to four times this value. Default: 1 second.
+   * How long the client waits for a connection, including TLS, before it tries another node. The handshake
+   * continues meanwhile, for up to eight times this value, and is used when the client comes back. Default: 1
+   * second.
    */
   readonly connectTimeout?: Duration.Input | undefined
   /**
-   * After this time without a reply from the leader, the client asks another node who the leader is. Default:
-   * 50 ms.
+   * After this time without a reply from the leader, the client asks another node who the leader is. Keep it
+   * somewhat below the nodes' `electionTimeout`, before which there can be no new leader. Default: 300 ms.
    */
   readonly stallTimeout?: Duration.Input | undefined
   /** The maximum number of pending calls. Further calls fail with `Overloaded`. Default: 16,384. */

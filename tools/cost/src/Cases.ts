@@ -70,7 +70,7 @@ const build = <Id, Service, E>(key: Context.Key<Id, Service>, layer: Layer.Layer
   Effect.map(Layer.build(Layer.fresh(layer)), Context.get(key))
 
 /** Long enough that a client on a busy machine does not change its node. */
-const stallTimeout = "1 minute"
+const stallTimeout = "10 minutes"
 
 const toKey = (sequence: number) => `key-${1000 + (sequence % 1000)}`
 const valueBytes = 256

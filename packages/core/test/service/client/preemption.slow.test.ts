@@ -46,6 +46,8 @@ for (const steps of [3, 4, 7, 16]) {
         yield* cluster.until("all items have arrived", () => seen.length >= applied.length)
         assert.deepStrictEqual(seen, applied)
         assert.strictEqual(client.channel.pendingCalls(), 0)
+        // Until the spare connections have expired.
+        yield* cluster.advance("5 seconds")
         assert.isAtMost(remote.clientNetwork.connections(), 2)
       })
   )

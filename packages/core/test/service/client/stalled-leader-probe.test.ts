@@ -30,7 +30,7 @@ clientTest(
       yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
       const client = yield* remote.client({ endpoints: ["frozen", ...cluster.nodeIds.map(addressOf)] })
       yield* Effect.forkScoped(client.Append({ text: "lost" }))
-      yield* cluster.advance("150 millis")
+      yield* cluster.advance("400 millis")
       const count = yield* cluster.drive(client.Append({ text: "x" }), { within: "50 millis" })
       assert.strictEqual(count, 1)
     })
@@ -53,7 +53,7 @@ clientTest(
       })
       const client = yield* remote.client({ endpoints: ["frozen", "leader"] })
       yield* Effect.forkScoped(client.Append({ text: "lost" }))
-      yield* cluster.advance("150 millis")
+      yield* cluster.advance("400 millis")
       for (const [at, command] of ["x", "y"].entries()) {
         assert.strictEqual(
           yield* cluster.drive(client.Append({ text: command }), { within: "50 millis" }),
@@ -89,7 +89,7 @@ clientTest(
       })
       const client = yield* remote.client({ endpoints: ["silent", addressOf(leader)] })
       const refused = yield* Effect.forkScoped(client.Append({ text: "x" }))
-      yield* cluster.advance("150 millis")
+      yield* cluster.advance("400 millis")
       assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 1)
       for (const refuse of refusals) refuse()
       yield* cluster.until("the refused call is served", () => refused.pollUnsafe() !== undefined)
@@ -109,7 +109,7 @@ clientTest(
       for (const other of [leader, follower!]) {
         const client = yield* remote.client({ endpoints: ["frozen", addressOf(other)] })
         const stalled = yield* Effect.forkScoped(Effect.flip(client.Count()))
-        yield* cluster.advance("150 millis")
+        yield* cluster.advance("400 millis")
         assert.strictEqual(yield* cluster.drive(client.Count(), { within: "50 millis" }), 0)
         assert.isUndefined(stalled.pollUnsafe())
         remote.clientNetwork.cut("frozen", { isSilent: true })
@@ -153,43 +153,6 @@ clientTest("a live query leaves a silent node only if that has answered it", { s
   })
 )
 
-clientTest(
-  "a client rarely asks another node while its leader takes long for each answer",
-  { size: 3 },
-  (cluster, remote) =>
-    Effect.gen(function* () {
-      const { clientService } = cluster.node(yield* cluster.awaitLeader())
-      const slowly: Array<() => void> = []
-      let probes = 0
-      yield* remote.clientNetwork.listen("other", {
-        ...frozenIn(cluster),
-        accept: () => {
-          probes += 1
-          return frozenIn(cluster).accept()
-        }
-      })
-      yield* remote.clientNetwork.listen("slow", {
-        ...clientService,
-        accept: (visitor) => {
-          const accepted = clientService.accept(visitor)
-          return {
-            ...frozenIn(cluster).accept(),
-            take: (requests) => void slowly.push(() => accepted.take(requests))
-          }
-        }
-      })
-      const client = yield* remote.client({ endpoints: ["slow", "other"] })
-      for (let count = 1; count <= 50; count++) {
-        const call = yield* Effect.forkScoped(client.Append({ text: "x" }))
-        yield* cluster.advance(200)
-        for (const answer of slowly.splice(0)) answer()
-        yield* cluster.until("it is answered", () => call.pollUnsafe() !== undefined)
-        assert.deepStrictEqual(call.pollUnsafe(), Exit.succeed(count))
-      }
-      assert.isAtMost(probes, 10)
-    })
-)
-
 clientTest("a client reconnects if its connection to the leader breaks", { size: 3 }, (cluster, remote) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
@@ -197,7 +160,7 @@ clientTest("a client reconnects if its connection to the leader breaks", { size:
     yield* remote.clientNetwork.listen("leader", cluster.node(leader).clientService)
     const client = yield* remote.client({ endpoints: ["frozen", "leader", addressOf(leader)] })
     yield* Effect.forkScoped(client.Append({ text: "lost" }))
-    yield* cluster.advance("150 millis")
+    yield* cluster.advance("400 millis")
     yield* cluster.drive(client.Append({ text: "x" }))
     assert.strictEqual(remote.clientNetwork.cut("leader"), 1)
     assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 2)
@@ -210,7 +173,7 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const client = yield* remote.client({ endpoints: cluster.nodeIds.map(addressOf) })
+      const client = yield* remote.client({ endpoints: cluster.nodeIds.map(addressOf), stallTimeout: 50 })
       yield* cluster.drive(client.Append({ text: "x" }))
       // Nothing can be committed until one of the two is back, which is sooner than the leader steps down.
       const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)

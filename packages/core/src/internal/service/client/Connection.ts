@@ -7,7 +7,6 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import {
   type ClientAnswer,
-  type ClientConnection,
   type ClientRequest,
   type ConnectionHandler,
   type FailedAnswer,
@@ -26,8 +25,8 @@ import {
 import { isNodeFault } from "../../machines/errors/Reasons.ts"
 import { PendingCalls } from "../../raft/calls/PendingCalls.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
-import type { Dialer } from "./Dialer.ts"
 import type { Departure } from "./Endpoints.ts"
+import type { Spare } from "./Spares.ts"
 import { Kind } from "../../machines/model/EntryKinds.ts"
 
 export interface Call {
@@ -47,7 +46,8 @@ export interface Call {
 /** Why a connection takes no more calls, and where they should go instead, if that is known. */
 export interface Retirement extends Departure {
   readonly leaderAt?: string | null
-  readonly successor?: Connection
+  /** The node works, so the connection becomes a spare instead of being closed. */
+  readonly isReusable?: boolean
 }
 
 /** Why a request is too large for the node, or `undefined`. */
@@ -92,31 +92,25 @@ export class Connection implements ConnectionHandler {
   readonly hasAnswered = Latch.makeUnsafe(false)
   /** Whether a call has succeeded. */
   hasServed = false
-  private readonly closed = Deferred.makeUnsafe<void>()
+  /** What the node has said about itself. */
+  readonly handshake: ServerHandshake
+  private isReusable = true
   /** Includes calls whose caller has left, because they count for the node's `maxClientRequests`. */
   private readonly pending = new PendingCalls<Call>()
-  private wire: ClientConnection | undefined
+  /** `undefined` once it was closed or released. */
+  private wire: Spare | undefined
   private lastId = 0
   /**
    * Whether the client needs no particular node, and so leaves one whose release does not understand a query.
    */
   private readonly takesAnyNode: boolean
 
-  constructor(endpoint: string, takesAnyNode = false) {
+  constructor(endpoint: string, wire: Spare, takesAnyNode = false) {
     this.takesAnyNode = takesAnyNode
     this.endpoint = endpoint
-  }
-
-  /** What the node has said about itself; `undefined` until `open` has succeeded. */
-  get handshake(): ServerHandshake | undefined {
-    return this.wire?.handshake
-  }
-
-  open(dialer: Dialer) {
-    return Effect.map(
-      dialer.connect(this.endpoint, this, this.closed),
-      (wire) => (this.wire = wire).handshake
-    )
+    this.wire = wire
+    this.handshake = wire.handshake
+    wire.claim(this)
   }
 
   /**
@@ -153,11 +147,11 @@ export class Connection implements ConnectionHandler {
       this.wire?.send({ _tag: "Abandon", id: call.requestId! >>> 0 })
   }
 
-  /** Takes no more calls. Returns `false` if it was retired before. */
-  retire(retirement: Retirement): boolean {
-    const isFirst = Deferred.doneUnsafe(this.retired, Effect.succeed(retirement))
+  /** Takes no more calls. */
+  retire(retirement: Retirement): void {
+    this.isReusable &&= retirement.isReusable === true
+    Deferred.doneUnsafe(this.retired, Effect.succeed(retirement))
     this.checkIdle()
-    return isFirst
   }
 
   onAnswers(answers: ReadonlyArray<ClientAnswer>): void {
@@ -208,7 +202,11 @@ export class Connection implements ConnectionHandler {
   private checkIdle(): void {
     if (this.pending.size > 0) return
     this.isBusy.closeUnsafe()
-    if (Deferred.isDoneUnsafe(this.retired)) Deferred.doneUnsafe(this.closed, Effect.void)
+    if (!Deferred.isDoneUnsafe(this.retired)) return
+    const { wire } = this
+    this.wire = undefined
+    if (this.isReusable) wire?.release()
+    else wire?.close()
   }
 }
 
@@ -216,5 +214,6 @@ const retirementOf = ({ leaderAt, reason }: FailedAnswer): Retirement => ({
   // It may become the detail of a later `OutcomeUnknown`, which must not repeat this one.
   problem: reason._tag === "OutcomeUnknown" ? reason.detail : fromReason(reason).message,
   state: reason._tag === "NotLeader" && reason.leader === null ? "Leaderless" : "Declined",
-  leaderAt
+  leaderAt,
+  isReusable: reason._tag === "NotLeader"
 })

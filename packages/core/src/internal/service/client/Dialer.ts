@@ -1,8 +1,6 @@
 /**
  * Opens connections to the nodes of one cluster.
  */
-import * as Cause from "effect/Cause"
-import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as MutableRef from "effect/MutableRef"
@@ -10,13 +8,13 @@ import * as Random from "effect/Random"
 import {
   type ClientConnection,
   ConnectFailed,
-  type ConnectionHandler,
   type RaftClientTransport,
   checkHello
 } from "../ports/RaftClientTransport.ts"
 import type { ClusterId } from "../../raft/model/ClusterIdentity.ts"
 import type { ClusterName, GroupId } from "../../raft/model/NodeId.ts"
 import { Endpoints } from "./Endpoints.ts"
+import * as Spares from "./Spares.ts"
 
 /** The decoded `ClientOptions`. */
 export interface Settings {
@@ -36,6 +34,9 @@ export interface Settings {
 /** The delay before a retry doubles from the first of these to the second. */
 const initialBackoffMillis = 4
 export const maxBackoffMillis = 250
+
+/** The deadline of a handshake, during which the client may try other nodes. */
+const connectTimeoutsPerHandshake = 8
 
 export type Dialer = ReturnType<typeof make>
 
@@ -82,39 +83,21 @@ export const make = (settings: Settings) => {
       : Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: true }))
   }
 
-  /**
-   * Connects within the timeout. A fiber holds the connection until `closed` completes or the Scope closes.
-   */
-  const connect = Effect.fnUntraced(function* (
-    endpoint: string,
-    handler: ConnectionHandler,
-    closed: Deferred.Deferred<void>
-  ) {
-    const opened = yield* Deferred.make<ClientConnection, ConnectFailed>()
-    const timeoutMillis = connectTimeoutMillis * endpoints.timeoutFactorOf(endpoint)
-    const detail = `no reply within ${timeoutMillis} ms`
+  const failAfter = (endpoint: string, millis: number) =>
+    Effect.timeoutOrElse({
+      duration: millis,
+      orElse: () =>
+        Effect.fail(new ConnectFailed({ endpoint, detail: `no reply within ${millis} ms`, isRefusal: false }))
+    })
+
+  /** Waits for a connection until its handshake's deadline. It is closed with the Scope at the latest. */
+  const awaitHandshake = Spares.make((endpoint, handler) => {
     const clusterId = MutableRef.get(settings.clusterId)
-    yield* transport.connect({ endpoint, clusterName, clusterId, groupId, machineName, handler }).pipe(
-      Effect.timeoutOrElse({
-        duration: timeoutMillis,
-        orElse: () => {
-          endpoints.timedOut(endpoint)
-          return Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
-        }
-      }),
+    return transport.connect({ endpoint, clusterName, clusterId, groupId, machineName, handler }).pipe(
+      failAfter(endpoint, connectTimeoutsPerHandshake * connectTimeoutMillis),
       Effect.tap((connection) => checkCluster(endpoint, connection)),
-      Effect.tap((connection) => Deferred.succeed(opened, connection)),
-      Effect.andThen(Deferred.await(closed)),
-      Effect.scoped,
-      Effect.onError((cause) => Deferred.failCause(opened, cause)),
-      Effect.tapCauseIf(Cause.hasDies, (cause) =>
-        Effect.logError(`The connection to ${endpoint} failed`, cause)
-      ),
-      Effect.forkScoped({ startImmediately: true })
+      Effect.tap(() => Effect.sync(() => endpoints.connected(endpoint)))
     )
-    const connection = yield* Deferred.await(opened)
-    endpoints.connected()
-    return connection
   })
 
   return {
@@ -123,6 +106,8 @@ export const make = (settings: Settings) => {
     beginRound,
     mustPause: () => pauseMillis() > 0,
     isPausing: () => !mayDial.isOpen(),
-    connect
+    awaitHandshake,
+    /** Like `awaitHandshake`, but waits only for the connect timeout. */
+    connect: (endpoint: string) => awaitHandshake(endpoint).pipe(failAfter(endpoint, connectTimeoutMillis))
   }
 }

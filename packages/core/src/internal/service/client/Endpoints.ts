@@ -11,9 +11,6 @@ import { Unreachable } from "../../../RaftError.ts"
 /** For how many failures per endpoint a failed redirect is ignored. */
 const ignoredRounds = 2
 
-/** How far the connect timeout can grow. A node that is frozen delays the client for that long. */
-const maxTimeoutFactor = 4
-
 /** Why a client has left a node. */
 export interface Departure {
   readonly problem: string
@@ -27,14 +24,10 @@ export interface Departure {
 export class Endpoints {
   private readonly configured: ReadonlyArray<string>
   private at = 0
-  /** The number of calls of `otherThan`. */
-  private alternatives = 0
   private hint: string | undefined
   /** How often a node was down. Used instead of a clock. */
   private outages = 0
   private readonly ignoredUntil = new Map<string, number>()
-  /** Per endpoint, because the leader may be far away while another node is near. */
-  private readonly timeoutFactors = new Map<string, number>()
   /** Failures since a node last served the client, and how many of the latest ones were refusals. */
   private failures = 0
   private refusals = 0
@@ -61,10 +54,10 @@ export class Endpoints {
     return endpoint
   }
 
-  /** A configured endpoint other than this one, a different one each time; `undefined` if there is none. */
-  otherThan(endpoint: string): string | undefined {
-    const others = this.configured.filter((configured) => configured !== endpoint)
-    return others[this.alternatives++ % others.length]
+  /** The configured endpoints other than this one. The one that was down most recently comes last. */
+  otherThan(endpoint: string): ReadonlyArray<string> {
+    const rank = (other: string) => this.ignoredUntil.get(other) ?? 0
+    return this.configured.filter((other) => other !== endpoint).toSorted((a, b) => rank(a) - rank(b))
   }
 
   /**
@@ -75,19 +68,6 @@ export class Endpoints {
     const rounds = this.failures / this.configured.length
     if (rounds === 1 && this.hint !== undefined) return 0
     return rounds > 0 && Number.isInteger(rounds) ? Math.min(maxMillis, firstMillis * 2 ** (rounds - 1)) : 0
-  }
-
-  /**
-   * The multiple of the connect timeout that an endpoint gets. It doubles with each timeout, until a node
-   * serves the client.
-   */
-  timeoutFactorOf(endpoint: string): number {
-    return this.timeoutFactors.get(endpoint) ?? 1
-  }
-
-  timedOut(endpoint: string): void {
-    if (this.timeoutFactors.size > this.configured.length * 4) this.timeoutFactors.clear()
-    this.timeoutFactors.set(endpoint, Math.min(maxTimeoutFactor, 2 * this.timeoutFactorOf(endpoint)))
   }
 
   forgetFailures(): void {
@@ -120,8 +100,9 @@ export class Endpoints {
     return refusals === this.configured.length
   }
 
-  /** A node has accepted a connection. */
-  connected(): void {
+  /** A node has accepted a connection, so redirects to it work. */
+  connected(endpoint: string): void {
+    this.ignoredUntil.delete(endpoint)
     this.refusal = undefined
   }
 
@@ -141,7 +122,6 @@ export class Endpoints {
     if (hasServed) {
       this.leaderless = this.leaderProblem = undefined
       this.ignoredUntil.delete(endpoint)
-      this.timeoutFactors.clear()
       if (this.configured.includes(endpoint)) this.at = this.configured.indexOf(endpoint) + 1
     }
     this.failures = hasServed ? 0 : this.failures + 1

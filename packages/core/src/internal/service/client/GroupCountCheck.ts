@@ -8,6 +8,7 @@
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
+import * as Latch from "effect/Latch"
 import * as Semaphore from "effect/Semaphore"
 import type { GroupId } from "../../raft/model/NodeId.ts"
 import { ConnectFailed, type ConnectOptions, type RaftClientTransport } from "../ports/RaftClientTransport.ts"
@@ -23,12 +24,11 @@ const handler = { onAnswers: constVoid, onLost: constVoid }
 export const around = (
   transport: Transport,
   groupId: GroupId,
-  endpoints: ReadonlyArray<string>
+  endpoints: ReadonlyArray<string>,
+  connectTimeoutMillis: number
 ): Transport => {
   const oneAtATime = Semaphore.makeUnsafe(1)
   let isConfirmed = false
-  // Continues across attempts, so that a node that does not answer costs only one connect timeout.
-  let asked = 0
 
   const confirm = (options: ConnectOptions) =>
     Effect.suspend(() => {
@@ -45,9 +45,17 @@ export const around = (
           Effect.tapError((error) => Effect.sync(() => (refusal ??= error.isRefusal ? error : undefined))),
           Effect.scoped
         )
-      // Not all at once: nodes warn about handshakes that are abandoned.
-      const askNext = Effect.suspend(() => ask(endpoints[asked++ % endpoints.length]!))
-      return Effect.firstSuccessOf(endpoints.map(() => askNext)).pipe(
+      // The next node is asked when one fails or is slow. Not all at once: nodes warn about handshakes that
+      // are abandoned.
+      const askFrom = (at: number): ReturnType<typeof ask> => {
+        if (at === endpoints.length - 1) return ask(endpoints[at]!)
+        const failed = Latch.makeUnsafe()
+        return Effect.race(
+          Effect.tapError(ask(endpoints[at]!), () => failed.open),
+          Effect.andThen(Effect.timeoutOption(failed.await, connectTimeoutMillis), () => askFrom(at + 1))
+        )
+      }
+      return askFrom(0).pipe(
         Effect.map(() => void (isConfirmed = true)),
         Effect.mapError((error) => refusal ?? unconfirmed(error, groupId))
       )

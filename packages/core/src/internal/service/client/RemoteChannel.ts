@@ -40,7 +40,7 @@ export const schema = OptionSchema.struct<ClientOptions>()({
   exactlyOnce: Schema.optional(Schema.Boolean),
   timeoutMillis: OptionSchema.duration(defaultTimeoutMillis),
   connectTimeoutMillis: OptionSchema.duration("1 second"),
-  stallTimeoutMillis: OptionSchema.duration("50 millis"),
+  stallTimeoutMillis: OptionSchema.duration("300 millis"),
   maxCalls: OptionSchema.count(16_384),
   queryAt: Schema.optional(Schema.Literals(["leader", "any"]))
 })

@@ -76,10 +76,10 @@ const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader:
   const connect = Effect.gen(function* () {
     yield* router.hasBacklog.await
     if (dialer.mustPause()) router.onRoundFailed()
-    const connection = new Connection(yield* dialer.nextEndpoint, !seeksLeader)
-    const { leaderAt } = yield* connection.open(dialer)
-    if (follow(leaderAt))
-      connection.retire({ problem: `${connection.endpoint} is not the leader`, state: "Declined" })
+    const endpoint = yield* dialer.nextEndpoint
+    const connection = new Connection(endpoint, yield* dialer.connect(endpoint), !seeksLeader)
+    if (follow(connection.handshake.leaderAt))
+      connection.retire({ problem: `${endpoint} is not the leader`, state: "Declined", isReusable: true })
     return connection
   }).pipe(
     Effect.tapError((error) =>
@@ -88,9 +88,8 @@ const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader:
     Effect.eventually
   )
 
-  let successor: Connection | undefined
   while (true) {
-    const connection: Connection = successor ?? (yield* connect)
+    const connection = yield* connect
     router.current = connection
     const retirement = yield* Effect.raceAllFirst([
       Deferred.await(connection.retired),
@@ -100,7 +99,6 @@ const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader:
     router.current = undefined
     dialer.endpoints.left(connection.endpoint, retirement, connection.hasServed)
     follow(retirement.leaderAt)
-    successor = retirement.successor
   }
 })
 

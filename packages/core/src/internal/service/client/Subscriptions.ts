@@ -11,13 +11,13 @@
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Data from "effect/Data"
-import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Random from "effect/Random"
 import * as RcRef from "effect/RcRef"
 import * as Schedule from "effect/Schedule"
+import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Monotonic from "../../util/Monotonic.ts"
 import {
@@ -52,7 +52,9 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
   // In a random order, so that the clients of a cluster use all of its nodes.
   const dialer = Dialer.make({ ...settings, endpoints: yield* Random.shuffle(settings.endpoints) })
   const { awaitTurn } = yield* TimeSlice.startShared(TimeSlice.subscriberSliceMillis)
-  const connected = yield* share(connect(dialer, settings.connectTimeoutMillis, nowMillis, awaitTurn))
+  const connected = yield* share(
+    connect(dialer, yield* Effect.scope, settings.connectTimeoutMillis, nowMillis, awaitTurn)
+  )
 
   const subscribe: Channel["subscribe"] = ({ isMiss, isQuery = false, onOpen, request }) =>
     Stream.suspend(() => {
@@ -120,17 +122,26 @@ const share = Effect.fnUntraced(function* <A, E, R>(acquire: Effect.Effect<A, E,
  */
 const connect = Effect.fnUntraced(function* (
   dialer: Dialer.Dialer,
+  clientScope: Scope.Scope,
   lastsMillis: number,
   nowMillis: () => number,
   awaitTurn: Effect.Effect<void>
 ) {
   const endpoint = yield* dialer.nextEndpoint
+  const { claim, close, handshake, send } = yield* dialer.connect(endpoint).pipe(
+    // A handshake outlasts this attempt.
+    Scope.provide(clientScope),
+    Effect.mapError((error) =>
+      dialer.endpoints.cannotConnect(error)
+        ? fromReason(new Unreachable({ waitedMillis: 0, detail: error.message }))
+        : new Unserved({ hasServed: false })
+    )
+  )
+  const sinceMillis = nowMillis()
   const streams = new Map<number, Items>()
   /** The queries that this node has not answered yet. */
   const unanswered = new WeakSet<Items>()
-  const closed = yield* Deferred.make<void>()
   let failure: Unserved | undefined
-  let sinceMillis = Infinity
   let hasItems = false
   let lastId = 0
 
@@ -139,7 +150,7 @@ const connect = Effect.fnUntraced(function* (
     // A node that kept the streams open for a while has served them, even without an item.
     failure = new Unserved({ hasServed: hasItems || nowMillis() - sinceMillis >= lastsMillis })
     dialer.endpoints.left(endpoint, { problem: `${endpoint}: ${detail}`, state }, failure.hasServed)
-    Deferred.doneUnsafe(closed, Effect.void)
+    close()
     for (const items of streams.values()) Queue.failCauseUnsafe(items, Cause.fail(failure))
   }
 
@@ -167,17 +178,8 @@ const connect = Effect.fnUntraced(function* (
     leave(detail)
   }
 
-  const { handshake, send } = yield* dialer
-    .connect(endpoint, { onAnswers: (answers) => answers.forEach(onAnswer), onLost }, closed)
-    .pipe(
-      Effect.mapError((error) =>
-        dialer.endpoints.cannotConnect(error)
-          ? fromReason(new Unreachable({ waitedMillis: 0, detail: error.message }))
-          : new Unserved({ hasServed: false })
-      )
-    )
-  sinceMillis = nowMillis()
   yield* Effect.addFinalizer(() => Effect.sync(() => leave("the client was closed")))
+  claim({ onAnswers: (answers) => answers.forEach(onAnswer), onLost })
 
   return Effect.fnUntraced(function* (bytes: Uint8Array, isQuery: boolean, onOpen: OnOpen | undefined) {
     if (isQuery) yield* awaitTurn

@@ -1,0 +1,156 @@
+/** How often clients dial when nodes are slow. A slow node must not get more work because it is slow. */
+import { assert } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import * as FiberSet from "effect/FiberSet"
+import * as Semaphore from "effect/Semaphore"
+import * as Stream from "effect/Stream"
+import { RaftClientTransport } from "../../../src/RaftClientTransport.ts"
+import type { ClientOptions } from "../../../src/RaftConfig.ts"
+import {
+  addressOf,
+  clientTest,
+  makeClient,
+  type RemoteAccess,
+  type TallyCluster
+} from "../../support/ClientTest.ts"
+import { Tally } from "../../support/Tally.ts"
+
+/**
+ * Each node works off its handshakes one at a time, also those whose client has left. The leader is the first
+ * endpoint, and the endpoint "silent" never answers.
+ */
+const setUp = Effect.fnUntraced(function* (cluster: TallyCluster, { clientNetwork }: RemoteAccess) {
+  const leader = yield* cluster.awaitLeader()
+  yield* cluster.advance(100)
+  const endpoints = [leader, ...cluster.nodeIds.filter((id) => id !== leader)].map(addressOf)
+  const processors = new Map(endpoints.map((endpoint) => [endpoint, Semaphore.makeUnsafe(1)]))
+  const run = yield* FiberSet.makeRuntime<never, unknown, never>()
+  const delays = { handshakeMillis: 0, requestMillis: 0 }
+  const dials: Array<string> = []
+  const transport = RaftClientTransport.of({
+    ...clientNetwork.transport,
+    connect: Effect.fnUntraced(function* (options) {
+      dials.push(options.endpoint)
+      if (options.endpoint === "silent") return yield* Effect.never
+      if (cluster.nodeIds.some((id) => addressOf(id) === options.endpoint && cluster.isUp(id)))
+        yield* Fiber.join(
+          run(processors.get(options.endpoint)!.withPermit(Effect.sleep(delays.handshakeMillis)))
+        )
+      const { handshake, send } = yield* clientNetwork.transport.connect(options)
+      return {
+        handshake,
+        send: (request) => {
+          if (delays.requestMillis === 0) return send(request)
+          run(
+            Effect.delay(
+              Effect.sync(() => send(request)),
+              delays.requestMillis
+            )
+          )
+          return true
+        }
+      }
+    })
+  })
+  const connect = (options?: Partial<ClientOptions>) =>
+    Effect.provideService(
+      makeClient(Tally, { endpoints, clusterName: "test", ...options }),
+      RaftClientTransport,
+      transport
+    )
+  return { connect, delays, dials, endpoints, leader }
+})
+
+const three = { size: 3 }
+const text = "x"
+const all = { concurrency: "unbounded" } as const
+
+clientTest("at a failover, each client dials each busy node at most once", three, (cluster, remote) =>
+  Effect.gen(function* () {
+    const { connect, delays, dials, endpoints, leader } = yield* setUp(cluster, remote)
+    const clients = yield* Effect.replicateEffect(connect(), 20)
+    const writeAll = cluster.drive(Effect.forEach(clients, ({ Append }) => Append({ text }), all))
+    yield* writeAll
+    dials.length = 0
+    delays.handshakeMillis = 250
+    yield* remote.kill(leader)
+    assert.strictEqual(Math.max(...(yield* writeAll)), 40)
+    for (const endpoint of endpoints.slice(1))
+      assert.isAtMost(dials.filter((each) => each === endpoint).length, 20)
+    assert.isAtMost(dials.length, 3 * 20)
+
+    yield* cluster.advance("8 seconds")
+    assert.strictEqual(remote.clientNetwork.connections(), 20, "the spare connections are closed")
+  })
+)
+
+clientTest("a subscription dials each slow node once, and keeps one connection", three, (cluster, remote) =>
+  Effect.gen(function* () {
+    const { connect, delays, dials, endpoints } = yield* setUp(cluster, remote)
+    delays.handshakeMillis = 5500
+    yield* cluster.drive(Stream.runHead((yield* connect()).Count.changes()))
+    assert.sameMembers(dials, endpoints)
+    yield* cluster.advance("8 seconds")
+    assert.strictEqual(remote.clientNetwork.connections(), 1)
+  })
+)
+
+for (const [requestMillis, probes] of [
+  [200, 0],
+  [900, 1]
+] as const)
+  clientTest(
+    `a leader that answers in ${requestMillis} ms causes ${probes} more dials`,
+    three,
+    (cluster, remote) =>
+      Effect.gen(function* () {
+        const { connect, delays, dials } = yield* setUp(cluster, remote)
+        const client = yield* connect()
+        delays.requestMillis = requestMillis
+        for (let count = 1; count <= 20; count++)
+          assert.strictEqual(yield* cluster.drive(client.Append({ text })), count)
+        assert.lengthOf(dials, 1 + probes)
+        yield* cluster.advance("13 seconds")
+        assert.strictEqual(remote.clientNetwork.connections(), 1)
+      })
+  )
+
+clientTest(
+  "a silent endpoint costs one connect timeout, and is dialled again only after eight",
+  three,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, dials, endpoints } = yield* setUp(cluster, remote)
+      const client = yield* connect({ endpoints: ["silent", ...endpoints] })
+      assert.strictEqual(yield* cluster.drive(client.Append({ text }), { within: 1050 }), 1)
+      dials.length = 0
+      const lost = yield* connect({ endpoints: ["silent"] })
+      yield* cluster.drive(Effect.flip(lost.Append({ text })), { within: "11 seconds" })
+      assert.lengthOf(dials, 2)
+    })
+)
+
+clientTest("a refusal that arrives after the connect timeout reaches the caller", three, (cluster, remote) =>
+  Effect.gen(function* () {
+    const { connect, delays } = yield* setUp(cluster, remote)
+    delays.handshakeMillis = 1500
+    const { Append } = yield* connect({ clusterName: "other" })
+    assert.include(
+      (yield* cluster.drive(Effect.flip(Append({ text })), { within: "4 seconds" })).message,
+      "refuses"
+    )
+  })
+)
+
+clientTest("a client does not follow the redirect of an old handshake", three, (cluster, remote) =>
+  Effect.gen(function* () {
+    const { connect, dials, endpoints, leader } = yield* setUp(cluster, remote)
+    const follower = cluster.nodeIds.find((id) => id !== leader)!
+    const { Append } = yield* connect({ endpoints: [addressOf(follower)] })
+    yield* cluster.drive(Append({ text }))
+    yield* cluster.drive(cluster.raftNode(leader).transferLeadership({ to: follower }))
+    assert.strictEqual(yield* cluster.drive(Append({ text }), { within: 100 }), 2)
+    assert.deepStrictEqual(dials, [addressOf(follower), endpoints[0]])
+  })
+)
