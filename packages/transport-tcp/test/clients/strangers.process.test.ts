@@ -16,6 +16,7 @@ import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
+import { dialRaw } from "../support/Peers.ts"
 import { clientService, listen as serve, machineName, welcome } from "../support/SilentNode.ts"
 
 const portOf = (address: string): number => Number(address.slice(address.lastIndexOf(":") + 1))
@@ -347,4 +348,25 @@ it.live("a client that resets its connection after the handshake is not logged",
       assert.match(yield* logged(lines, /Closed/), /GET/)
     })
   )
+)
+
+it.live("hellos that arrive together are answered over several turns of the event loop", () =>
+  Effect.gen(function* () {
+    let answered = 0
+    const handshake = () => {
+      answered++
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3)
+      return welcome
+    }
+    const address = yield* serve({}, { ...clientService, handshake })
+    const callers = yield* Effect.replicateEffect(dialRaw(address, preamble), 20)
+    // This caller is refused, so the others were accepted before.
+    yield* send(address, "GET / HTTP/1.1\r\n\r\n")
+    answered = 0
+    for (const { socket } of callers) socket.write(ClientHandshake.Hello.encode(wanted))
+    for (let before = 0; before < callers.length; before = answered) {
+      yield* Effect.yieldNow
+      assert.isBelow(answered - before, callers.length / 2)
+    }
+  })
 )

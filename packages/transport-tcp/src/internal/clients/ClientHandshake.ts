@@ -91,7 +91,8 @@ export const answerHello = Effect.fnUntraced(function* (
   current: () => RaftClientService["Service"] | undefined,
   maxAnswerBytes: number,
   slot: Slot,
-  authenticate: Authenticate | undefined
+  authenticate: Authenticate | undefined,
+  awaitTurn: Effect.Effect<void>
 ) {
   const connection = yield* open(socket)
   const refuse = (reason: string) => Handshake.refuse(connection, protocol, reason)
@@ -101,6 +102,7 @@ export const answerHello = Effect.fnUntraced(function* (
   const otherVersion = Preamble.checkVersion(yield* Handshake.receiveVersion(connection, protocol), protocol)
   if (otherVersion !== undefined) return yield* refuse(otherVersion)
   const hello = yield* Handshake.receive(connection, protocol, Hello.decode)
+  yield* awaitTurn
   if (socket.proof.authorizationError !== undefined) return yield* refuse(socket.proof.authorizationError)
 
   const service = current()

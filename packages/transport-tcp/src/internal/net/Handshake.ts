@@ -37,12 +37,19 @@ export const refuse = (
     Effect.fail(new Refused({ detail }))
   )
 
-/** Limits the time of a listener's handshake, including TLS. */
+const timeoutSteps = 10
+
+/**
+ * Limits the time of a listener's handshake, including TLS. The time passes in steps, so that a stall of this
+ * process counts as only one. A single timer would fire before the bytes that arrived meanwhile are read.
+ */
 export const timeout = (millis: number) =>
-  Effect.timeoutOrElse({
-    duration: millis,
-    orElse: () => Effect.fail(new NotAPeer({ detail: `it did not complete the handshake in ${millis} ms` }))
-  })
+  Effect.raceFirst(
+    Effect.gen(function* () {
+      for (let step = 0; step < timeoutSteps; step++) yield* Effect.sleep(millis / timeoutSteps)
+      return yield* new NotAPeer({ detail: `it did not complete the handshake in ${millis} ms` })
+    })
+  )
 
 const pullUntil = Effect.fnUntraced(function* <A>(
   connection: Connection.Connection,

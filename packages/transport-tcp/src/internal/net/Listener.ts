@@ -3,7 +3,7 @@ import * as Net from "node:net"
 import { TLSSocket } from "node:tls"
 import type { NodeId } from "@effect-raft/core/Identity"
 import { ListenFailed, TransportError } from "@effect-raft/core/RaftTransport"
-import { BoundedLog } from "@effect-raft/core/unstable"
+import { BoundedLog, startTimeSlices } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
@@ -114,6 +114,8 @@ export const make: (options: Options) => Effect.Effect<Listener, TransportError,
     const log = BoundedLog.make("Warn", 1)
     const warn = (message: string) => log(message, message)
     const memory = new MemoryBudget(options.maxHeldBytes ?? Infinity)
+    const awaitTurn =
+      security._tag === "Tls" ? (yield* startTimeSlices(tlsSliceMillis)).awaitTurn : Effect.void
     const connections = yield* FiberSet.make<void>()
     const fork = yield* FiberSet.runtime(connections)()
     const isServing = yield* Latch.make(false)
@@ -122,7 +124,7 @@ export const make: (options: Options) => Effect.Effect<Listener, TransportError,
 
     const run = (raw: Net.Socket, slot: Slot, share: Share): Effect.Effect<void> => {
       const host = raw.remoteAddress ?? "unknown"
-      const secure = SecureSocket.accept(raw, security, options.protocols)
+      const secure = SecureSocket.accept(raw, security, options.protocols, awaitTurn)
       return (
         security._tag === "Plain" ? secure : Handshake.timeout(options.handshakeTimeoutMillis)(secure)
       ).pipe(
@@ -175,7 +177,11 @@ export const make: (options: Options) => Effect.Effect<Listener, TransportError,
             ? fork(warn(`Cannot accept ${connectionsFrom}: ${error.message}`))
             : resume(Effect.fail(failed(explain(error), error.code)))
         )
-        server.listen({ host: Host.formatHost(target.host), port: target.port }, () => resume(Effect.void))
+        // A connection that does not fit in the backlog waits for TCP's retransmission, a second or more.
+        const backlog = Math.max(minBacklog, maxConnections)
+        server.listen({ host: Host.formatHost(target.host), port: target.port, backlog }, () =>
+          resume(Effect.void)
+        )
       }),
       () => Effect.all([drain, closeAll], { concurrency: "unbounded" })
     )
@@ -188,6 +194,12 @@ export const make: (options: Options) => Effect.Effect<Listener, TransportError,
       })
     return { address, ip, port, security, memory, warn, serve, drain, closeAll }
   })
+
+/** Node's default. Even a port with a low limit must accept a connection in order to refuse it. */
+const minBacklog = 511
+
+/** TLS handshakes start for this long in each turn. It is short because most of their cost comes later. */
+const tlsSliceMillis = 1
 
 /** The system's keep-alive ends connections whose other end has vanished, in protocols without pings. */
 const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }

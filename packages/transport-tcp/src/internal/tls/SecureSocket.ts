@@ -32,16 +32,18 @@ const checkedByCaller = { requestCert: true, rejectUnauthorized: false, minVersi
 /**
  * Prepares an accepted socket: performs the TLS handshake if there are certificates. If the other end does
  * not use TLS, its socket is returned with a rejected proof. The socket is destroyed when the scope closes.
+ * `awaitTurn` runs between the first byte and the expensive part of the handshake.
  */
 export const accept = (
   raw: Net.Socket,
   security: Credentials.Security,
-  protocols?: ReadonlyArray<string>
+  protocols?: ReadonlyArray<string>,
+  awaitTurn: Effect.Effect<void> = Effect.void
 ): Effect.Effect<CheckedSocket, ConnectionLost, Scope.Scope> =>
   Effect.acquireRelease(
     security._tag === "Plain"
       ? Effect.succeed(plain(raw))
-      : Effect.onError(acceptTls(raw, security.credentials, protocols), () =>
+      : Effect.onError(acceptTls(raw, security.credentials, protocols, awaitTurn), () =>
           Effect.sync(() => raw.destroy())
         ),
     ({ socket }) => Effect.sync(() => socket.destroy()),
@@ -53,11 +55,13 @@ const plain = (socket: Net.Socket): CheckedSocket => ({ socket, proof: Credentia
 const acceptTls = Effect.fnUntraced(function* (
   raw: Net.Socket,
   credentials: Credentials.Credentials,
-  protocols: ReadonlyArray<string> | undefined
+  protocols: ReadonlyArray<string> | undefined,
+  awaitTurn: Effect.Effect<void>
 ) {
   if ((yield* firstByte(raw)) !== tlsClientHello) {
     return { socket: raw, proof: Credentials.rejectedProof(withoutTls) }
   }
+  yield* awaitTurn
   const socket = yield* tlsHandshake(raw, credentials, protocols)
   return secure(socket, credentials, "accepted")
 })
@@ -125,7 +129,7 @@ const tlsHandshake = (
       failed(error)
     })
     const closed = () => failed(new Error(closedDuringHandshake))
-    if (raw.closed) return closed()
+    if (raw.destroyed) return closed()
     raw.once("close", closed)
     server.emit("connection", raw)
   })
