@@ -2,6 +2,7 @@
 import { maxMillis, maxPartBytes } from "../../../packages/core/src/internal/machines/database/Limits.ts"
 import { inMemory, inDatabase } from "../../../packages/core/src/internal/machines/sessions/KeyTable.ts"
 import { MachineConfig } from "../../../packages/core/src/internal/machines/model/MachineConfig.ts"
+import { makeClientOpen } from "../../../packages/core/src/internal/machines/sessions/SessionRecord.ts"
 import { defaultMaxValueBytes } from "../../../packages/kv/src/Kv.ts"
 import { constantOf } from "./Source.ts"
 import { table } from "./Table.ts"
@@ -31,7 +32,12 @@ export const limits = (): string =>
       ["queued requests per node", format(settings.maxQueuedRequests), "`Overloaded`"],
       ["pending requests per connection", format(settings.maxClientRequests), "`Overloaded`"],
       ["streams per connection", format(settings.maxClientStreams), "`Overloaded`"],
-      ["sessions", format(settings.maxSessions), "`Overloaded`"],
+      ["sessions of a state machine", format(settings.maxSessions), "`Overloaded`"],
+      [
+        "sessions, when a remote client opens one",
+        format(makeClientOpen(settings).maxSessions),
+        "`Overloaded`"
+      ],
       ["idempotency keys of a caller", describeAllowance("callerBytes"), "`Overloaded`"],
       ["all idempotency keys", describeAllowance("tableBytes"), "`Overloaded`"],
       [

@@ -1,12 +1,17 @@
 /** Sessions of remote clients: a repeated command is applied once, whatever was lost. */
-import { assert } from "@effect/vitest"
+import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Logger from "effect/Logger"
 import * as Result from "effect/Result"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
+import * as Session from "../../../src/internal/machines/sessions/Session.ts"
 import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
 import { openSession } from "../../support/LocalSessions.ts"
-import { addressOf, clientTest, whileLeaderCrashes } from "../../support/ClientTest.ts"
+import { addressOf, clientTest, remoteAccessTo, whileLeaderCrashes } from "../../support/ClientTest.ts"
+import { Tally } from "../../support/Tally.ts"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import { virtually } from "../../../../../tests/support/ClusterTest.ts"
 import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 clientTest(
@@ -34,6 +39,31 @@ clientTest(
         Array.from({ length: 21 }, (_, i) => `${i}`)
       )
     })
+)
+
+it.effect("clients that fill the session table leave room for the nodes, and the node warns", () =>
+  virtually(
+    "full",
+    Effect.gen(function* () {
+      const lines: Array<string> = []
+      const cluster = yield* TestCluster.make(Tally, {
+        size: 1,
+        seed: "full",
+        config: { maxSessions: 8 }
+      }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
+      const remote = yield* remoteAccessTo(Tally, cluster)
+      const leader = yield* cluster.awaitLeader()
+      const open = Session.send((yield* remote.client()).channel, { _tag: "Open" })
+      yield* cluster.drive(Effect.replicateEffect(open, 7))
+      const error = yield* cluster.drive(Effect.flip(open))
+      assert.include(error.message, "the fixed limit of 7 open sessions")
+      yield* cluster.drive(Session.send(cluster.hosted(leader).channel, { _tag: "Open" }))
+      assert.lengthOf(
+        lines.filter((line) => line.includes("Refused a session")),
+        1
+      )
+    })
+  )
 )
 
 if (includesSlow)

@@ -24,8 +24,12 @@ export class MachineConfig extends ResolvedConfig.extend<MachineConfig>("effect-
    * `Overloaded`. All users of a web process share them.
    */
   maxClientStreams: positive(65_536),
-  /** Sessions in the whole group. At the limit, opening one fails with `Overloaded`. */
-  maxSessions: positive(4096),
+  /**
+   * Sessions of one state machine. At the limit, opening one fails with `Overloaded`. The clients' share is
+   * over twice the 10,000 connections of a port, because the session of a crashed client stays until it
+   * expires.
+   */
+  maxSessions: positive(24_000),
   /**
    * Pending commands of one session. Further ones fail with `Overloaded`; clients wait for capacity first.
    */

@@ -36,6 +36,12 @@ export const makeOpen = (config: MachineConfig): Open => ({
   maxSessions: config.maxSessions
 })
 
+/** Like `makeOpen`, for a remote client. The last eighth of the table is reserved for the nodes' sessions. */
+export const makeClientOpen = (config: MachineConfig): Open => ({
+  ...makeOpen(config),
+  maxSessions: Math.ceil((7 / 8) * config.maxSessions)
+})
+
 /** Encodes the payload of an entry. */
 export const encode = (record: SessionRecord): Uint8Array =>
   Envelope.encode({ session: record, body: record._tag === "Command" ? record.command : new Uint8Array() })
@@ -51,7 +57,7 @@ export const decode = (payload: Uint8Array): SessionRecord => {
 /** Answers are short-lived: a connection keeps a copy. */
 const slab = new ByteSlab()
 
-/** The limit that was reached, by its name in `RaftConfig`. */
+/** The limit that was reached, by its name in `MachineConfig`. */
 const SessionBound = Schema.Literals(["maxSessions", "maxSessionReplies", "maxSessionReplyBytes"])
 
 /** The answer of the session table to a `Session` entry. It is the same on every node. */

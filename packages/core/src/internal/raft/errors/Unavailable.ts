@@ -123,6 +123,8 @@ export class Overloaded extends Temporary<Overloaded>()("Overloaded", {
   override get message() {
     const { bound, kind, limit, maintenance } = this
     if (maintenance !== undefined) return `${describeWait(maintenance)}; try again when it has finished`
+    if (bound === "maxSessions")
+      return `Overloaded: the fixed limit of ${limit} open sessions has been reached. Each client that writes has one, so share one client in each process and close unused ones. The session of a crashed client ends after sessionTimeout`
     switch (kind) {
       case "QueueTimeout":
         return `Overloaded: so many calls are waiting that this one cannot get its turn within ${limit} ms (${bound}); try again later`

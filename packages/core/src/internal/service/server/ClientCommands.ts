@@ -8,14 +8,21 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type { ProposalRequest } from "../ports/RaftClientTransport.ts"
 import type { Caller } from "../../../Caller.ts"
-import { InvalidCommand, OutcomeUnknown, type SpecificReason, ShuttingDown } from "../../../RaftError.ts"
+import {
+  InvalidCommand,
+  OutcomeUnknown,
+  Overloaded,
+  type SpecificReason,
+  ShuttingDown
+} from "../../../RaftError.ts"
 import type { Applied, Outcome, Proposal } from "../../raft/calls/Proposals.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
 import * as Sender from "../../machines/model/Sender.ts"
+import type { BoundedLog } from "../../util/BoundedLog.ts"
 import { until } from "../../util/Condition.ts"
 import * as Spans from "../../raft/model/Spans.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
-import { encodeApplied } from "../../machines/replica/Replies.ts"
+import { encodeApplied, toSessionAnswer } from "../../machines/replica/Replies.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 import type { Reply } from "../../machines/sessions/EntryResult.ts"
 import * as SessionRecord from "../../machines/sessions/SessionRecord.ts"
@@ -28,6 +35,7 @@ import { Kind } from "../../machines/model/EntryKinds.ts"
 /** What the commands of all connections of a node share. */
 export interface SharedByCommands {
   readonly awaitLeader: AwaitLeader.AwaitLeader
+  readonly warn: BoundedLog
   /** The commands that wait for a new version. They take at most `maxUncommittedBytes`. */
   bytesAwaitingSwitch: number
 }
@@ -36,6 +44,7 @@ export interface SharedByCommands {
 export interface CheckedRequest {
   readonly id: number
   readonly proposal: Proposal
+  readonly opensSession: boolean
 }
 
 export const make = (served: ServedClient, shared: SharedByCommands) => {
@@ -58,17 +67,14 @@ export const make = (served: ServedClient, shared: SharedByCommands) => {
       caller !== undefined ||
       (ClientGuard.parseCommand(request)?.caller !== undefined && Sender.isChecked(identity))
     const authorized = needsCheck ? ClientGuard.checkProposal(node, replica, identity, request) : undefined
+    const checked = { id, proposal, opensSession: request._tag === "OpenSession" }
     if (authorized === undefined && traceParent === undefined && failFast !== true)
-      return void batch.push({ id, proposal })
+      return void batch.push(checked)
 
     // Earlier commands first, so that the log has them in the order of their arrival.
     proposeAll(batch.splice(0))
     const proposed = node.propose(proposal, Spans.fromTraceParent(traceParent))
-    awaitOne(
-      { id, proposal },
-      authorized === undefined ? proposed : Effect.andThen(authorized, proposed),
-      failFast
-    )
+    awaitOne(checked, authorized === undefined ? proposed : Effect.andThen(authorized, proposed), failFast)
   }
 
   const admitAfterSwitch = (request: ProposalRequest, refusal: SpecificReason): void => {
@@ -147,7 +153,15 @@ export const make = (served: ServedClient, shared: SharedByCommands) => {
     )
   }
 
-  const reply = ({ id }: CheckedRequest, applied: Applied<Reply>): void => {
+  const warnIfFull = (answer: SessionRecord.SessionAnswer): void => {
+    if (answer._tag !== "Full") return
+    const { name } = replica.machine
+    const { message } = new Overloaded({ bound: answer.bound, limit: answer.limit })
+    pending.fork(shared.warn("sessions", `Refused a session to a client of ${name}. ${message}`))
+  }
+
+  const reply = ({ id, opensSession }: CheckedRequest, applied: Applied<Reply>): void => {
+    if (opensSession) warnIfFull(toSessionAnswer(applied))
     if (client.admitReply?.(0) === false) return pending.failed(id, replyDropped(applied))
     const bytes = encodeApplied(replica.machine, applied)
     if (!(bytes instanceof Uint8Array)) pending.failed(id, bytes)
@@ -198,7 +212,7 @@ const toProposal = (
 ): Proposal | SpecificReason => {
   switch (request._tag) {
     case "OpenSession": {
-      const open = SessionRecord.encode(SessionRecord.makeOpen(config))
+      const open = SessionRecord.encode(SessionRecord.makeClientOpen(config))
       return {
         kind: Kind.Session,
         machine,

@@ -50,7 +50,6 @@ const maxLeaderQueries = 16
 /** What the connections of a node share. */
 interface Shared extends ClientCommands.SharedByCommands, ClientQueries.SharedByQueries {
   readonly streams: ClientStreams
-  readonly warn: BoundedLog.BoundedLog
 }
 
 /** The current leader and its address for clients. */
