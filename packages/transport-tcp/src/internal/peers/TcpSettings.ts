@@ -1,5 +1,6 @@
 /** Settings of the TCP transport. */
 import * as Context from "effect/Context"
+import type { QueueTimeout } from "./QueueTimeout.ts"
 
 /**
  * The largest body of a frame between two nodes. A larger frame closes the connection, and larger messages
@@ -12,6 +13,8 @@ export interface TcpSettings {
   readonly maxUnsentMessages: number
   readonly maxUnsentBytes: number
   readonly handshakeTimeoutMillis: number
+  /** Applies `handshakeTimeoutMillis` to the dials of all groups. */
+  readonly dialTimeout: QueueTimeout
   readonly keepAliveIntervalMillis: number
   readonly idleTimeoutMillis: number
   readonly redialMinMillis: number
