@@ -25,6 +25,11 @@ import type * as Net from "node:net"
 /** Added runners are clients of the nodes. A writer can send any message through the storage anyway. */
 const neededRole = "writer"
 
+/**
+ * The same at both ends: a runner that gave up sooner would keep a busy one working on closed connections.
+ */
+const handshakeTimeoutMillis = 5000
+
 type Address = { readonly host: string; readonly port: number }
 
 /** Effect writes an IPv6 address without brackets. */
@@ -85,7 +90,7 @@ export const layerClient = (dial: Dial) =>
         RpcClient.makeProtocolSocket().pipe(
           Effect.provideServiceEffect(
             Socket.Socket,
-            NodeSocket.fromDuplex(dial(address), { openTimeout: "1 second" })
+            NodeSocket.fromDuplex(dial(address), { openTimeout: handshakeTimeoutMillis })
           ),
           Effect.provideService(RpcSerialization, serialization)
         )
@@ -100,7 +105,7 @@ const listen = Effect.fnUntraced(function* (options: Tcp.SecurityOptions) {
     ...options,
     connectionsFrom: "runners",
     listen: format(Option.getOrThrow(Option.orElse(runnerListenAddress, () => runnerAddress))),
-    handshakeTimeoutMillis: 5000,
+    handshakeTimeoutMillis,
     maxConnections: Tcp.defaultMaxConnections("runners"),
     acceptsPlaintext: true
   }).pipe(Effect.mapError(({ message }) => new InvalidOptions({ option: "runner", detail: message })))
