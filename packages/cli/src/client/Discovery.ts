@@ -15,14 +15,29 @@ const hint =
   "Behind a firewall, a proxy or a forwarded port, run this command from a host that can reach that address, " +
   "or start the node with --clients and --clients-at"
 
+interface Options {
+  readonly hasCertificate: boolean
+  /** For the status. The client limits the connection as a whole, and keeps it while it tries other nodes. */
+  readonly timeoutMillis: number
+  /** The transport records here the client addresses that have not replied, by their node's URL. */
+  readonly unanswered: Map<string, string>
+}
+
+/** The client's own error names only the URL, although that has answered. */
+export const describeUnanswered = (unanswered: Options["unanswered"]) =>
+  [
+    ...Array.from(unanswered, ([url, address]) => `The client address of ${url} is ${address}: no reply`),
+    hint
+  ].join(". ")
+
 /**
  * A transport whose endpoints are the `url`s of these nodes. Other addresses come from redirects, and go to
- * `tcp` directly. The request for the status and the connection may take `timeoutMillis` each.
+ * `tcp` directly.
  */
 export const makeTransport = (
   nodes: ReadonlyArray<Admin.Node>,
   tcp: RaftClientTransport["Service"],
-  { hasCertificate, timeoutMillis }: { readonly hasCertificate: boolean; readonly timeoutMillis: number }
+  { hasCertificate, timeoutMillis, unanswered }: Options
 ): RaftClientTransport["Service"] => {
   let clusterName: ClusterName | undefined
 
@@ -61,7 +76,8 @@ export const makeTransport = (
       const node = nodes.find(({ url }) => url === endpoint)
       const { address, clusterId } =
         node === undefined ? { address: endpoint, clusterId: null } : yield* resolve(node)
-      const detail = `no reply within ${timeoutMillis} ms`
+      if (node !== undefined) unanswered.set(endpoint, address)
+      const onAnswer = () => Effect.sync(() => unanswered.delete(endpoint))
       return yield* tcp
         .connect({
           ...options,
@@ -71,10 +87,8 @@ export const makeTransport = (
           clusterId: options.clusterId ?? clusterId
         })
         .pipe(
-          Effect.timeoutOrElse({
-            duration: timeoutMillis,
-            orElse: () => Effect.fail({ detail, isRefusal: false })
-          }),
+          Effect.tap(onAnswer),
+          Effect.tapError(onAnswer),
           Effect.mapError(
             ({ detail, isRefusal }) =>
               new ConnectFailed({

@@ -47,38 +47,52 @@ export const run = <A, R>(
     // The wait for silent nodes is a part of the timeout. A timer may be a millisecond early.
     const isSilent = clusterId === undefined && askMillis > 1 && Duration.toMillis(took) >= askMillis - 1
     const remainingMillis = isSilent ? timeoutMillis - askMillis : timeoutMillis
-    return yield* Effect.provide(effect, layer(ordered, { ...nodes, clusterId }, remainingMillis)).pipe(
+    const unanswered = new Map<string, string>()
+    return yield* Effect.provide(
+      effect,
+      layer(ordered, { ...nodes, clusterId }, remainingMillis, unanswered)
+    ).pipe(
       Effect.mapError(commandFailed),
-      Effect.mapError((error) => (isSilent ? withSilence(error, askMillis) : error))
+      Effect.mapError((error) =>
+        unanswered.size > 0 ? explainUnavailable(error, Discovery.describeUnanswered(unanswered)) : error
+      ),
+      Effect.mapError((error) =>
+        isSilent
+          ? explainUnavailable(error, `Before that, no endpoint reported its cluster within ${askMillis} ms`)
+          : error
+      )
     )
   }).pipe(
     Effect.scoped,
     Effect.mapError((error) => withTlsHint(commandFailed(error), nodes))
   )
 
-const withSilence = (error: ExitCode.CommandFailed, millis: number): ExitCode.CommandFailed =>
+const explainUnavailable = (error: ExitCode.CommandFailed, detail: string): ExitCode.CommandFailed =>
   error.exitCode === ExitCode.unavailable
     ? new ExitCode.CommandFailed({
-        message: `${error.message}. Before that, no endpoint reported its cluster within ${millis} ms`,
+        message: `${error.message}. ${detail}`,
         exitCode: error.exitCode
       })
     : error
 
-const layer = (nodes: ReadonlyArray<Admin.Node>, { clusterId, tls, user }: Nodes, timeoutMillis: number) =>
+const layer = (
+  nodes: ReadonlyArray<Admin.Node>,
+  { clusterId, tls, user }: Nodes,
+  timeoutMillis: number,
+  unanswered: Map<string, string>
+) =>
   Layer.unwrap(
     Effect.gen(function* () {
-      // Longer than the client's default, because it includes the check of a password.
-      const stepMillis = Math.max(1_000, Math.ceil(timeoutMillis / 4))
       const hasCertificate = tls !== undefined && Option.isSome(tls.certificate)
       const transport = Effect.map(RaftClientTransport, (tcp) =>
-        Discovery.makeTransport(nodes, tcp, { hasCertificate, timeoutMillis: stepMillis })
+        Discovery.makeTransport(nodes, tcp, { hasCertificate, timeoutMillis, unanswered })
       )
       const client = KvMachine.layerClient({
         endpoints: nodes.map(({ url }) => url),
         clusterId,
         timeout: timeoutMillis,
-        // The transport limits its two steps itself, so that the error names the one that hangs.
-        connectTimeout: 3 * stepMillis,
+        // Longer than the client's default, because it includes the status and the check of a password.
+        connectTimeout: Math.max(1_000, Math.ceil(timeoutMillis / 4)),
         // A stale read shows the state of the node that was given.
         queryAt: "any",
         // Most commands make a single call, for which a session would triple the log entries.

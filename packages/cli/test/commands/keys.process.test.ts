@@ -125,10 +125,12 @@ describe("the commands of a client", () => {
   scenario("name the address for clients if only HTTP answers, as behind a firewall", () =>
     Effect.gen(function* () {
       const [place] = yield* Serving.places(1)
+      let dials = 0
       const silent = yield* Effect.acquireRelease(
         Effect.sync(() => Net.createServer((socket) => socket.on("error", () => {}).resume())),
         (server) => Effect.sync(() => server.close())
       )
+      silent.on("connection", () => dials++)
       yield* Effect.callback<void>((resume) => void silent.listen(0, "127.0.0.1", () => resume(Effect.void)))
       const address = `127.0.0.1:${(silent.address() as Net.AddressInfo).port}`
       yield* InProcess.serve(place!, [...Serving.clientsFlag(place!), "--clients-at", address])
@@ -138,6 +140,7 @@ describe("the commands of a client", () => {
       expect(code).toBe(3)
       expect(errorLines.join()).toContain(`${address}: no reply`)
       expect(errorLines.join()).toContain("--clients-at")
+      expect(dials, "the command keeps its handshake, because the node may only be slow").toBe(1)
     })
   )
 
