@@ -1,6 +1,5 @@
 /**
- * Spreads the keys of a state machine over a fixed number of Raft groups (sharding). Start with
- * {@link Service}.
+ * Spreads the keys of a state machine over several Raft groups (sharding). Start with {@link Service}.
  *
  * Each group has its own log, leader and processes, so that groups can use several cores. A command is atomic
  * within its group; there are no transactions across groups. The number of groups is part of each group's id,
@@ -120,8 +119,8 @@ const clientSchema = OptionSchema.struct<ClientOptions>()({
 const maxCount = 1024
 
 /**
- * Defines `count` groups of a `StateMachine` or `SqlMachine`. The count cannot change once they have data.
- * Throws unless it is an integer from 1 to 1024.
+ * Defines `count` groups of a `StateMachine` or `SqlMachine`. Once they have data, only a split changes the
+ * count; see the guide "Sharding". Throws unless it is an integer from 1 to 1024.
  *
  * **Example**
  *

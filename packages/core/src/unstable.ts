@@ -102,7 +102,7 @@ export {
   type Tagged
 } from "./internal/machines/model/Handler.ts"
 export * as Membership from "./internal/raft/model/Membership.ts"
-export { defaultGroup } from "./internal/raft/model/NodeId.ts"
+export { defaultGroup, parseGroupId } from "./internal/raft/model/NodeId.ts"
 export * as OptionSchema from "./internal/util/OptionSchema.ts"
 export * as PeerMessage from "./internal/machines/model/PeerMessage.ts"
 export * as RaftMessage from "./internal/raft/model/RaftMessage.ts"

@@ -1,5 +1,5 @@
 /** `effect-raft status`: shows the state of the nodes. */
-import { describeClock, describeHealth, statesOf } from "@effect-raft/core/unstable"
+import { defaultGroup, describeClock, describeHealth, statesOf } from "@effect-raft/core/unstable"
 import * as Admin from "@effect-raft/node/Admin"
 import { checkSameCluster } from "@effect-raft/node/unstable"
 import * as Console from "effect/Console"
@@ -103,7 +103,7 @@ export const status = Command.make(
       "HEALTH is Healthy, NoLeader, Lagging, DiskStalled, Checking, Migrating, MigrationPending, Joining, WrongStore, Diverged or Contradicted (docs/guides/operate/monitoring.md); " +
       "a node that is migrating while in another state shows both, as in Migrating+Checking. " +
       "RELEASE is the label of the node's release, and API a hash of the methods and jobs of its SQL machine. " +
-      "Next comes the leader's view of how far each other member has stored and applied the log, and how many entries it is behind. " +
+      "Next come the group, unless it is the default one, and the leader's view of how far each other member has stored and applied the log, and how many entries it is behind. " +
       "That is followed by what the autopilot is doing or waiting for. " +
       "Finally, each state machine is listed with its version or migrations, and its schedule. Only an operator sees the error of a failing job or a failed upgrade. " +
       "Exit codes: 0 at least one node answered; 2 wrong usage, or the nodes belong to different clusters; 3 none answered."
@@ -186,10 +186,12 @@ const formatAll = (answers: ReadonlyArray<Answer>, colours: Colours.Colours): st
     .toSorted((a, b) => b.term - a.term || Number(b.role === "Leader") - Number(a.role === "Leader"))
   const nodes = tableOf(answers, colours)
   if (statuses.length === 0) return nodes
+  const { groupId } = statuses[0]!
   // A service on Raft has none.
   const machines = statuses[0]!.machines.length === 0 ? [] : [MachinesText.formatRunning(statuses)]
   return [
     nodes,
+    ...(groupId === defaultGroup ? [] : [`Group: ${groupId}`]),
     ...formatPeers(statuses[0]!),
     ...formatAutopilot(statuses),
     ...formatArchive(statuses[0]!),

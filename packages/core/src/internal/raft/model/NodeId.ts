@@ -46,14 +46,17 @@ export type GroupId = typeof GroupId.Type
 export const defaultGroup: GroupId = GroupId.make("default")
 
 /**
- * The number of groups in an id made by `Groups.idOf`: 8 for "0-of-8". `undefined` for other ids.
+ * The arguments of `Groups.idOf` for an id. The default group counts as "0-of-1". `undefined` for other ids.
  *
  * @since 0.1.0
  * @category functions
  */
-export const groupCountOf = (groupId: string): number | undefined => {
-  const count = /^\d+-of-(\d+)$/.exec(groupId)?.[1]
-  return count === undefined ? undefined : Number(count)
+export const parseGroupId = (
+  groupId: string
+): { readonly index: number; readonly count: number } | undefined => {
+  if (groupId === defaultGroup) return { index: 0, count: 1 }
+  const [, index = 0, count = 0] = /^(0|[1-9]\d*)-of-([1-9]\d*)$/.exec(groupId)?.map(Number) ?? []
+  return index < count ? { index, count } : undefined
 }
 
 export const isId = Schema.isPattern(/^[0-9a-f]{32}$/, { description: "32 hexadecimal digits" })

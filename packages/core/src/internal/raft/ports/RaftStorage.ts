@@ -19,7 +19,7 @@ import { StorageFailure } from "../errors/Stops.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import type { EntryId, EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import { ClusterName, groupCountOf, GroupId, NodeId } from "../model/NodeId.ts"
+import { ClusterName, parseGroupId, GroupId, NodeId } from "../model/NodeId.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as Term from "../model/Term.ts"
 
@@ -294,9 +294,12 @@ export class ForeignStore extends Schema.TaggedError<ForeignStore>()("ForeignSto
   found: StoreOwner
 }) {
   override get message() {
-    const [wanted, stored] = [groupCountOf(this.expected.groupId), groupCountOf(this.found.groupId)]
+    const [wanted, stored] = [
+      parseGroupId(this.expected.groupId)?.count,
+      parseGroupId(this.found.groupId)?.count
+    ]
     if (wanted !== undefined && stored !== undefined && wanted !== stored)
-      return `${this.location} holds the data of group ${this.found.groupId}, but the node was started with ${wanted} groups; nothing was changed. The number of groups cannot change: set the count to ${stored}, or use a different directory`
+      return `${this.location} holds the data of group ${this.found.groupId}, but the node was started as group ${this.expected.groupId}; nothing was changed. Start it with its previous groupId. To get more groups, split them as docs/guides/machines/sharding.md shows`
     const show = (owner: StoreOwner) =>
       `node ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`
     return `${this.location} holds the data of ${show(this.found)}, not of ${show(this.expected)}; nothing was changed. Use a different directory, or start that node`

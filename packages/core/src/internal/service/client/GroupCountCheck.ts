@@ -73,6 +73,6 @@ export const around = (
 const unconfirmed = ({ detail, endpoint }: ConnectFailed, groupId: GroupId) =>
   new ConnectFailed({
     endpoint,
-    detail: `${detail}. A node of group ${groupId} must first confirm the number of groups. If the count was changed, these nodes refuse to start: set it back to the previous count`,
+    detail: `${detail}. A node of group ${groupId} must first confirm the number of groups. If the count was changed without a split, these nodes refuse to start: set it back to the previous count`,
     isRefusal: false
   })

@@ -13,7 +13,13 @@ import type { Caller } from "../../../Caller.ts"
 import type { CertificateRole } from "../../../CertificateRole.ts"
 import { AnswerTooLarge, type Overloaded, type SpecificReason } from "../../../RaftError.ts"
 import type { ClusterId } from "../../raft/model/ClusterIdentity.ts"
-import { type ClusterName, groupCountOf, type GroupId, type NodeId } from "../../raft/model/NodeId.ts"
+import {
+  type ClusterName,
+  defaultGroup,
+  parseGroupId,
+  type GroupId,
+  type NodeId
+} from "../../raft/model/NodeId.ts"
 import type { TraceParent } from "../../raft/model/Spans.ts"
 
 /**
@@ -480,17 +486,18 @@ export const checkHello = (
 ): string | undefined => {
   if (wanted.clusterName !== clusterName)
     return `node ${nodeId} belongs to cluster ${clusterName}, but the client expects cluster ${wanted.clusterName}`
+  // Before the cluster's id, which a split changes too.
+  if (wanted.groupId !== groupId) return describeOtherGroup(wanted.groupId, nodeId, groupId)
   if (wanted.clusterId !== null && clusterId !== null && wanted.clusterId !== clusterId)
     return `node ${nodeId} belongs to cluster ${clusterId}, but the client expects cluster ${wanted.clusterId}. Check the endpoints. If the cluster was restored, recovered or replaced, restart the client`
-  if (wanted.groupId !== groupId) return describeOtherGroup(wanted.groupId, nodeId, groupId)
   return machineNames.includes(wanted.machineName)
     ? undefined
     : `group ${groupId} of node ${nodeId} runs the state machine ${machineNames.join(", ")}, but the client expects ${wanted.machineName}. Set the client's groupId to a group that runs ${wanted.machineName}, or check the endpoints`
 }
 
 const describeOtherGroup = (wanted: string, nodeId: string, served: string): string => {
-  const [expected, found] = [groupCountOf(wanted), groupCountOf(served)]
-  return expected === undefined || found === undefined || expected === found
+  const [expected, found] = [parseGroupId(wanted)?.count, parseGroupId(served)?.count]
+  return expected === undefined || found === undefined || expected === found || served === defaultGroup
     ? `the client expects group ${wanted}, but node ${nodeId} belongs to group ${served}`
-    : `the client expects ${expected} groups, but the cluster of node ${nodeId} has ${found}. Set the client's count to ${found}, or check the endpoints`
+    : `the client expects ${expected === 1 ? "one group" : `${expected} groups`}, but the cluster of node ${nodeId} has ${found}. Set the client's count to ${found} with Groups.Service, or check the endpoints`
 }
