@@ -1,13 +1,17 @@
 import { Console, Effect } from "effect"
+import { Groups } from "@effect-raft/core"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { endpointsOf } from "./places.ts"
-import { Votes } from "./Votes.ts"
+import { Tally } from "./Tally.ts"
+
+const count = Number(process.argv[2] ?? 1)
+class Votes extends Groups.Service<Votes>()("app/Votes", { machine: Tally, count }) {}
 
 const program = Effect.gen(function* () {
   const votes = yield* Votes
   for (const song of ["Help", "Jolene", "Respect", "Help"]) yield* votes.forKey(song).Vote({ song })
-  const tallies = yield* Effect.forEach(votes.all, (group) => group.state(), { concurrency: "unbounded" })
-  yield* Console.log(JSON.stringify(tallies))
+  yield* Console.log("votes for Help:", yield* votes.forKey("Help").Votes({ song: "Help" }))
+  yield* Console.log("songs in each group:", yield* Effect.forEach(votes.all, (group) => group.Size()))
 })
 NodeRuntime.runMain(Effect.provide(program, NodeRaft.layerClient(Votes, { endpoints: endpointsOf })))

@@ -1,22 +1,35 @@
-/** `node node.ts n1 0`: one group of one node. */
-import { Layer } from "effect"
+/** `node node.ts n1 0 2`: the node n1 of the first of two groups. */
+import { Effect, Layer, Schedule } from "effect"
 import { Groups } from "@effect-raft/core"
 import { Dashboard } from "@effect-raft/dashboard"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { addressOf, membersOf, nodeIds } from "./places.ts"
-import { Tally, Votes } from "./Votes.ts"
+import { Tally } from "./Tally.ts"
 
 const nodeId = process.argv[2] ?? "n1"
 const index = Number(process.argv[3] ?? 0)
+const count = Number(process.argv[4] ?? 1)
+const groupId = Groups.idOf(index, count)
 
 const node = NodeRaft.layer(Tally, {
-  groupId: Groups.idOf(index, Votes.count),
+  groupId,
   preferredLeader: Groups.preferredLeaderOf(index, nodeIds),
   http: addressOf("http", nodeId, index),
   clients: addressOf("clients", nodeId, index),
-  directory: `data/votes/${nodeId}-${index}`,
+  directory: `data/votes/${groupId}/${nodeId}`,
   nodeId,
   members: membersOf(index)
 })
-NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(Dashboard.layer, node)))
+
+// Tells the machine which group it is. Prune is safe to repeat, so every node calls it at every start.
+const prune = Tally.use((tally) => tally.Prune({ place: index, count })).pipe(
+  Effect.retry({
+    while: (error) => error._tag === "RaftError" && (error.isRetryable || error.outcome === "unknown"),
+    schedule: Schedule.spaced("1 second")
+  }),
+  Effect.repeat({ until: (isDone) => isDone })
+)
+NodeRuntime.runMain(
+  NodeRaft.launch(Layer.provideMerge(Dashboard.layer, node), Effect.andThen(prune, Effect.never))
+)

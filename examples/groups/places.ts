@@ -1,13 +1,10 @@
 /** The addresses of the processes, which all run on this machine. */
-import { Votes } from "./Votes.ts"
-
 const firstPorts = { peers: 7001, http: 7101, clients: 7201 }
 
 export const nodeIds = ["n1", "n2", "n3"]
-export const indexes = Array.from({ length: Votes.count }, (_, index) => index)
 
 export const addressOf = (kind: keyof typeof firstPorts, nodeId: string, index: number) =>
-  `127.0.0.1:${firstPorts[kind] + nodeIds.indexOf(nodeId) * Votes.count + index}`
+  `127.0.0.1:${firstPorts[kind] + index * nodeIds.length + nodeIds.indexOf(nodeId)}`
 
 export const membersOf = (index: number) =>
   Object.fromEntries(nodeIds.map((nodeId) => [nodeId, addressOf("peers", nodeId, index)]))
