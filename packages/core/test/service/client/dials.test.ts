@@ -154,3 +154,20 @@ clientTest("a client does not follow the redirect of an old handshake", three, (
     assert.deepStrictEqual(dials, [addressOf(follower), endpoints[0]])
   })
 )
+
+clientTest(
+  "a client keeps its connection to a node that has redirected a command",
+  three,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, dials, leader } = yield* setUp(cluster, remote)
+      const follower = cluster.nodeIds.find((id) => id !== leader)!
+      const { Append } = yield* connect()
+      yield* cluster.drive(Append({ text }))
+      yield* cluster.drive(cluster.raftNode(leader).transferLeadership({ to: follower }))
+      assert.strictEqual(yield* cluster.drive(Append({ text })), 2)
+      yield* cluster.drive(cluster.raftNode(follower).transferLeadership({ to: leader }))
+      assert.strictEqual(yield* cluster.drive(Append({ text })), 3)
+      assert.deepStrictEqual(dials, [leader, follower].map(addressOf))
+    })
+)

@@ -29,8 +29,9 @@ export const watch = Effect.fnUntraced(function* (leader: Connection, dialer: Di
   while (true) {
     yield* awaitStall(leader, stallMillis)
     const others = dialer.endpoints.otherThan(leader.endpoint)
-    // A majority without the old leader includes at least one of any half of the others.
-    const concurrency = Math.max(1, Math.floor(others.length / 2))
+    // A majority without the old leader includes at least one of any half of the others. Rounded up,
+    // because one of them may be the old leader under another address.
+    const concurrency = Math.max(1, Math.ceil(others.length / 2))
     // If a node cannot be asked, the next one takes its place.
     const askAll = Effect.forEach(others, (other) => Effect.ignore(ask(other, leader, dialer)), {
       concurrency
