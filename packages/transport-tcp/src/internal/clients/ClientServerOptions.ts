@@ -35,7 +35,10 @@ export interface Options {
    * or subscriptions. Default: 10,000, or an eighth of the process's open file limit.
    */
   readonly maxConnections?: number | undefined
-  /** Time limit for the handshake. Default: 5 seconds. */
+  /**
+   * Time limit for the handshake. A shorter one than the client's makes a busy node drop handshakes that the
+   * client then repeats. Default: 8 seconds.
+   */
   readonly handshakeTimeout?: Duration.Input | undefined
   /**
    * A connection is closed when the client sends nothing, or reads none of its answers, for this long. Idle
@@ -63,7 +66,7 @@ export const schema = OptionSchema.struct<Options>()({
   ...securityFields,
   maxAnswerBytes: OptionSchema.size("16 MiB"),
   maxConnections: Schema.optional(OptionSchema.Count),
-  handshakeTimeoutMillis: OptionSchema.duration("5 seconds"),
+  handshakeTimeoutMillis: OptionSchema.duration("8 seconds"),
   idleTimeoutMillis: OptionSchema.duration("15 seconds"),
   maxUnsentBytes: OptionSchema.size("1 MiB"),
   maxTotalUnsentBytes: Schema.optional(OptionSchema.Bytes)

@@ -10,6 +10,7 @@ import * as Net from "node:net"
 import * as Tls from "node:tls"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
+import { memoize } from "effect/Function"
 import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
 import * as Address from "../net/Address.ts"
@@ -137,6 +138,11 @@ const tlsHandshake = (
 /** Readers and writers handle the error. Without a listener it would end the process. */
 const ignore = () => {}
 
+/** Parsing the files costs a sixth of a handshake, even for a dial to a node that is down. */
+const toDialContext = memoize((pem: Tls.SecureContextOptions) =>
+  Tls.createSecureContext({ ...pem, ...checkedByCaller })
+)
+
 /** Connects to `target`. The socket is destroyed when the scope closes. */
 export const dial: (
   target: Host.HostPort,
@@ -152,7 +158,7 @@ export const dial: (
   const socket = yield* connected("secureConnect", () =>
     Tls.connect({
       ...where,
-      ...security.credentials.pem(),
+      secureContext: toDialContext(security.credentials.pem()),
       ...checkedByCaller,
       // The certificate names the node, not its host. The caller checks it.
       checkServerIdentity: () => undefined
