@@ -27,7 +27,28 @@ ${settings()}`
     "Limits",
     `The [settings](settings.md) bound commands, queues and connections. These limits are constants.
 
-${limits()}`
+${limits()}
+
+## Clients at a failover
+
+When a leader fails, all native clients [connect to the other nodes](clients.md#connections) at once, and each must get through
+within its \`timeout\` of ten seconds. So CPU time for handshakes limits the size of a fleet long before \`maxConnections\` does.
+We killed or froze the leader of three nodes while every client wrote once and followed a live query, with default options:
+
+| clients | TLS | after \`kill -9\` | from a frozen leader |
+| --- | --- | --- | --- |
+| 1,000 | no | no failure; 4 s, 2.0 dials for each client | no failure; 4 s, 1.4 dials |
+| 1,500 | no | no failure; 6 s, 2.1 dials | not run |
+| 2,000 | no | all writes time out; the next ones succeed | no failure; 10 s, 2.2 dials |
+| 400 | yes | no failure; 8 s, 4.1 dials | no failure; 7 s, 1.9 dials |
+| 600 | yes | all writes time out; the next ones succeed | 30 % time out; the next ones succeed |
+| 1,000 | yes | all writes time out; the next ones succeed | 85 % time out |
+
+The first row is the median of three runs, and the others are single runs. Where most writes timed out, the live queries that had
+to move ended too. **All nodes and clients shared two cores**, of which the clients took more than half, so separate machines
+should carry more. A connection cost its node about 1.5 ms of CPU time, and 6 ms with TLS. A node that was busy with other calls
+accepted about 220 connections a second. For a larger fleet, raise the clients' \`timeout\` and \`connectTimeout\`, and share one
+client in each process.`
   ),
   "metrics.md": page(
     "Metrics",
