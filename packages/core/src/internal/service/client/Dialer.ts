@@ -90,13 +90,16 @@ export const make = (settings: Settings) => {
         Effect.fail(new ConnectFailed({ endpoint, detail: `no reply within ${millis} ms`, isRefusal: false }))
     })
 
+  /** Both when a handshake ends, for which nobody may be waiting, and when a spare is used again. */
+  const markConnected = (endpoint: string) => Effect.sync(() => endpoints.connected(endpoint))
+
   /** Waits for a connection until its handshake's deadline. It is closed with the Scope at the latest. */
   const awaitHandshake = Spares.make((endpoint, handler) => {
     const clusterId = MutableRef.get(settings.clusterId)
     return transport.connect({ endpoint, clusterName, clusterId, groupId, machineName, handler }).pipe(
       failAfter(endpoint, connectTimeoutsPerHandshake * connectTimeoutMillis),
       Effect.tap((connection) => checkCluster(endpoint, connection)),
-      Effect.tap(() => Effect.sync(() => endpoints.connected(endpoint)))
+      Effect.tap(markConnected(endpoint))
     )
   })
 
@@ -108,6 +111,10 @@ export const make = (settings: Settings) => {
     isPausing: () => !mayDial.isOpen(),
     awaitHandshake,
     /** Like `awaitHandshake`, but waits only for the connect timeout. */
-    connect: (endpoint: string) => awaitHandshake(endpoint).pipe(failAfter(endpoint, connectTimeoutMillis))
+    connect: (endpoint: string) =>
+      awaitHandshake(endpoint).pipe(
+        failAfter(endpoint, connectTimeoutMillis),
+        Effect.tap(markConnected(endpoint))
+      )
   }
 }
