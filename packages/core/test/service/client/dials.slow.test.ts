@@ -171,3 +171,14 @@ clientTest(
       assert.deepStrictEqual(dials, [leader, follower].map(addressOf))
     })
 )
+
+clientTest("after an eviction, a client logs in again instead of using a spare", three, (cluster, remote) =>
+  Effect.gen(function* () {
+    const { connect, dials, endpoints } = yield* setUp(cluster, remote)
+    const { Count } = yield* connect({ endpoints: [endpoints[1]!] })
+    yield* cluster.drive(Count())
+    remote.clientNetwork.cut(endpoints[0]!, { isEvicted: true })
+    yield* cluster.drive(Count())
+    assert.deepStrictEqual(dials, [endpoints[1], endpoints[0], endpoints[1], endpoints[0]])
+  })
+)

@@ -35,6 +35,8 @@ export const make = (
   ) => Effect.Effect<ClientConnection, ConnectFailed, Scope.Scope>
 ) => {
   const spares = new Map<string, Opening>()
+  /** For each open connection that has no user, the function that closes it. */
+  const unused = new Set<() => void>()
 
   const remove = (endpoint: string, opening: Opening): void => {
     if (spares.get(endpoint) === opening) spares.delete(endpoint)
@@ -48,11 +50,13 @@ export const make = (
 
     const claim = (handler: ConnectionHandler): void => {
       user = handler
+      unused.delete(close)
       remove(endpoint, opening)
       changed.openUnsafe()
     }
     const close = (): void => {
       isClosed = true
+      unused.delete(close)
       remove(endpoint, opening)
       changed.openUnsafe()
     }
@@ -60,16 +64,20 @@ export const make = (
       user = undefined
       if (isClosed || spares.has(endpoint)) return close()
       spares.set(endpoint, opening)
+      unused.add(close)
       changed.openUnsafe()
     }
 
     const { handshake, send } = yield* dial(endpoint, {
       onAnswers: (answers) => user?.onAnswers(answers),
       onLost: (detail, options) => {
+        // A node also evicts a client whose login is outdated, and the spares have the same login.
+        if (options?.isEvicted === true) for (const closeUnused of unused) closeUnused()
         user?.onLost(detail, options)
         close()
       }
     })
+    if (!isClosed) unused.add(close)
     yield* Deferred.succeed(opening, { handshake, send, claim, release, close })
     while (true) {
       if (isClosed) return
