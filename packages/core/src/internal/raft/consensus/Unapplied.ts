@@ -36,5 +36,7 @@ export const isFull = (state: NodeState, appliedIndex: LogIndex.LogIndex): boole
  */
 export const isLogTooLong = (state: NodeState, snapshotBytes: number): boolean => {
   const { maxUncommittedBytes, snapshotEveryBytes } = state.config
-  return bytes(state, LogIndex.zero) >= snapshotEveryBytes + Math.max(maxUncommittedBytes, snapshotBytes / 8)
+  return (
+    bytes(state, LogIndex.zero) >= snapshotEveryBytes + Math.max(maxUncommittedBytes / 4, snapshotBytes / 8)
+  )
 }
