@@ -177,7 +177,8 @@ clientTest("after an eviction, a client logs in again instead of using a spare",
     const { connect, dials, endpoints } = yield* setUp(cluster, remote)
     const { Count } = yield* connect({ endpoints: [endpoints[1]!] })
     yield* cluster.drive(Count())
-    remote.clientNetwork.cut(endpoints[0]!, { isEvicted: true })
+    const eviction = { isEvicted: true, isSilent: false }
+    remote.clientNetwork.cut(endpoints[0]!, eviction)
     yield* cluster.drive(Count())
     assert.deepStrictEqual(dials, [endpoints[1], endpoints[0], endpoints[1], endpoints[0]])
   })
