@@ -4,7 +4,7 @@
  * The paper sends such a peer a snapshot (section 7). But the peer then needs all that was written during the
  * transfer, and if that is compacted too, it never catches up. So every node _retains_ compacted entries on
  * its disk, as PostgreSQL does for its standbys. A fiber of the leader reads them one _page_ at a time (see
- * `snapshots/CatchUps`), and Replication sends a page like any other part of the log.
+ * `snapshots/CatchUpFibers`), and Replication sends a page like any other part of the log.
  *
  * Whatever a leader's disk has is part of its log: a leader never truncates, and its vote became durable
  * after its last truncation.

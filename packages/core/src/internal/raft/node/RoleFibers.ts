@@ -13,7 +13,7 @@ import * as Election from "../consensus/Election.ts"
 import type { Event } from "../consensus/Event.ts"
 import { type Follower, type NodeState, otherVoters, replicationTargets } from "../consensus/NodeState.ts"
 import type { NodeId } from "../model/NodeId.ts"
-import * as CatchUps from "../snapshots/CatchUps.ts"
+import * as CatchUpFibers from "../snapshots/CatchUpFibers.ts"
 import type { Node } from "./Node.ts"
 
 /** Starts the fibers of the node's current role. They end with the Scope. */
@@ -24,7 +24,7 @@ export const make = Effect.fnUntraced(function* (
     copyForPeer,
     isSnapshotUnchecked,
     lag
-  }: Pick<CatchUps.LeadingNode, "copyForPeer" | "isSnapshotUnchecked" | "lag">
+  }: Pick<CatchUpFibers.LeadingNode, "copyForPeer" | "isSnapshotUnchecked" | "lag">
 ) {
   const parent = yield* Effect.scope
   const node = {
@@ -42,7 +42,7 @@ export const make = Effect.fnUntraced(function* (
 
   const enter = Effect.fnUntraced(function* (state: NodeState) {
     if (state.role._tag === "Leader") {
-      const senders = yield* CatchUps.make(node)
+      const senders = yield* CatchUpFibers.make(node)
       yield* senders.reconcile(replicationTargets(state))
       yield* fork("heartbeat", heartbeat(node))
       return senders
@@ -170,7 +170,7 @@ const heartbeat = (node: RoleContext): Effect.Effect<never> =>
   )
 
 /** The parts of a node that its role fibers can access. */
-interface RoleContext extends Pick<CatchUps.LeadingNode, "nowMillis" | "send" | "state"> {
+interface RoleContext extends Pick<CatchUpFibers.LeadingNode, "nowMillis" | "send" | "state"> {
   readonly post: (event: Event) => void
 }
 

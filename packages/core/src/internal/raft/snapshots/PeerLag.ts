@@ -15,17 +15,16 @@ import type { PeerStatuses } from "../model/NodeStatus.ts"
 import type { SnapshotReader, StoredEntries } from "../ports/RaftStorage.ts"
 import type { Snapshotter } from "./Snapshotter.ts"
 
-/** A peer that is being served from the disk. */
+/** A peer that is being served from the disk. Only its fiber in `CatchUpFibers` changes this record. */
 export interface CatchingUp {
   readonly peer: NodeId
-  receiving: "Entries" | "Snapshot"
+  readonly receiving: "Entries" | "Snapshot"
   /** The snapshot that is on its way; `undefined` while it is still being made. */
-  sending: SnapshotReader | undefined
+  readonly sending: SnapshotReader | undefined
   /**
    * The end of the snapshot that the peer has received, and how much it was missing once it had loaded that.
    */
-  installed: (EntryId & { missingBytes?: number }) | undefined
-  warnedMillis?: number
+  readonly installed: (EntryId & { readonly missingBytes?: number | undefined }) | undefined
 }
 
 /** A peer must gain on the leader within this time. It is also the least time between two warnings. */
@@ -54,6 +53,7 @@ export const make = (
   { isSizeKnown, stateBytes }: Pick<Snapshotter, "isSizeKnown" | "stateBytes">
 ) => {
   const tracked = new Map<NodeId, CatchingUp>()
+  const warnedMillis = new WeakMap<CatchingUp, number>()
 
   /** The size of the entries after `index`; `undefined` if they cannot be sent. */
   const bytesAfter = (index: LogIndex.LogIndex): number | undefined => {
@@ -109,8 +109,8 @@ export const make = (
 
   const warn = (peer: NodeId, reason: string): Effect.Effect<void> => {
     const catchingUp = tracked.get(peer)!
-    if (nowMillis() - (catchingUp.warnedMillis ?? -Infinity) < periodMillis) return Effect.void
-    catchingUp.warnedMillis = nowMillis()
+    if (nowMillis() - (warnedMillis.get(catchingUp) ?? -Infinity) < periodMillis) return Effect.void
+    warnedMillis.set(catchingUp, nowMillis())
     return Effect.logWarning(`${peer} is not catching up: ${reason} ${guide}`)
   }
 
@@ -125,13 +125,11 @@ export const make = (
     bytesAfter,
 
     /** Counts the peer as catching up until the Scope closes. */
-    track: (peer: NodeId) => {
-      const catchingUp: CatchingUp = { peer, receiving: "Entries", sending: undefined, installed: undefined }
-      return Effect.acquireRelease(
-        Effect.sync(() => tracked.set(peer, catchingUp)),
-        () => Effect.sync(() => tracked.delete(peer))
-      ).pipe(Effect.andThen(Effect.forkScoped(watch(catchingUp))), Effect.as(catchingUp))
-    },
+    track: (catchingUp: CatchingUp) =>
+      Effect.acquireRelease(
+        Effect.sync(() => tracked.set(catchingUp.peer, catchingUp)),
+        () => Effect.sync(() => tracked.delete(catchingUp.peer))
+      ).pipe(Effect.andThen(Effect.forkScoped(watch(catchingUp))), Effect.asVoid),
 
     /**
      * Whether the peer should get its next entries rather than a snapshot. What was written during an install
@@ -146,8 +144,7 @@ export const make = (
           nextIndex > CatchUp.lastBeforeTrailing(state()) &&
           !CatchUp.isSnapshotCheaper(missingBytes, knownBytes)
         )
-      if (appliedIndex < installed.index) return true
-      installed.missingBytes ??= missingBytes
+      if (appliedIndex < installed.index || installed.missingBytes === undefined) return true
       return !CatchUp.isSnapshotCheaper(missingBytes - installed.missingBytes, knownBytes)
     },
 

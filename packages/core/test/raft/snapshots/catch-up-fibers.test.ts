@@ -12,7 +12,7 @@ import {
   type StoredEntries
 } from "../../../src/RaftStorage.ts"
 import type { RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"
-import * as CatchUps from "../../../src/internal/raft/snapshots/CatchUps.ts"
+import * as CatchUpFibers from "../../../src/internal/raft/snapshots/CatchUpFibers.ts"
 import * as PeerLag from "../../../src/internal/raft/snapshots/PeerLag.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { leader } from "../../support/consensus/Harness.ts"
@@ -52,9 +52,9 @@ const makeFibers = (
     isSnapshotUnchecked = () => false,
     openSnapshot,
     send
-  }: Pick<CatchUps.LeadingNode, "send"> & {
+  }: Pick<CatchUpFibers.LeadingNode, "send"> & {
     readonly openSnapshot: SnapshotStore["reader"]
-    readonly copyForPeer?: CatchUps.LeadingNode["copyForPeer"]
+    readonly copyForPeer?: CatchUpFibers.LeadingNode["copyForPeer"]
     readonly isSnapshotUnchecked?: () => boolean
     readonly entries?: StoredEntries
   }
@@ -62,7 +62,7 @@ const makeFibers = (
   const view = { state: () => node.state, nowMillis: () => node.nowMillis }
   const lag = PeerLag.make(view, entries, { stateBytes: () => 4, isSizeKnown: () => true })
   const store = { entries, snapshots: { reader: openSnapshot } }
-  return CatchUps.make({
+  return CatchUpFibers.make({
     ...view,
     isSnapshotUnchecked,
     send,
@@ -256,7 +256,7 @@ it.effect.each<readonly [string, string, Partial<StoredEntries>, object]>([
 /** Both peers of a leader need a copy, answer heartbeats for some minutes, and acknowledge no chunk. */
 const stall = Effect.fnUntraced(function* (
   minutes: number,
-  copyForPeer: CatchUps.LeadingNode["copyForPeer"]
+  copyForPeer: CatchUpFibers.LeadingNode["copyForPeer"]
 ) {
   const node = makeLeader().receives("n3", Build.rejected({ term: 3, prev: 7, conflict: at(2, 0) }))
   const [receivers, logs] = [[] as Array<string>, [] as Array<string>]

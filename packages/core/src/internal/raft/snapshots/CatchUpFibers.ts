@@ -9,6 +9,7 @@ import * as FiberMap from "effect/FiberMap"
 import * as Latch from "effect/Latch"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
+import type { Mutable } from "effect/Types"
 import * as CatchUp from "../consensus/CatchUp.ts"
 import type { PageRead } from "../consensus/Event.ts"
 import { isResponding, type Progress } from "../consensus/Progress.ts"
@@ -98,7 +99,13 @@ const serve = Effect.fnUntraced(function* (
   { needed, turned }: Latches,
   copying: Semaphore.Semaphore
 ) {
-  const catchingUp = yield* node.lag.track(peer)
+  const catchingUp: Mutable<CatchingUp> = {
+    peer,
+    receiving: "Entries",
+    sending: undefined,
+    installed: undefined
+  }
+  yield* node.lag.track(catchingUp)
   const failures = FailedSnapshots.make("Send")
   const nextTurn = Effect.suspend(() => (turned.closeUnsafe(), turned.await))
   // A snapshot that cannot be read stops the node. A failed copy does not: the state itself is intact, and
@@ -120,6 +127,7 @@ const serve = Effect.fnUntraced(function* (
     if (Math.min(progress.matchIndex, progress.appliedIndex) >= targetIndex) break
     turned.closeUnsafe()
     if (isDue(node, peer)) {
+      recordLagAfterInstall(node, progress, catchingUp)
       const page = node.lag.shouldReplay(progress, catchingUp)
         ? yield* readPage(node, progress, catchingUp)
         : undefined
@@ -139,6 +147,14 @@ const serve = Effect.fnUntraced(function* (
   }
   needed.closeUnsafe()
 }, Effect.scoped)
+
+/** Records, once for each snapshot, how much the peer is missing when it has loaded that snapshot. */
+const recordLagAfterInstall = ({ lag }: LeadingNode, progress: Progress, catchingUp: Mutable<CatchingUp>) => {
+  const { installed } = catchingUp
+  if (installed === undefined || installed.missingBytes !== undefined) return
+  if (progress.nextIndex <= installed.index || progress.appliedIndex < installed.index) return
+  catchingUp.installed = { ...installed, missingBytes: lag.bytesAfter(LogIndex.plus(progress.nextIndex, -1)) }
+}
 
 /**
  * Holds back an unchecked snapshot, because its receiver would side with this node even if its state is
@@ -188,7 +204,7 @@ const readPage = Effect.fnUntraced(
 
 const sendSnapshot = Effect.fnUntraced(function* (
   node: LeadingNode,
-  catchingUp: CatchingUp,
+  catchingUp: Mutable<CatchingUp>,
   nextTurn: Effect.Effect<void>,
   open: SnapshotStore["reader"]
 ) {
