@@ -87,7 +87,10 @@ const withFiles = (
         ownFileBytes: files.sizeBytes()
       }),
       copyForPeer: snapshots.copyForPeer,
-      onTurn: snapshots.onTurn
+      onTurn: (turn) => {
+        inner.application.onTurn?.(turn)
+        snapshots.onTurn()
+      }
     },
     backup: snapshots.backup,
     makeSlowQueries: (readApplied) => SlowQueries.make(node, snapshots, readApplied)
@@ -177,7 +180,8 @@ const withEvaluation = Effect.fnUntraced(function* (
           ? Queue.offerUnsafe(requests, decoded)
           : application.onMessage!(from, message)
       },
-      onStop: () => {
+      onStop: (stop) => {
+        application.onStop?.(stop)
         const reason = node.supervisor.stopped()!
         evaluator.failAll(reason)
         gate.failAll(reason)
