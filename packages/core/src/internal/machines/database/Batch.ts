@@ -7,7 +7,6 @@ import * as Predicate from "effect/Predicate"
 import { fromReason, QuotaExceeded } from "../../../RaftError.ts"
 import type { CheckedEntry } from "../../raft/calls/Proposals.ts"
 import { messageOf } from "../../util/ErrorText.ts"
-import * as Authorization from "../definition/Authorization.ts"
 import { isBuiltIn, type Machine } from "../definition/Machine.ts"
 import type { ApplyMeta, EvaluationMeta, LogClock } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"
@@ -16,15 +15,15 @@ import { toCall, toId } from "../model/IdempotencyKey.ts"
 import * as Quorum from "../../raft/consensus/Quorum.ts"
 import { warningShare } from "../model/Monitor.ts"
 import * as Sender from "../model/Sender.ts"
-import type { SessionCommand } from "../model/SessionHeader.ts"
-import { readCpuMillis } from "../model/Starvation.ts"
+import { toSessionKey } from "../model/SessionHeader.ts"
 import type { StateName } from "../model/SnapshotMeta.ts"
-import * as StateDigest from "../model/StateDigest.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
 import { type PlannedTable, Planner } from "../schedule/Planner.ts"
 import { type Candidate, decideWhetherToRun, type Tables } from "../sessions/Verdict.ts"
 import { encode, type EvaluatedCommand, noBytes, overLimitTag, stepBytes } from "./EvaluatedCommand.ts"
 import * as Limits from "./Limits.ts"
+import { Overruns } from "./Overruns.ts"
+import * as QuotaGuard from "./QuotaGuard.ts"
 import type { Host } from "../host/Host.ts"
 import { parseEntry } from "../replica/Commands.ts"
 import type { DatabaseReplica } from "./DatabaseReplica.ts"
@@ -39,10 +38,7 @@ const maxDetailLength = 4_000
 interface Batch {
   readonly clock: ApplyMeta
   readonly planner: Planner
-  /** Read once for the batch, because it takes a system call. Earlier commands add at most a time slice. */
-  readonly beganCpuMillis: number
-  /** The time limit of each command. */
-  readonly maxMillis: number
+  readonly timeLimit: Limits.TimeLimit
   /** The name of the state after its commands so far. */
   stateName: StateName
 }
@@ -69,28 +65,9 @@ export const make = (node: Host, replica: DatabaseReplica) => {
   const { machine } = replica
   const evaluation = machine.evaluation!
   const maxBytes = Limits.maxPartBytes(config)
-  const overruns = new Limits.Overruns()
-  const cpuMillis = () => readCpuMillis() ?? nowMillis()
+  const overruns = new Overruns()
+  const quota = QuotaGuard.make(replica)
   let changes = 0
-  /** What this node has granted of the operators' reserve since it last evaluated below the quota. */
-  let reserveUsedBytes = 0
-
-  /**
-   * Returns a function that takes the growth of the running command from the reserve, and throws if it does
-   * not fit.
-   */
-  const openReserve = ({ caller }: Envelope, planner: Planner) => {
-    const at = replica.view().current
-    const { usedBytes } = machine
-    if (usedBytes === undefined || caller?.mayUseReserve !== true) return undefined
-    if (Authorization.admit(machine, at, caller) instanceof Error) return undefined
-    const beforeBytes = usedBytes(at.state)
-    return () => {
-      const grownBytes = Math.max(0, usedBytes(at.state) - beforeBytes + planner.addedBytes)
-      if (reserveUsedBytes + grownBytes > Limits.reserveBytes) throw new QuotaExceeded({ resource: "disk" })
-      reserveUsedBytes += grownBytes
-    }
-  }
 
   /**
    * A term has one leader, so the name is new. A restored backup may have any term, so the count continues
@@ -121,13 +98,6 @@ export const make = (node: Host, replica: DatabaseReplica) => {
     return { ...noEffects, _tag: tag, outcome: "Error", errorTag: nameError(value), detail, reply }
   }
 
-  /**
-   * A scheduled command gets a second attempt: a garbage collection may have taken its time, and no caller
-   * would repeat it.
-   */
-  const mayTryAgain = (proposal: CheckedEntry): boolean =>
-    overruns.count(identify(proposal)) < (proposal.kind === Kind.Schedule ? 2 : 1)
-
   const runHandler = (
     proposal: CheckedEntry,
     envelope: Envelope,
@@ -139,7 +109,7 @@ export const make = (node: Host, replica: DatabaseReplica) => {
     const { state, version } = replica.view().current
     const meta = toMeta(proposal, batch, replica.isFull())
     const { overQuota, timestampMillis } = meta
-    if (overQuota === undefined) reserveUsedBytes = 0
+    if (overQuota === undefined) quota.refillReserve()
     let tag = "(undecodable)"
     let effects!: Effects
     planner.begin(clock, overQuota === "Allow")
@@ -150,21 +120,14 @@ export const make = (node: Host, replica: DatabaseReplica) => {
         onBegin()
         const command = takeDecoded(proposal) ?? machine.replicated.command.decodeBody(envelope)
         tag = command._tag
-        if (overruns.size > 0 && !mayTryAgain(proposal))
+        if (!overruns.mayRun(proposal))
           throw new LimitExceeded(
             `an earlier attempt of ${tag} took too long, so it was not run again. Split the work`
           )
-        const mayGrow = overQuota !== "Refuse" || machine.definition.commands[tag]?.freesSpace === true
-        const useReserve = mayGrow ? undefined : openReserve(envelope, planner)
-        const { result } = machine.runHandler(
-          state,
-          command,
-          useReserve ? { ...meta, overQuota: "Allow" } : meta
-        )
-        if (!mayGrow && !result.isError) {
-          if (useReserve !== undefined) useReserve()
-          else if (planner.addedBytes > 0) throw new QuotaExceeded({ resource: "disk" })
-        }
+        const result =
+          overQuota === "Refuse"
+            ? quota.runHandler(command, meta, envelope, planner)
+            : machine.runHandler(state, command, meta).result
         effects = toEffects(proposal, result, result.isError ? [] : planner.steps.slice())
         return !result.isError
       })
@@ -175,15 +138,7 @@ export const make = (node: Host, replica: DatabaseReplica) => {
       if (cause instanceof QuotaExceeded)
         return toEffects(proposal, { tag, version, isError: true, value: fromReason(cause) }, [])
       if (!(cause instanceof CommandDefect)) throw cause
-      const detail = messageOf(cause).slice(0, maxDetailLength)
-      return {
-        ...noEffects,
-        _tag: tag,
-        outcome: "Defect",
-        errorTag: cause.isOverLimit ? overLimitTag : "",
-        detail,
-        cause
-      }
+      return toDefect(tag, cause)
     }
   }
 
@@ -193,26 +148,21 @@ export const make = (node: Host, replica: DatabaseReplica) => {
     envelope: Envelope,
     batch: Batch
   ): EvaluatedCommand | undefined => {
+    const { timeLimit } = batch
     let beganMillis = 0
     // After the preparation of the state, which is slow for a large schema.
     const onBegin = () => void (beganMillis = nowMillis())
-    const isOverdue = () =>
-      nowMillis() - beganMillis > batch.maxMillis &&
-      cpuMillis() - batch.beganCpuMillis > Limits.minCpuShare * batch.maxMillis
+    const isOverdue = () => timeLimit.isOverdue(beganMillis)
     const effects = runHandler(proposal, envelope, batch, isOverdue, onBegin)
     const endMillis = nowMillis()
     slowSteps.check("a command", beganMillis, endMillis)
     proposal.cost?.onHandled(endMillis - beganMillis)
-    // A pause of the process is not the command's fault.
-    const timeShare = (endMillis - beganMillis) / batch.maxMillis
-    if (
-      timeShare >= warningShare &&
-      cpuMillis() - batch.beganCpuMillis > Limits.minCpuShare * batch.maxMillis
-    )
+    const timeShare = (endMillis - beganMillis) / timeLimit.millis
+    if (timeShare >= warningShare && timeLimit.hasComputed())
       checkUsage(effects._tag, "commandTime", timeShare)
     if (effects.outcome === "Defect" && isOverdue()) {
-      overruns.add(identify(proposal), endMillis)
-      if (mayTryAgain(proposal)) return undefined
+      overruns.add(proposal, endMillis)
+      if (overruns.mayRun(proposal)) return undefined
     }
     const before = batch.stateName
     if (effects.writes.byteLength > 0 || effects.steps.length > 0) batch.stateName = nameNextState(batch)
@@ -225,13 +175,12 @@ export const make = (node: Host, replica: DatabaseReplica) => {
     const batch: Batch = {
       clock: { ...clock, machineVersion: version },
       planner: new Planner(machine, schedule),
-      beganCpuMillis: cpuMillis(),
-      maxMillis: Limits.maxMillis(config, Quorum.isAlone(node.state())),
+      timeLimit: Limits.startTimeLimit(Limits.maxMillis(config, Quorum.isAlone(node.state())), nowMillis),
       stateName: replica.stateName()
     }
     const willRun = makePrediction(replica, schedule, batch.clock)
     const entries: Array<CheckedEntry> = []
-    if (overruns.size > 0) overruns.forgetOld(nowMillis())
+    overruns.forgetOld(nowMillis)
     evaluation.evaluate(state, () => {
       const isOver = TimeSlice.begin(nowMillis)
       let batchBytes = 0
@@ -304,6 +253,15 @@ const takeDecoded = ({ decoded }: CheckedEntry): Tagged | undefined => {
   return command as Tagged | undefined
 }
 
+const toDefect = (tag: string, cause: CommandDefect): Effects => ({
+  ...noEffects,
+  _tag: tag,
+  outcome: "Defect",
+  errorTag: cause.isOverLimit ? overLimitTag : "",
+  detail: messageOf(cause).slice(0, maxDetailLength),
+  cause
+})
+
 const encodeReply = (machine: Machine, result: CommandResult): Uint8Array => {
   try {
     return machine.encodeReply(result)
@@ -314,15 +272,6 @@ const encodeReply = (machine: Machine, result: CommandResult): Uint8Array => {
 
 const nameError = (error: unknown): string =>
   Predicate.hasProperty(error, "_tag") ? String(error._tag).slice(0, 100) : "Error"
-
-const toSessionKey = ({ sequence, session }: SessionCommand): string => `${session.index}/${sequence}`
-
-/** What all attempts of a call have in common. */
-const identify = (entry: CheckedEntry): string => {
-  const { session } = parseEntry(entry)!
-  const { payload } = entry
-  return session ? toSessionKey(session) : `${payload.byteLength} bytes ${StateDigest.ofBytes(payload)}`
-}
 
 /**
  * The schedule as it will be after the commands of a batch that were evaluated so far. The replicated table

@@ -1,5 +1,6 @@
 /** The limits of an evaluated command. Only the leader checks them, so they need not be deterministic. */
 import type { MachineConfig } from "../model/MachineConfig.ts"
+import { readCpuMillis } from "../model/Starvation.ts"
 
 const mebibyte = 1024 * 1024
 
@@ -21,42 +22,24 @@ export const maxMillis = (config: MachineConfig, isOnlyVoter: boolean): number =
  * A command fails only if it has computed for this share of its time limit. Otherwise its process was paused
  * or starved.
  */
-export const minCpuShare = 0.5
+const minCpuShare = 0.5
 
-const maxOverruns = 256
-const rememberMillis = 60_000
-
-/**
- * The calls that have overrun their time on this node. A statement can be ended only where it writes a row,
- * so a slow one may cost the leadership before its failure is committed. The retries of that call would then
- * depose one leader after the other.
- */
-export class Overruns {
-  private readonly calls = new Map<string, { readonly count: number; readonly untilMillis: number }>()
-
-  get size(): number {
-    return this.calls.size
-  }
-
-  count(call: string): number {
-    return this.calls.get(call)?.count ?? 0
-  }
-
-  add(call: string, nowMillis: number): void {
-    this.calls.set(call, { count: this.count(call) + 1, untilMillis: nowMillis + rememberMillis })
-  }
-
-  forgetOld(nowMillis: number): void {
-    for (const [call, { untilMillis }] of this.calls) {
-      if (untilMillis > nowMillis && this.size <= maxOverruns) return
-      this.calls.delete(call)
-    }
-  }
+/** The time limit of each command in one batch. */
+export interface TimeLimit {
+  readonly millis: number
+  /** Whether the batch has used enough CPU time to blame a command for its duration. */
+  readonly hasComputed: () => boolean
+  readonly isOverdue: (beganMillis: number) => boolean
 }
 
-/**
- * By how much operators may make a database grow that is over its quota, for example to ban the user who has
- * filled it. The leader counts only their commands, because timers continue too, and would use up a margin
- * above the quota.
- */
-export const reserveBytes = 4 * 1024 * 1024
+export const startTimeLimit = (millis: number, nowMillis: () => number): TimeLimit => {
+  const cpuMillis = () => readCpuMillis() ?? nowMillis()
+  // Read once for the batch, because it takes a system call. Earlier commands add at most a time slice.
+  const beganCpuMillis = cpuMillis()
+  const hasComputed = () => cpuMillis() - beganCpuMillis > minCpuShare * millis
+  return {
+    millis,
+    hasComputed,
+    isOverdue: (beganMillis) => nowMillis() - beganMillis > millis && hasComputed()
+  }
+}

@@ -4,7 +4,7 @@ import type { Caller } from "../../../Caller.ts"
 /** A caller whose access is not checked yet. `via` is the client that has forwarded a web user. */
 export interface Sender extends Caller {
   readonly via?: Caller
-  /** The command is from `effect-raft call` or `sql --write` (see `database/Limits`). */
+  /** The command is from `effect-raft call` or `sql --write` (see `database/QuotaGuard`). */
   readonly mayUseReserve?: boolean
 }
 

@@ -41,3 +41,6 @@ export interface Close extends Owned {
   readonly _tag: "Close"
   readonly session: SessionId
 }
+
+/** Identifies a command of a session, and is the same for all of its retries. */
+export const toSessionKey = ({ sequence, session }: SessionCommand): string => `${session.index}/${sequence}`
