@@ -166,10 +166,37 @@ const isBodyTooLarge = (error: unknown): boolean =>
   error.reason._tag === "RequestParseError" &&
   error.reason.reason === "BodyTooLarge"
 
+const readBody = (request: HttpServerRequest.HttpServerRequest) =>
+  request.arrayBuffer.pipe(
+    Effect.provideService(HttpIncomingMessage.MaxBodySize, ByteSize.bytes(maxBodyBytes)),
+    Effect.map((bytes) =>
+      bytes.byteLength === 0
+        ? HttpBody.empty
+        : HttpBody.uint8Array(new Uint8Array(bytes), request.headers["content-type"])
+    )
+  )
+
+const listNodesUp = (hub: Hub.Hub) => hub.picture().frame.nodes.filter(({ state }) => state === "up")
+
 /**
- * Everything else is for the nodes. The leader answers, because a node that is cut off could not. It can have
- * ended a moment ago, so a request that changes nothing is then sent to the others. A paused node does not
- * answer either, but keeps its connections.
+ * The ids of the nodes to ask. The newest leader is first, because a node that is cut off could not answer.
+ */
+const rankNodes = (hub: Hub.Hub): ReadonlyArray<string> => {
+  const up = listNodesUp(hub)
+  const leaders = up.filter(({ role }) => role === "Leader").toSorted((a, b) => b.term - a.term)
+  return Array.from(new Set([...leaders, ...up].map(({ id }) => id)))
+}
+
+/** Waits until a node is no longer up. A paused node keeps its connections, so a request to it would hang. */
+const awaitLost = (hub: Hub.Hub, id: string): Effect.Effect<void> =>
+  Effect.sync(() => listNodesUp(hub).every((node) => node.id !== id)).pipe(
+    Effect.repeat({ until: (isLost) => isLost, schedule: Schedule.spaced("1 second") }),
+    Effect.asVoid
+  )
+
+/**
+ * Forwards all other requests to the leader. It may have stopped a moment ago, so a request that changes
+ * nothing is then sent to the other nodes.
  */
 const passOn = (options: {
   readonly nodes: GatewayOptions["nodes"]
@@ -181,29 +208,12 @@ const passOn = (options: {
     Effect.gen(function* () {
       const isRead = Remote.isRead(request.method)
       if (options.isReadOnly && !isRead) return readOnly
-      const { picture } = yield* RcRef.get(options.hub)
-      const nodesUp = () => picture().frame.nodes.filter(({ state }) => state === "up")
-      const up = nodesUp()
-      const leaders = up.filter(({ role }) => role === "Leader").toSorted((a, b) => b.term - a.term)
-      const ids = new Set([...leaders, ...up].map(({ id }) => id))
-      const plans = Array.from(ids).flatMap((id) => options.nodes().find((node) => node.id === id) ?? [])
-      const lost = (id: string) =>
-        Effect.sync(() => nodesUp().every((node) => node.id !== id)).pipe(
-          Effect.repeat({ until: (isLost) => isLost, schedule: Schedule.spaced("1 second") }),
-          Effect.asVoid
-        )
-      const bytes = yield* Effect.provideService(
-        request.arrayBuffer,
-        HttpIncomingMessage.MaxBodySize,
-        ByteSize.bytes(maxBodyBytes)
-      )
-      const body =
-        bytes.byteLength === 0
-          ? HttpBody.empty
-          : HttpBody.uint8Array(new Uint8Array(bytes), request.headers["content-type"])
+      const hub = yield* RcRef.get(options.hub)
+      const targets = rankNodes(hub).flatMap((id) => options.nodes().find((node) => node.id === id) ?? [])
+      const body = yield* readBody(request)
       let answer = Remote.unreachable("No node is responding. Start one", "none")
-      for (const { id, url } of isRead ? plans : plans.slice(0, 1)) {
-        const ended = Effect.raceFirst(options.stopping, lost(id))
+      for (const { id, url } of isRead ? targets : targets.slice(0, 1)) {
+        const ended = Effect.raceFirst(options.stopping, awaitLost(hub, id))
         answer = yield* Remote.passOn(request, url, request.url, body, ended)
         if (answer.status !== Remote.unreachableStatus) break
       }
