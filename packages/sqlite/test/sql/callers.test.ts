@@ -18,6 +18,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import { sample } from "../../../../tools/vitest/Scale.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
 const show = ({ id, kind }: Caller.Caller) => `${kind} ${id}`
@@ -180,13 +181,15 @@ const start = Effect.fnUntraced(function* (machine: object, remote?: Caller.Call
   return { ban, club, cluster, follow, run }
 })
 
-describe.each([
+const setups: ReadonlyArray<[title: string, machine: object, remote: Caller.Caller | undefined]> = [
   ["in memory, in a node", InMemory, undefined],
   ["in memory, through an anonymous client", InMemory, Caller.anonymous],
   ["in a later version, through a writer", Restricted, client("root", "writer")],
   ["in SQL, in a node", InSql, undefined],
   ["in SQL, through a writer", InSql, client("root", "writer")]
-])("%s", (_, machine, remote) => {
+]
+
+describe.each(sample(setups))("%s", (_, machine, remote) => {
   it.effect("a live query gets no answer on a verdict that is ten seconds old", () =>
     Effect.gen(function* () {
       const { ban, club, cluster, follow } = yield* start(machine, remote)

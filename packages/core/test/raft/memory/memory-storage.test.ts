@@ -22,16 +22,17 @@ import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as TestClock from "effect/testing/TestClock"
+import { sample } from "../../../../../tools/vitest/Scale.ts"
 
 describe("MemoryStorage keeps the contract: it", () => {
-  for (const { name, run } of RaftStorageContract.cases({ homes: "Many" })) {
+  for (const { name, run } of sample(RaftStorageContract.cases({ homes: "Many" }))) {
     it.effect(name, () => Effect.provide(run, Layer.fresh(MemoryStorage.layer)))
   }
 })
 
 describe("MemoryDisk keeps the contract: it", () => {
   const losePower = (owner: typeof home) => MemoryDisk.MemoryDisk.use((disk) => disk.crash(owner))
-  for (const { name, run } of RaftStorageContract.cases({ homes: "Many", losePower })) {
+  for (const { name, run } of sample(RaftStorageContract.cases({ homes: "Many", losePower }))) {
     it.effect(name, () => Effect.provide(run, Layer.fresh(MemoryDisk.layer)))
   }
 })
