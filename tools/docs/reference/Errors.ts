@@ -53,7 +53,7 @@ const causeAdvice: { readonly [G in Group as G["_tag"]]: Advice<G["cause"]> } = 
   NodeStopped: {
     ShuttingDown: "Use another node.",
     StorageFailure: "Fix the disk; restart.",
-    MachineFailure: "Fix the state machine.",
+    MachineFailure: "Fix the server or the code, and start the node again.",
     DuplicateNode: "Stop the copy.",
     InvariantBroken: "Report it.",
     BinaryTooOld: "Start a newer binary.",

@@ -7,10 +7,13 @@ import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
 import { reservedPrefix } from "./Rules.ts"
 
-/** Call it before a command. The returned function says whether the rows have grown since. */
+/** Resets the count before a command. The returned function says whether the rows have grown since then. */
 export type Watch = () => () => boolean
 
-/** What a row and a number count, so that a row of NULLs is not free, and a counter can pass 9. */
+/**
+ * The size that is counted for each row, and for each number or NULL in it. It is fixed, so that incrementing
+ * a counter never counts as growth.
+ */
 const fixedBytes = 8
 
 const add = `${reservedPrefix}grow`
@@ -19,19 +22,24 @@ export interface Counter {
   bytes: number
 }
 
-/** A connection holds its functions outside the heap, so this one must not lead back to it. */
+/**
+ * Registers the SQL function with which the triggers add to `counter`. The function must not refer to the
+ * connection: SQLite holds it outside the heap, so the connection would never be garbage collected.
+ */
 export const install = (db: DatabaseSync, counter: Counter): void =>
   db.function(add, (bytes) => (counter.bytes += Number(bytes)))
 
 /**
- * `Catalog.dropGuards` ends it. A row that REPLACE removes is not subtracted, because that runs no trigger.
+ * Creates the counting triggers on all tables; `Catalog.dropGuards` removes them. A row that REPLACE deletes
+ * is not subtracted, because that deletion runs no trigger.
  */
 export const watch = (db: DatabaseSync, counter: Counter): Watch => {
   const tables = Catalog.tablesOf(db)
   for (const [at, { name, type }] of tables.entries())
     if (type === "table" && name !== "sqlite_sequence") createTriggers(db, name, at)
 
-  // A virtual table cannot have a trigger. It counts as one row more if its highest rowid rises.
+  // A virtual table cannot have a trigger. Instead, one new row is counted for each of its shadow tables
+  // whose highest rowid has risen.
   const lookups = tables
     .filter(({ name, type }) => type === "shadow" && /_(content|docsize|rowid)$/.test(name))
     .map(({ name }) =>
@@ -47,7 +55,8 @@ export const watch = (db: DatabaseSync, counter: Counter): Watch => {
 
 const createTriggers = (db: DatabaseSync, table: string, number: number): void => {
   const columns = Catalog.storedColumnsOf(db, table)
-  // A statement for each column, because the depth of an expression is limited.
+  // Each column is added by its own statement, because one sum could exceed SQLite's limit on expression
+  // depth.
   const change = (sign: string, row: string) =>
     [`${fixedBytes}`, ...columns.map((column) => sizeOf(`${row}.${column}`))]
       .map((bytes) => `SELECT ${add}(${sign}${bytes});`)

@@ -1,10 +1,13 @@
 /**
- * Lease Safety: a lease read sees everything that any leader has committed before (thesis, section 6.4.1). So
- * the lease must end before another leader can be elected.
+ * The invariants that limit a leader: when it may answer reads, and how long a transfer may block commands.
  */
 import { LogIndex } from "@effect-raft/core/unstable"
 import { type Invariant, Violation } from "./Invariant.ts"
 
+/**
+ * Lease Safety: a lease read sees everything that any leader has committed before (thesis, section 6.4.1). So
+ * the lease must end before another leader can be elected.
+ */
 export const leaseSafety = (): Invariant => {
   const property = "Lease Safety"
   let committed = LogIndex.zero
@@ -28,7 +31,6 @@ export const leaseSafety = (): Invariant => {
  * round that it has started in this term (paper, section 8; thesis, section 6.4). Otherwise it would answer
  * reads without a confirmation, which clients notice only in rare cases.
  */
-
 export const readRounds = (): Invariant => {
   const property = "Read Rounds"
   return {
@@ -49,7 +51,6 @@ export const readRounds = (): Invariant => {
  * an election timeout (thesis, section 3.10). No transfer may remain at the first heartbeat after the
  * deadline.
  */
-
 export const transferBound = (): Invariant => {
   const property = "Transfer Bound"
   return {

@@ -1,7 +1,7 @@
 /**
- * Checks that a leader commits an entry only if it is "stored on a majority of the servers" (paper, section
- * 5.3), on their disks, and of its own term, because "only log entries from the leader's current term are
- * committed by counting replicas" (section 5.4.2).
+ * Tracers that compare what simulated nodes do with what their disks would hold after a power failure. A node
+ * must not commit an entry, send a vote or an acknowledgement, or become leader before the necessary writes
+ * are durable.
  */
 import type { HardState } from "@effect-raft/core/RaftStorage"
 import { LogEntry, Membership, type NodeState, RaftLog, type RaftTrace } from "@effect-raft/core/unstable"
@@ -11,7 +11,12 @@ import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { Nodes } from "../cluster/Nodes.ts"
 import type { Stores } from "./Stores.ts"
 
-/** Calls `onTooEarly` with a description of an entry that is committed too early. */
+/**
+ * Checks that a leader commits an entry only if it is "stored on a majority of the servers" (paper, section
+ * 5.3), on their disks, and of its own term, because "only log entries from the leader's current term are
+ * committed by counting replicas" (section 5.4.2). Calls `onTooEarly` with a description of an entry that is
+ * committed too early.
+ */
 export const commitmentTracer =
   (disks: Disks, onTooEarly: (what: string) => void) =>
   (nodeId: NodeId): RaftTrace.RaftTracer => ({

@@ -39,7 +39,8 @@ export class StorageFailure extends Stop<StorageFailure>()("StorageFailure", {
 }
 
 /**
- * The node stopped because the state machine threw on a committed entry, as it would on every node.
+ * The node stopped because the state machine failed on a committed entry or a snapshot, either for a local
+ * reason, such as a full disk or too little memory, or because of a bug that stops every node.
  *
  * @since 0.1.0
  * @category errors
