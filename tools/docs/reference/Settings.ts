@@ -252,15 +252,28 @@ const rowOf = ({
   ]
 }
 
-export const settings = (): string =>
-  groups
+const linkTo = (title: string): string =>
+  `[${title}](#${title.toLowerCase().replaceAll(",", "").replaceAll(" ", "-")})`
+
+export const settings = (): string => {
+  /**
+   * The section in which each row first appears. Later sections link to it instead of repeating its meaning.
+   */
+  const firstSections = new Map<string, string>()
+  return groups
     .map(([title, what, ...sources]) => {
       // As in TypeScript, a later interface replaces the field of an earlier one.
       const fields = new Map(
         sources.flatMap((source) => fieldsOf(...source)).map((field) => [field.name, field])
       )
-      const rows = Array.from(fields.values(), rowOf)
+      const rows = Array.from(fields.values(), rowOf).map((row) => {
+        const first = firstSections.get(row.join())
+        if (first !== undefined) return [...row.slice(0, -1), `See ${linkTo(first)}.`]
+        firstSections.set(row.join(), title)
+        return row
+      })
       const link = `[Source](../../packages/${sources[0]![0]})`
       return `## ${title}\n\n${what}. ${link}.\n\n${table(["option", "default", "meaning"], rows)}`
     })
     .join("\n\n")
+}
