@@ -86,11 +86,18 @@ const visit = (field: string, value: unknown, depth: number): number => {
   if (BigDecimal.isBigDecimal(value) && typeof value.scale === "number" && Math.abs(value.scale) > maxDigits)
     throw new LimitExceeded(field, tooManyDigits)
   let characters = 0
-  for (const child of listChildren(value)) characters += visit(field, child, depth + 1)
+  const contents = listContents(value)
+  if (contents !== undefined) {
+    for (const child of contents) characters += visit(field, child, depth + 1)
+  } else {
+    for (const key of Object.keys(value))
+      characters += key.length + visit(field, (value as Record<string, unknown>)[key], depth + 1)
+  }
   return characters
 }
 
-const listChildren = (value: object): Iterable<unknown> => {
+/** What a container holds, or `undefined` for an object that has only its properties. */
+const listContents = (value: object): Iterable<unknown> | undefined => {
   if (Array.isArray(value) || value instanceof Map || value instanceof Set) return value
   // Effect's guards only look for a key, which a client can put into plain JSON.
   if (Object.getPrototypeOf(value) !== Object.prototype) {
@@ -100,7 +107,7 @@ const listChildren = (value: object): Iterable<unknown> => {
     // The cause of an Error is not enumerable.
     if (value instanceof Error) return new Set<unknown>(Object.values(value)).add(value.cause)
   }
-  return [...Object.keys(value), ...Object.values<unknown>(value as Record<string, unknown>)]
+  return undefined
 }
 
 // --- Schemas ------------------------------------------------------------------------------------------
