@@ -6,6 +6,7 @@ import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import * as BinaryCodec from "../../../src/BinaryCodec.ts"
 import * as Codecs from "../../../src/internal/machines/definition/Codecs.ts"
+import * as JsonFormat from "../../../src/internal/machines/definition/JsonFormat.ts"
 
 const value = Uint8Array.of(1, 2, 3)
 
@@ -15,6 +16,14 @@ it("an encoded reply, which the session table keeps, has its own buffer", () => 
   encode({ isError: false, value: Uint8Array.of(4, 5, 6) })
   assert.strictEqual(reply.buffer.byteLength, reply.byteLength)
   assert.deepStrictEqual(decode(reply).value, value)
+})
+
+it.each([32_768, 65_534, 65_536])("a JSON reply of %i wide characters survives the next one", (length) => {
+  const { decode, encode } = Codecs.ofExit({ success: Schema.String }, JsonFormat.lenient)
+  const text = "漢".repeat(length)
+  const reply = encode({ isError: false, value: text })
+  encode({ isError: false, value: "another" })
+  assert.isTrue(decode(reply).value === text)
 })
 
 it.each([

@@ -40,11 +40,12 @@ const keepUndefined = (member: AST.AST): AST.AST => {
 const toJsonAst = (schema: PlainSchema): AST.AST =>
   omitUndefined(Schema.toCodecJson(schema as Schema.Codec<unknown>).ast)
 
-const scratch = new Uint8Array(16 * 1024)
+/** Large enough for a document of 64 Ki characters, each of which may take three bytes. */
+const scratch = new Uint8Array(3 * 64 * 1024)
 
 /** The bytes are valid until the next call. Allocating a buffer takes longer than encoding a short text. */
 const toBorrowedBytes = (text: string): Uint8Array =>
-  3 * text.length < scratch.byteLength
+  3 * text.length <= scratch.byteLength
     ? scratch.subarray(0, encoder.encodeInto(text, scratch).written)
     : encoder.encode(text)
 
