@@ -31,7 +31,7 @@ const maxCheckBytes = 1024
 const requestTimeoutMillis = 60_000
 
 /** A larger response is written after its prefix, instead of being copied behind it. */
-const maxCopiedBytes = 64 * 1024
+const maxCopiedBytes = 16 * 1024
 
 const responseHeaders = { ":status": 200, "content-type": "application/grpc" }
 const succeeded = { "grpc-status": "0" }
