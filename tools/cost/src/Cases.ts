@@ -36,6 +36,8 @@ export interface Case {
   readonly connections: number
   /** It fails with more calls than this multiple of an earlier case. */
   readonly atMost?: { readonly times: number; readonly of: string }
+  /** The size of a large value. With it, the case counts the copies of that value instead of calls. */
+  readonly largeBytes?: number
   readonly startNode: StartNode
   readonly connect: (endpoints: ReadonlyArray<string>) => Effect.Effect<Connection, Error, Scope.Scope>
 }
@@ -262,6 +264,22 @@ const engine = (): Subject<OnDiskRaft.OnDiskRaft["Service"]> => {
 
 const propose: Call<OnDiskRaft.OnDiskRaft["Service"]> = (raft) => raft.propose(value)
 
+// Large values. With one caller, each message arrives in one chunk, whatever the size of TCP's window.
+
+const largeBytes = 32 * 1024
+const largeValue = new Uint8Array(largeBytes)
+const largeText = "x".repeat(largeBytes)
+
+/** There are few keys, so that each counted write replaces a value. */
+const makeLargeCase = <Client>(
+  name: string,
+  subject: Subject<Client>,
+  write: (client: Client, key: string) => Effect.Effect<unknown, Error>
+): Case => ({
+  ...makeCase(name, subject, (client, sequence) => write(client, toKey(sequence % 10))),
+  largeBytes
+})
+
 export const cases: ReadonlyArray<Case> = [
   makeCase("put-1", store, put),
   makeCase("put-64", store, put, { callers: 64 }),
@@ -279,5 +297,11 @@ export const cases: ReadonlyArray<Case> = [
   makeCase("propose-1", engine(), propose),
   makeCase("propose-64", engine(), propose, { callers: 64 }),
   makeCase("etcd-put-64", etcd, etcdPut, { callers: 64 }),
-  makeCase("etcd-get-64", etcd, etcdGet, { callers: 64, warmUp: etcdPut })
+  makeCase("etcd-get-64", etcd, etcdGet, { callers: 64, warmUp: etcdPut }),
+  makeLargeCase("put-32k", store, (kv, key) => kv.put(key, largeValue)),
+  makeLargeCase("etcd-put-32k", etcd, (call, key) =>
+    call("Put", { key: Buffer.from(key), value: largeValue })
+  ),
+  makeLargeCase("order-32k", shop, (client, customer) => client.Order({ customer, note: largeText, lines })),
+  makeLargeCase("sqlite-32k", pairs, (client, key) => client.Put({ key, value: largeText }))
 ]

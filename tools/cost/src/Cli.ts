@@ -50,10 +50,12 @@ const command = Command.make(
     const measured = new Map<string, Counts.Counts>()
     for (const workload of cases.filter(({ name }) => only.length === 0 || only.includes(name))) {
       const window = yield* measure(workload)
-      const counts = Counts.fromWindow(window)
+      const { largeBytes } = workload
+      const counts =
+        largeBytes === undefined ? Counts.fromWindow(window) : Counts.countCopies(window, largeBytes)
       measured.set(workload.name, counts)
       const bytes = Counts.round(window.allocatedBytes / window.operations)
-      yield* printRow(workload.name, [...Counts.counters.map((counter) => counts.get(counter) ?? 0), bytes])
+      yield* printRow(workload.name, [...Counts.counters.map((counter) => counts.get(counter) ?? "-"), bytes])
       yield* printFiles(counts, files)
       yield* printFunctions(window, functions)
       yield* checkRatio(workload, measured)
@@ -65,7 +67,8 @@ const command = Command.make(
   Command.withDescription(
     "Count the work per operation of three nodes and their clients, and fail if a count is more than 3 % above the baseline. " +
       "The counts are JavaScript calls, Effect steps, fibers, waits of a fiber, clock reads, setImmediate tasks, socket " +
-      "writes and fsyncs. Allocated bytes vary between runs, so they are only printed."
+      "writes and fsyncs; with large values, the bytes of new buffers for each written byte (copies). " +
+      "The bytes allocated in the heap vary between runs, so they are only printed."
   )
 )
 

@@ -12,7 +12,7 @@ const isIn =
   (file: string, name: string) =>
     file.startsWith(prefix) && names.includes(name)
 
-/** Each counter is the calls of some functions. */
+/** Each of these counters is the calls of some functions. */
 const definitions = {
   calls: () => true,
   steps: isIn("effect/", "shouldYield"),
@@ -24,7 +24,7 @@ const definitions = {
   fsyncs: isIn("node:fs", "fdatasync", "fdatasyncSync", "fsync", "fsyncSync")
 }
 
-export const counters: ReadonlyArray<string> = Object.keys(definitions)
+export const counters: ReadonlyArray<string> = [...Object.keys(definitions), "copies"]
 
 const rootUrl = new URL("../../../", import.meta.url).href
 
@@ -42,7 +42,7 @@ export const isProjectFile = (file: string): boolean => /^(packages|apps|tools)\
 export const round = (count: number): number => Number(count.toPrecision(4))
 
 export const fromWindow = ({ functions, operations, ownTasks }: Window): Counts => {
-  const totals = new Map(counters.map((counter) => [counter, 0]))
+  const totals = new Map(Object.keys(definitions).map((counter) => [counter, 0]))
   const add = (name: string, calls: number) => totals.set(name, (totals.get(name) ?? 0) + calls)
   for (const { calls, name, url } of functions) {
     const file = toFileName(url)
@@ -52,6 +52,10 @@ export const fromWindow = ({ functions, operations, ownTasks }: Window): Counts 
   add("tasks", -ownTasks)
   return new Map(Array.from(totals, ([name, total]) => [name, round(total / operations)]))
 }
+
+/** The only count of a case with large values: the bytes of new buffers for each written byte. */
+export const countCopies = ({ bufferBytes, operations }: Window, valueBytes: number): Counts =>
+  new Map([["copies", round(bufferBytes / operations / valueBytes)]])
 
 /** The files among these names, in order and without duplicates. */
 export const listFiles = (names: Iterable<string>): ReadonlyArray<string> =>

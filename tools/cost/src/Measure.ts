@@ -5,6 +5,7 @@
 import * as Effect from "effect/Effect"
 import * as References from "effect/References"
 import { getHeapStatistics } from "node:v8"
+import * as Buffers from "./Buffers.ts"
 import type { Case, Connection } from "./Cases.ts"
 import * as Cluster from "./Cluster.ts"
 import { CostError } from "./CostError.ts"
@@ -17,7 +18,10 @@ export interface Window {
   readonly functions: ReadonlyArray<Coverage.FunctionCalls>
   /** How many of the `setImmediate` tasks are the tool's own. */
   readonly ownTasks: number
+  /** In V8's heap. */
   readonly allocatedBytes: number
+  /** Outside the heap. Only counted for large values. */
+  readonly bufferBytes: number
 }
 
 /** They open sessions, compile codecs and write every key. */
@@ -27,15 +31,18 @@ const measuredWindows = 5
 const settleTurns = 8
 const timeoutMinutes = 3
 
-/** Returns the window with the fewest calls, because a table that grows in one window only adds work. */
+/** Returns the window with the least work, because a table that grows in one window only adds work. */
 export const measure = (workload: Case) =>
   Effect.gen(function* () {
     const endpoints = yield* Cluster.start(workload.startNode)
     const connections = yield* Effect.replicateEffect(workload.connect(endpoints), workload.connections)
-    const runWindow = makeRunWindow(workload.callers, connections)
+    const runWindow = makeRunWindow(workload, connections)
     yield* Effect.replicateEffect(runWindow("warmUp"), warmUpWindows)
+    const isLarge = workload.largeBytes !== undefined
+    if (isLarge) yield* Buffers.count
+    const countWork = isLarge ? ({ bufferBytes }: Window) => bufferBytes : countCalls
     const windows = yield* Time.whileStopped(Effect.replicateEffect(runWindow("call"), measuredWindows))
-    return windows.reduce((least, window) => (countCalls(window) < countCalls(least) ? window : least))
+    return windows.reduce((least, window) => (countWork(window) < countWork(least) ? window : least))
   }).pipe(
     Effect.scoped,
     Effect.provideService(References.MinimumLogLevel, "Error"),
@@ -49,12 +56,13 @@ const timedOut = {
 
 const countCalls = ({ functions }: Window) => functions.reduce((sum, { calls }) => sum + calls, 0)
 
-const makeRunWindow = (callers: number, connections: ReadonlyArray<Connection>) => {
-  const rounds = callers === 1 ? 100 : 10
+const makeRunWindow = ({ callers, largeBytes }: Case, connections: ReadonlyArray<Connection>) => {
+  const rounds = callers === 1 && largeBytes === undefined ? 100 : 10
   let sequence = 0
   // Promises drive the rounds, because the calls of Effect's combinators would be counted.
   const run = async (kind: keyof Connection): Promise<Window> => {
     const bytesBefore = readAllocatedBytes()
+    const bufferBytesBefore = Buffers.readTotalBytes()
     for (let round = 0; round < rounds; round++) {
       await Promise.all(
         Array.from({ length: callers }, (_, caller) =>
@@ -64,8 +72,15 @@ const makeRunWindow = (callers: number, connections: ReadonlyArray<Connection>) 
       for (let turn = 0; turn < settleTurns; turn++) await new Promise((resolve) => setImmediate(resolve))
     }
     const allocatedBytes = readAllocatedBytes() - bytesBefore
+    const bufferBytes = Buffers.readTotalBytes() - bufferBytesBefore
     const functions = await Coverage.take()
-    return { operations: rounds * callers, functions, ownTasks: rounds * settleTurns, allocatedBytes }
+    return {
+      operations: rounds * callers,
+      functions,
+      ownTasks: rounds * settleTurns,
+      allocatedBytes,
+      bufferBytes
+    }
   }
   return (kind: keyof Connection) =>
     Effect.tryPromise({
