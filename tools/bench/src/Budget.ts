@@ -24,9 +24,15 @@ export const cases = {
   etcdTxn: { api: "etcd", operation: "kubernetes txn", clients: 64 }
 } as const
 
+export const largeCases = [
+  { api: "native", operation: "put", clients: 16, values: "large" },
+  { api: "etcd", operation: "put", clients: 16, values: "large" }
+] as const
+
 interface Row {
   readonly title: string
   readonly case: Measurement.Case
+  readonly nodeFlags?: string | undefined
   readonly figure: string
   readonly decimals?: number
   readonly limit?: Runs.Limit
@@ -94,10 +100,35 @@ const rows: ReadonlyArray<Row> = [
   ...speedAndCost("etcd API: transactions of Kubernetes/s, 64 callers", cases.etcdTxn)
 ]
 
+/** A row for each API and each set of flags with which it was measured. */
+export const toLargeRows = (measurements: ReadonlyArray<Measurement.Measurement>): ReadonlyArray<Row> =>
+  largeCases.flatMap((measured) => {
+    const flagSets = new Set(
+      Measurement.select(measurements, "now", measured).map(({ nodeFlags }) => nodeFlags)
+    )
+    const callers = `${measured.clients} callers${measured.api === "etcd" ? " through etcd's API" : ""}`
+    return Array.from(flagSets, (nodeFlags) => ({
+      title: `puts of 2–50 KiB per second, ${callers}${nodeFlags ? `, with \`${nodeFlags}\`` : ""}`,
+      case: measured,
+      nodeFlags,
+      figure: "perSecond"
+    }))
+  })
+
+/** The measurements of one subject in a row. Rows that differ only in their flags share those of etcd. */
+export const select = (
+  measurements: ReadonlyArray<Measurement.Measurement>,
+  subject: string,
+  row: Pick<Row, "case" | "nodeFlags">
+) =>
+  Measurement.select(measurements, subject, row.case).filter(
+    ({ nodeFlags }) => subject === "etcd" || nodeFlags === row.nodeFlags
+  )
+
 export const table = (measurements: ReadonlyArray<Measurement.Measurement>): string => {
   const hasBefore = measurements.some(({ subject }) => subject === "before")
   const toCells = ({ decimals, figure, limit, title, ...row }: Row) => {
-    const of = (subject: string) => Measurement.select(measurements, subject, row.case)
+    const of = (subject: string) => select(measurements, subject, row)
     const toRatios = (subject: string) => Runs.ratiosOf(of(subject), of("etcd"), figure)
     return [
       title,
@@ -110,7 +141,7 @@ export const table = (measurements: ReadonlyArray<Measurement.Measurement>): str
   }
   return Runs.markdown(
     ["", "effect-raft", "etcd", "ratio", "result", "budget", ...(hasBefore ? ["ratio before"] : [])],
-    rows.map(toCells),
+    [...rows, ...toLargeRows(measurements)].map(toCells),
     // Writes are expected to fail during a failover.
     measurements.filter((one) => !("blow" in one.case))
   )

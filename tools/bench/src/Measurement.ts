@@ -13,6 +13,8 @@ export const Measurement = Schema.Struct({
   /** The measured subject: "effect-raft", "etcd", "bare loop". */
   subject: Schema.String,
   case: Case,
+  /** The flags on the command line of the servers' Node, where a scenario varies them. */
+  nodeFlags: Schema.optionalKey(Schema.String),
   /** Which run, from 1. Each run starts its own servers, on empty directories. */
   run: Schema.Int,
   /** Which repetition within its run, from 1. The subjects take turns within a round. */

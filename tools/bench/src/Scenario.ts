@@ -25,6 +25,7 @@ export class BenchFailed extends Schema.TaggedError<BenchFailed>()("BenchFailed"
 export interface Finding {
   readonly subject: string
   readonly case: Case
+  readonly nodeFlags?: string
   readonly round: number
   readonly figures: Figures
 }
@@ -47,6 +48,8 @@ export interface Bench {
   readonly report: (finding: Finding) => Effect.Effect<void>
 }
 
+export const isChosen = (bench: Bench, measured: Case): boolean => describe(measured).includes(bench.only)
+
 export type Figures = Measurement["figures"]
 
 /** What a scenario may use. */
@@ -64,9 +67,7 @@ export interface Scenario {
 }
 
 /** Something to be measured in every round. */
-export interface Variant<E, R> {
-  readonly subject: string
-  readonly case: Case
+export interface Variant<E, R> extends Omit<Finding, "round" | "figures"> {
   readonly measure: Effect.Effect<Figures, E, R>
 }
 
@@ -111,9 +112,9 @@ export const inTurns = <E, R>(
 ): Effect.Effect<void, E, R> =>
   Effect.gen(function* () {
     for (let round = 1; round <= bench.rounds; round++) {
-      for (const variant of variants) {
-        const figures = yield* variant.measure
-        yield* bench.report({ subject: variant.subject, case: variant.case, round, figures })
+      for (const { measure, ...variant } of variants) {
+        const figures = yield* measure
+        yield* bench.report({ ...variant, round, figures })
       }
     }
   })

@@ -34,6 +34,19 @@ describe("the table of the budget", () => {
     "| puts/s, 1 client | 500 | | | | ≥0.7: not measured |"
   ])("compares the ratio of the medians with the limit: %s", (line) => expect(lines).toContain(line))
 
+  it("has a row of large values for each set of flags", () => {
+    const [native] = Budget.largeCases
+    const ours = (nodeFlags: string, perSecond: number) =>
+      rounds("now", native, { perSecond }).map((one) => ({ ...one, nodeFlags }))
+    const table = Budget.table([
+      ...rounds("etcd", native, { perSecond: 100 }),
+      ...ours("--flag", 200),
+      ...ours("", 90)
+    ])
+    expect(table).toContain("KiB per second, 16 callers, with `--flag` | 200 | 100 | 2.00 |")
+    expect(table).toContain("KiB per second, 16 callers | 90 | 100 | 0.90 |")
+  })
+
   it("reports failed operations, except those of a failover", () => {
     expect(lines.filter((line) => line.includes("failed"))).toEqual([
       "2 operations failed: now, operation put, clients 64, connections 64, run 1, round 1."

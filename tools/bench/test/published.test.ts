@@ -26,12 +26,16 @@ layer(NodeServices.layer)((it) => {
       Effect.gen(function* () {
         // Each door of `overload` has its own servers, and so can be measured by itself. The other scenarios
         // have no doors.
-        const doors = Map.groupBy((yield* recorded)[scenario], (one) => one.case["door"])
-        const sizes = Array.from(doors.values(), (measurements) =>
-          Array.from(Map.groupBy(measurements, ({ run }) => run).values(), ({ length }) => length)
-        )
-        const whole = sizes[0]![0]
-        for (const runs of sizes) expect(runs).toEqual([whole, whole, whole])
+        // The large values of `compare` can be measured by themselves too.
+        const parts = Map.groupBy((yield* recorded)[scenario], (one) => one.case["values"])
+        for (const part of parts.values()) {
+          const doors = Map.groupBy(part, (one) => one.case["door"])
+          const sizes = Array.from(doors.values(), (measurements) =>
+            Array.from(Map.groupBy(measurements, ({ run }) => run).values(), ({ length }) => length)
+          )
+          const whole = sizes[0]![0]
+          for (const runs of sizes) expect(runs).toEqual([whole, whole, whole])
+        }
       })
   )
 

@@ -20,6 +20,7 @@ export const make = Effect.fnUntraced(function* (options: {
   readonly directory: string
   readonly size: number
   readonly timing?: Timing
+  readonly quotaBytes?: number
 }) {
   const fs = yield* FileSystem.FileSystem
   yield* Effect.orDie(fs.makeDirectory(options.directory, { recursive: true }))
@@ -50,6 +51,7 @@ export const make = Effect.fnUntraced(function* (options: {
         `--initial-advertise-peer-urls=http://${peer}`,
         `--initial-cluster=${initialCluster}`,
         "--log-level=error",
+        ...(options.quotaBytes === undefined ? [] : [`--quota-backend-bytes=${options.quotaBytes}`]),
         ...timing
       ],
       logFile: NodePath.join(options.directory, `${id}.log`),

@@ -26,7 +26,7 @@ export const make = Effect.fnUntraced(function* (options: {
   readonly program?: Program.Program
   /** Whether they serve the etcd API, which takes memory. */
   readonly hasEtcd?: boolean
-  /** Handed to the Node of each member, such as `--cpu-prof`; the binary then runs from its sources. */
+  /** Handed to the Node of each member, such as `--cpu-prof`. The default program is then the sources. */
   readonly nodeFlags?: (id: string) => ReadonlyArray<string>
 }) {
   const fs = yield* FileSystem.FileSystem

@@ -81,9 +81,16 @@ const etcd = ({ clients, endpoints }: LoadSpec) =>
   )
 
 /** Like a put of etcd, one whose reply is lost is not sent again. */
-const native = ({ endpoints }: LoadSpec) =>
+const native = ({ endpoints, stallTimeoutMillis }: LoadSpec) =>
   Effect.tap(
-    overKv(NodeRaft.layerClient(KvMachine, { endpoints, queryAt: "leader", exactlyOnce: false })),
+    overKv(
+      NodeRaft.layerClient(KvMachine, {
+        endpoints,
+        queryAt: "leader",
+        exactlyOnce: false,
+        ...(stallTimeoutMillis !== undefined && { stallTimeout: stallTimeoutMillis })
+      })
+    ),
     connected
   )
 

@@ -24,18 +24,30 @@ new NodePerfHooks.PerformanceObserver((list) => {
 
 const keyOf = (number: number): string => `key-${String(number).padStart(8, "0")}`
 
+/** A prime, so that a key gets a different size each time. */
+const sizeCount = 97
+
+/** The sizes are shuffled, the same way for every system. */
+const makeValues = ({ valueBytes, maxValueBytes = valueBytes }: LoadSpec): ReadonlyArray<Uint8Array> => {
+  const largest = new Uint8Array(maxValueBytes).map((_, at) => (at * 131) % 251)
+  const stepBytes = (maxValueBytes - valueBytes) / (sizeCount - 1)
+  return Array.from({ length: sizeCount }, (_, at) =>
+    largest.subarray(0, valueBytes + Math.round(((at * 37) % sizeCount) * stepBytes))
+  )
+}
+
 const load = Effect.fnUntraced(function* (spec: LoadSpec) {
   const { connections = 1 } = spec
   const connect = Drivers.make({ ...spec, clients: Math.ceil(spec.clients / connections) })
   const drivers = yield* Effect.replicateEffect(connect, connections, { concurrency: 64 })
   const driver = drivers[0]!
-  const value = new Uint8Array(spec.valueBytes).map((_, at) => (at * 131) % 251)
-  if (spec.operation !== "put") yield* writeKeys(driver, spec, value)
+  const values = makeValues(spec)
+  if (spec.operation !== "put") yield* writeKeys(driver, spec, values[0]!)
   if (spec.operation === "fill") return { operations: spec.keys }
   let startedAt = usage()
   const result = yield* ClosedLoop.run({
     ...spec,
-    operation: operationOf(drivers, spec, value),
+    operation: operationOf(drivers, spec, values),
     validateAnswer: (answer) => Drivers.validateAnswer(driver, answer),
     onBegin: () => {
       startedAt = usage()
@@ -72,15 +84,16 @@ const writeKeys = (driver: Drivers.Driver, { keys }: LoadSpec, value: Uint8Array
 const operationOf = (
   drivers: ReadonlyArray<Drivers.Driver>,
   { keys, operation }: LoadSpec,
-  value: Uint8Array
+  values: ReadonlyArray<Uint8Array>
 ) => {
   let count = 0
   // Spread over the keys, the same way for every system; made before, for it is the clients that are
   // measured.
   const sequence = Array.from({ length: keys }, (_, at) => keyOf((at * 7919) % keys))
   const nextKey = () => sequence[count++ % keys]!
+  const currentValue = () => values[count % values.length]!
   const makeDriver = (client: number) => drivers[client % drivers.length]!
-  const put = (client: number) => makeDriver(client).put(nextKey(), value)
+  const put = (client: number) => makeDriver(client).put(nextKey(), currentValue())
   const get = (client: number, consistency: "linearizable" | "stale") =>
     makeDriver(client).get(nextKey(), consistency)
   switch (operation) {
@@ -88,7 +101,7 @@ const operationOf = (
     case "fill":
       return put
     case "kubernetes txn":
-      return (client: number) => makeDriver(client).txn!(nextKey(), value)
+      return (client: number) => makeDriver(client).txn!(nextKey(), currentValue())
     case "linearizable get":
       return (client: number) => get(client, "linearizable")
     case "mix 90:10":

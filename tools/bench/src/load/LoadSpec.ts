@@ -26,7 +26,11 @@ export const LoadSpec = Schema.Struct({
   connections: Schema.optionalKey(Schema.Int),
   /** Beside the clients one more operation begins this often. */
   paceMillis: Schema.optionalKey(Schema.Finite),
+  /** Replaces the default of our native client. */
+  stallTimeoutMillis: Schema.optionalKey(Schema.Finite),
   valueBytes: Schema.Int,
+  /** With it, the sizes of the measured writes are spread evenly from `valueBytes` to this. */
+  maxValueBytes: Schema.optionalKey(Schema.Int),
   /** How many keys there are. Reads find all of them written. */
   keys: Schema.Int,
   seconds: Schema.Finite,

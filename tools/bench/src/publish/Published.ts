@@ -83,8 +83,8 @@ const formatOverview = (all: Recorded) => {
     const of = (subject: string) => Measurement.select(all.postgres, subject, measured)
     return toOverviewRow(title, of(ours), of(baseline), figure)
   }
-  const toStoreRow = (title: string, measured: Measurement.Case, figure: string) => {
-    const of = (subject: string) => Measurement.select(all.compare, subject, measured)
+  const toStoreRow = (title: string, measured: Measurement.Case, figure: string, nodeFlags?: string) => {
+    const of = (subject: string) => Budget.select(all.compare, subject, { case: measured, nodeFlags })
     return toOverviewRow(title, of("now"), of("etcd"), figure)
   }
   const [cpu, gap] = ["serverCpuMicrosPerOp", "longestGapMillis"]
@@ -95,6 +95,9 @@ const formatOverview = (all: Recorded) => {
       toStoreRow("store: puts per second, 64 callers in one client", Budget.cases.put64, "perSecond"),
       toStoreRow("store: puts per second, 64 callers through etcd's API", Budget.cases.etcdPut, "perSecond"),
       toStoreRow("store: puts per second, one caller", Budget.cases.put1, "perSecond"),
+      ...Budget.toLargeRows(all.compare).map((row) =>
+        toStoreRow(`store: ${row.title}`, row.case, row.figure, row.nodeFlags)
+      ),
       toStoreRow("store: failover after `kill -9` of the leader, ms", Budget.cases.failover, gap),
       toStoreRow("store: failover from a leader that falls silent, ms", Budget.cases.frozenLeader, gap),
       toStoreRow("store: memory of three idle servers, MB", Budget.cases.idle, "serverResidentMb"),

@@ -12,10 +12,11 @@ import * as Program from "../cluster/Program.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
 import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import * as LoadRun from "../load/LoadRun.ts"
-import * as Measurement from "../Measurement.ts"
-import { type Bench, inTurns, type Scenario, warmInTurns } from "../Scenario.ts"
+import type * as Measurement from "../Measurement.ts"
+import { type Bench, inTurns, isChosen, type Scenario, warmInTurns } from "../Scenario.ts"
 import * as Failover from "./Failover.ts"
 import * as Idle from "./Idle.ts"
+import * as LargeValues from "./LargeValues.ts"
 import * as Versus from "./Versus.ts"
 
 type Programs = { readonly before?: Program.Program; readonly now: Program.Program }
@@ -29,17 +30,17 @@ export const compare: Scenario = {
     const etcdVersion = yield* EtcdVersion.requireReference
     const before = bench.before === undefined ? {} : { before: yield* Program.bundle(bench.before) }
     const programs = { ...before, now: yield* Program.bundled }
-    yield* measureOwnApis(bench, programs)
-    yield* measureEtcdApi(bench, programs)
+    if (Object.values(Budget.cases).some((measured) => isChosen(bench, measured))) {
+      yield* measureOwnApis(bench, programs)
+      yield* measureEtcdApi(bench, programs)
+    }
+    yield* LargeValues.measure(bench, programs)
     return (
       `etcd ${etcdVersion}, Node ${process.versions.node}, ${Os.availableParallelism()} cores; ` +
       `${bench.rounds} rounds of ${bench.seconds} s in each run.`
     )
   })
 }
-
-const isChosen = (bench: Bench, measured: Measurement.Case) =>
-  Measurement.describe(measured).includes(bench.only)
 
 /** The running systems, each as a `Cluster` for each protocol. */
 const start = Effect.fnUntraced(function* (bench: Bench, programs: Programs, hasEtcd: boolean) {

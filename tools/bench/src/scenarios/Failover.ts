@@ -14,8 +14,8 @@ import type { Member } from "../cluster/Member.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
 import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import * as LoadRun from "../load/LoadRun.ts"
-import * as Measurement from "../Measurement.ts"
-import { BenchFailed, inTurns } from "../Scenario.ts"
+import type { LoadSpec } from "../load/LoadSpec.ts"
+import { BenchFailed, inTurns, isChosen } from "../Scenario.ts"
 import type { Scenario, Variant } from "../Scenario.ts"
 
 const clients = 16
@@ -31,6 +31,8 @@ const strikeAfterMillis = 1000
 const catchUpMillis = 4000
 
 const equalTiming = { heartbeatMillis: 10, electionMillis: 100 }
+/** The default `stallTimeout` of our client would take longer than such an election. */
+const equalClient = { stallTimeoutMillis: 50 }
 
 const blows = ["kill -9", "SIGSTOP"] as const
 type Blow = (typeof blows)[number]
@@ -48,18 +50,16 @@ export const failover: Scenario = {
   },
   run: Effect.fnUntraced(function* (bench) {
     const timings = [
-      { name: "defaults", timing: {} },
-      { name: "heartbeat 10 ms, election 100 ms", timing: { timing: equalTiming } }
+      { name: "defaults", timing: {}, client: {} },
+      { name: "heartbeat 10 ms, election 100 ms", timing: { timing: equalTiming }, client: equalClient }
     ]
-    for (const { name, timing } of timings) {
-      const cases = blows
-        .map((blow) => ({ blow, timing: name }))
-        .filter((one) => Measurement.describe(one).includes(bench.only))
+    for (const { client, name, timing } of timings) {
+      const cases = blows.map((blow) => ({ blow, timing: name })).filter((one) => isChosen(bench, one))
       if (cases.length === 0) continue
       yield* Effect.scoped(
         Effect.gen(function* () {
           const clusters = yield* startClusters(NodePath.join(bench.directory, name), timing)
-          const variants = cases.flatMap((one) => clusters.map((cluster) => variantOf(cluster, one)))
+          const variants = cases.flatMap((one) => clusters.map((cluster) => variantOf(cluster, one, client)))
           yield* inTurns(bench, variants)
         })
       )
@@ -87,7 +87,8 @@ const startClusters = Effect.fnUntraced(function* (
 
 export const variantOf = (
   cluster: Cluster,
-  { blow, timing }: { readonly blow: Blow; readonly timing: string }
+  { blow, timing }: { readonly blow: Blow; readonly timing: string },
+  client: Pick<LoadSpec, "stallTimeoutMillis"> = {}
 ): Variant<BenchFailed, never> => ({
   subject: cluster.subject,
   case: { blow, timing },
@@ -99,6 +100,7 @@ export const variantOf = (
     const generate = yield* LoadRun.start()
     const { figures } = yield* generate(
       {
+        ...client,
         protocol,
         // A client that had asked the victim alone could not go elsewhere; and etcd passes writes on.
         endpoints: [...others, victim].map(addressOf),

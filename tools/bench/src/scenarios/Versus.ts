@@ -4,7 +4,7 @@ import type { Cluster } from "../cluster/Cluster.ts"
 import * as LoadRun from "../load/LoadRun.ts"
 import type { LoadSpec, Operation } from "../load/LoadSpec.ts"
 
-const valueBytes = 256
+const smallValues = { valueBytes: 256 }
 const keys = 1000
 /** Each turn has new connections, and counts once they are all busy. */
 const warmUpSeconds = 0.25
@@ -14,13 +14,14 @@ export interface Load {
   readonly clients: number
   /** See `LoadSpec`. */
   readonly connections?: number
+  readonly sizes?: Pick<LoadSpec, "valueBytes" | "maxValueBytes">
 }
 
 /** One turn of a load on a cluster. */
 export const measure = Effect.fnUntraced(function* (
   generate: LoadRun.Generate,
   cluster: Cluster,
-  { clients, connections = 1, operation }: Load,
+  { clients, connections = 1, operation, sizes = smallValues }: Load,
   seconds: number
 ) {
   const leader = yield* cluster.leader
@@ -30,7 +31,7 @@ export const measure = Effect.fnUntraced(function* (
     operation,
     clients,
     connections,
-    valueBytes,
+    ...sizes,
     keys,
     seconds,
     warmUpSeconds
