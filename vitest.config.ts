@@ -37,7 +37,10 @@ const gate = [
       ...longExamples
     ]
   }),
-  project("processes", ["**/*.process.test.ts"], { globalSetup: [bundle] }),
+  project("processes", ["**/*.process.test.ts"], {
+    globalSetup: [bundle],
+    setupFiles: ["tools/vitest/OpenSockets.ts"]
+  }),
   // One at a time: each starts a cluster of processes or a browser.
   project("smoke", ["**/*.smoke.test.ts"], { globalSetup: [bundle, dashboard], maxWorkers: 1 })
 ]

@@ -68,14 +68,21 @@ const tunnel = Effect.fnUntraced(function* <A, E, R>(
   call: (port: number) => Effect.Effect<A, E, R>
 ) {
   const closed = yield* Deferred.make<string>()
+  const accepted: Array<Net.Socket> = []
   const server = Net.createServer((near) => {
+    accepted.push(near)
     const far = collect(connect(port), (received) => Deferred.doneUnsafe(closed, Effect.succeed(received)))
     near.on("error", () => undefined).on("close", () => far.destroy())
     near.pipe(far).pipe(near)
   })
   yield* Effect.acquireRelease(
     Effect.callback<void>((resume) => void server.listen(0, "127.0.0.1", () => resume(Effect.void))),
-    () => Effect.sync(() => server.close())
+    () =>
+      Effect.sync(() => {
+        server.close()
+        // Once its far end has closed, nothing reads such a socket, so it would never notice its own end.
+        for (const near of accepted) near.destroy()
+      })
   )
   // A client that succeeds closes the tunnel too, so its answer may also come back as raw bytes.
   return yield* Effect.race(call((server.address() as Net.AddressInfo).port), Deferred.await(closed))
