@@ -95,6 +95,7 @@ describe("the journal", () => {
     { maxBytes: 500, maxValueBytes: 300 },
     { maxBytes: 4000, maxValueBytes: 40 },
     { maxBytes: 20_000, maxValueBytes: 4000 },
+    { maxBytes: 90_000, maxValueBytes: 16_000 },
     { maxBytes: 1_000_000, maxValueBytes: 100 }
   ])("of $maxBytes bytes has all changes after its oldest revision", ({ maxBytes, maxValueBytes }) => {
     const rng = makeRng(maxBytes + 1)

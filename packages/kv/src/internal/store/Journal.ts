@@ -4,16 +4,25 @@
  * Each change is stored with the new record and the one that it replaced, so it needs nothing else of the
  * store. The changes are in pages. At the limit the oldest page is reused. The journal is neither replicated
  * nor part of snapshots.
+ *
+ * Large records are shared with the store instead of copied. They count against the limit like copies,
+ * because the journal keeps them in memory after the store has dropped them.
  */
 import { bisect, type ByteRange, type Change, JournalPage } from "./JournalPage.ts"
 import * as RecordFormat from "./RecordFormat.ts"
+import { hasOwnPage } from "./RecordHeap.ts"
 
-/**
- * Pages are allocated as they are needed. A small journal has smaller ones, and a large change has one of its
- * own.
- */
+/** Pages are allocated as they are needed. A small journal has smaller ones. */
 const maxPageBytes = 64 * 1024
 const minPages = 128
+
+/** A page is dropped as a whole, so it stops sharing records when they have the size of this many pages. */
+const maxSharedPages = 4
+
+/**
+ * A page that begins with a shared change has this part of the usual size, as it may get nothing but keys.
+ */
+const sharingPagePart = 1 / 8
 
 /** In more changes of a complete page than this, a key is found faster by sorting them once. */
 const maxCompared = 8
@@ -29,9 +38,10 @@ export class Journal {
   oldest: number
   /** The number of the next change. Changes have consecutive numbers. */
   end = 0
-  /** The size of all pages so far, including those that were dropped. */
+  /** The size of all pages and shared records so far, including those that were dropped. */
   writtenBytes = 0
   private readonly maxBytes: number
+  private readonly pageBytes: number
   private pages: Array<JournalPage> = []
   private bytes = 0
   /** The last revision with a change whose previous record is missing. */
@@ -51,6 +61,7 @@ export class Journal {
    */
   constructor(maxBytes: number, revision: number, index: number = revision) {
     this.maxBytes = maxBytes
+    this.pageBytes = Math.min(maxPageBytes, Math.floor(maxBytes / minPages))
     this.beginning = revision
     this.beginningIndex = index
     this.oldest = revision
@@ -97,30 +108,49 @@ export class Journal {
   }
 
   private write(record: Uint8Array, previous: Uint8Array | undefined): void {
-    const page = this.pageFor(record.byteLength + (previous?.byteLength ?? 0))
+    const bytes = record.byteLength + (previous?.byteLength ?? 0)
+    const isShared = hasOwnPage(record) || hasOwnPage(previous)
+    const page = isShared
+      ? this.pageFor(RecordFormat.headOf(record).byteLength, bytes)
+      : this.pageFor(bytes, 0)
     if (page === undefined) this.oldest = this.revision
+    else if (isShared) page.share(retain(record), previous && retain(previous))
     else page.add(record, previous)
   }
 
   /** A page with room for a change; `undefined` if the change is larger than the limit. */
-  private pageFor(bytes: number): JournalPage | undefined {
+  private pageFor(copiedBytes: number, sharedBytes: number): JournalPage | undefined {
     const last = this.pages.at(-1)
-    if (last?.hasCapacityFor(bytes) === true) return last
-    const pageBytes = Math.max(bytes, Math.min(maxPageBytes, Math.floor(this.maxBytes / minPages)))
-    this.writtenBytes += pageBytes
-    let dropped: JournalPage | undefined
-    while (this.pages.length > 0 && this.bytes + pageBytes > this.maxBytes) dropped = this.dropOldest()
-    if (pageBytes > this.maxBytes) return undefined
+    if (last?.hasCapacityFor(copiedBytes) !== true) return this.addPage(copiedBytes, sharedBytes)
+    if (sharedBytes === 0) return last
+    if (last.sharedBytes + sharedBytes > maxSharedPages * this.pageBytes)
+      return this.addPage(copiedBytes, sharedBytes)
+    // The last page is too small a part of the limit to be dropped here.
+    this.makeRoom(sharedBytes)
+    this.bytes += sharedBytes
+    return last
+  }
+
+  private addPage(copiedBytes: number, sharedBytes: number): JournalPage | undefined {
+    const usualBytes = sharedBytes === 0 ? this.pageBytes : Math.floor(this.pageBytes * sharingPagePart)
+    const pageBytes = Math.max(copiedBytes, usualBytes)
+    const dropped = this.makeRoom(pageBytes + sharedBytes)
+    if (pageBytes + sharedBytes > this.maxBytes) return undefined
     const page = dropped?.bytes.byteLength === pageBytes ? dropped : new JournalPage(pageBytes)
     this.pages.push(page.begin(this.end))
-    this.bytes += pageBytes
+    this.bytes += pageBytes + sharedBytes
     return page
   }
 
-  private dropOldest(): JournalPage {
-    const page = this.pages.shift()!
-    this.bytes -= page.bytes.byteLength
-    this.oldest = page.revisionAt(page.size - 1)
+  /** Drops the oldest pages until these bytes fit, and returns the last one that it has dropped. */
+  private makeRoom(bytes: number): JournalPage | undefined {
+    this.writtenBytes += bytes
+    let page: JournalPage | undefined
+    while (this.pages.length > 0 && this.bytes + bytes > this.maxBytes) {
+      page = this.pages.shift()!
+      this.bytes -= page.bytes.byteLength + page.sharedBytes
+      this.oldest = page.revisionAt(page.size - 1)
+    }
     return page
   }
 
@@ -190,3 +220,6 @@ export class Journal {
     return number >= last.first ? last : pages[bisect(pages.length, (at) => pages[at]!.first > number) - 1]!
   }
 }
+
+/** A view of a larger buffer is copied: the store may reuse that buffer, and the limit would not count it. */
+const retain = (record: Uint8Array): Uint8Array => (hasOwnPage(record) ? record : new Uint8Array(record))

@@ -1,5 +1,6 @@
 /**
- * Consecutive changes of the journal as bytes: the records, each followed by the previous one.
+ * Consecutive changes of the journal as bytes: the records, each followed by the previous one. A large change
+ * shares its records with the store instead, and only its header and key are copied, for searches.
  */
 import type { Bounds } from "./KeyRange.ts"
 import * as KeyText from "./KeyText.ts"
@@ -32,6 +33,10 @@ export class JournalPage {
   /** The number of its first change. */
   first = 0
   size = 0
+  /** The size of the records in `shared`. */
+  sharedBytes = 0
+  /** The large changes, by their places. */
+  private readonly shared = new Map<number, Change>()
   private readonly view: DataView
   /** The offset of each change, and the end of the last one. */
   private readonly starts: Uint32Array
@@ -49,6 +54,8 @@ export class JournalPage {
     this.first = first
     this.size = 0
     this.sorted = undefined
+    this.sharedBytes = 0
+    this.shared.clear()
     return this
   }
 
@@ -65,6 +72,13 @@ export class JournalPage {
     this.starts[this.size] = previousStart + (previous?.byteLength ?? 0)
   }
 
+  /** Adds a change whose records never change. It needs capacity only for the head of `record`. */
+  share(record: Uint8Array, previous: Uint8Array | undefined): void {
+    this.shared.set(this.size, { record, previous })
+    this.sharedBytes += record.byteLength + (previous?.byteLength ?? 0)
+    this.add(RecordFormat.headOf(record), undefined)
+  }
+
   revisionAt(at: number): number {
     return RecordFormat.revisionOf(this.view, this.starts[at]!)
   }
@@ -74,6 +88,8 @@ export class JournalPage {
   }
 
   changeAt(at: number): Change {
+    const shared = this.shared.get(at)
+    if (shared !== undefined) return shared
     const start = this.starts[at]!
     const end = this.starts[at + 1]!
     const previousStart = start + RecordFormat.lengthOf(this.view, start)

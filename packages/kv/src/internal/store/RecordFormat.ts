@@ -123,7 +123,7 @@ export const deletionOf = (previous: Uint8Array, revision: number): Uint8Array =
 
 /** A copy of a record with an empty value. */
 export const withoutValue = (record: Uint8Array): Uint8Array => {
-  const copy = record.slice(0, headerBytes + record[0]! + 256 * record[1]!)
+  const copy = headOf(record).slice()
   new DataView(copy.buffer).setUint32(valueLengthAt, 0, true)
   return copy
 }
@@ -133,3 +133,7 @@ export const entryIn = (bytes: Uint8Array): Entry => {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   return entryOf(view, 0, keyOf(bytes, view, 0), valueOf(bytes, view, 0))
 }
+
+/** A view of a record's header and key. */
+export const headOf = (record: Uint8Array): Uint8Array =>
+  record.subarray(0, headerBytes + record[0]! + 256 * record[1]!)

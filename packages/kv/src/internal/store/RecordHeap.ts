@@ -19,7 +19,11 @@ import * as RecordFormat from "./RecordFormat.ts"
 const pageBytes = 64 * 1024
 
 /** A longer record has a page of its own. */
-const maxSharedBytes = pageBytes / 8
+const maxSmallBytes = pageBytes / 8
+
+/** Whether a record is alone in its buffer. Such a record never changes, so it may be kept without a copy. */
+export const hasOwnPage = (record: Uint8Array | undefined): boolean =>
+  record !== undefined && record.byteLength > maxSmallBytes && record.byteLength === record.buffer.byteLength
 
 /** The number of pages in the nursery. */
 const nurseryPages = 8
@@ -29,7 +33,7 @@ const maxFreePages = 32
 
 /**
  * Called with each change. `record` is `undefined` if the key was deleted, and `previous` if it is new. They
- * are views, for use during the call.
+ * are views, for use during the call, unless {@link hasOwnPage}.
  */
 export type OnChange = (
   key: string,
@@ -158,7 +162,7 @@ export class RecordHeap {
   }
 
   private pageFor(bytes: number): Page {
-    if (bytes > maxSharedBytes) return this.largeObjectPage(bytes)
+    if (bytes > maxSmallBytes) return this.largeObjectPage(bytes)
     if (this.allocationPage?.hasCapacityFor(bytes) === true) return this.allocationPage
     const [oldest, ...others] = this.nursery
     const isFull = oldest !== undefined && this.nursery.length === nurseryPages
@@ -173,10 +177,11 @@ export class RecordHeap {
     return this.register(this.freeList.pop() ?? new Page(new Uint8Array(pageBytes)))
   }
 
-  /** A page for a single large record. */
+  /** A page for a single large record. It is pinned because the journal keeps a view of it. */
   private largeObjectPage(bytes: number): Page {
     const page = this.register(new Page(new Uint8Array(bytes)))
     page.isSealed = true
+    page.isPinned = true
     return page
   }
 
@@ -216,7 +221,7 @@ export class RecordHeap {
   }
 
   private toSpaceFor(bytes: number): Page {
-    if (bytes > maxSharedBytes) return this.largeObjectPage(bytes)
+    if (bytes > maxSmallBytes) return this.largeObjectPage(bytes)
     if (!this.toSpace.hasCapacityFor(bytes)) {
       const full = this.toSpace
       this.toSpace = this.emptyPage()
@@ -230,5 +235,5 @@ const recordAt = (position: Position | undefined): Uint8Array | undefined =>
   position?.page.record(position.start)
 
 const recycle = (page: Page, pages: Array<Page>): void => {
-  if (page.bytes.byteLength === pageBytes && pages.length < maxFreePages) pages.push(page)
+  if (pages.length < maxFreePages) pages.push(page)
 }
