@@ -10,6 +10,12 @@
 /** Larger arrays than an eighth of the buffer get their own one, because they would waste too much space. */
 const chunksOfSlab = 8
 
+/** Enough for all headers of a usual command: its method, idempotency key, caller and session. */
+const headroomBytes = 256
+
+/** The arrays in front of which their buffer is still unused. */
+const withHeadroom = new WeakSet<Uint8Array>()
+
 /**
  * Allocates small byte arrays as slices of a larger buffer (64 KiB by default), which in a hot codec is
  * several times faster than `new Uint8Array`. Each slice keeps its whole buffer in memory.
@@ -33,5 +39,33 @@ export class ByteSlab {
     const start = this.taken
     this.taken += bytes
     return new Uint8Array(this.slab.buffer, start, bytes)
+  }
+
+  /**
+   * Like {@link take}, but leaves room in front of a large array, so that {@link prepend} need not copy it.
+   * Once it is filled, the array must never change.
+   */
+  takeWithHeadroom(bytes: number): Uint8Array {
+    if (bytes * chunksOfSlab <= this.slabBytes) return this.take(bytes)
+    const array = new Uint8Array(headroomBytes + bytes).subarray(headroomBytes)
+    withHeadroom.add(array)
+    return array
+  }
+
+  /**
+   * An array of `headerBytes` bytes for the caller to fill, followed by `body`, which stays valid. Only the
+   * first call for a body can use its headroom. A retry gets a copy, because the first header may still be in
+   * use.
+   */
+  prepend(headerBytes: number, body: Uint8Array): Uint8Array {
+    const bytes = headerBytes + body.byteLength
+    if (body.byteOffset >= headerBytes && withHeadroom.delete(body)) {
+      const extended = new Uint8Array(body.buffer, body.byteOffset - headerBytes, bytes)
+      withHeadroom.add(extended)
+      return extended
+    }
+    const copy = this.takeWithHeadroom(bytes)
+    copy.set(body, headerBytes)
+    return copy
   }
 }

@@ -39,7 +39,7 @@ export const put: BinaryCodec<Put> = {
   encode: ({ condition, key, lease, value }) => {
     const keyBytes = encodeKey(key)
     const keyStart = headerBytes + (lease === undefined ? 0 : numberBytes)
-    const bytes = slab.take(keyStart + keyBytes + value.byteLength)
+    const bytes = slab.takeWithHeadroom(keyStart + keyBytes + value.byteLength)
     bytes[0] =
       (condition === undefined ? 0 : conditionCodes[condition._tag]) + (lease === undefined ? 0 : withLease)
     bytes[1] = keyBytes & 0xff

@@ -429,9 +429,8 @@ export const ofMethods = (
       const caller = value["~caller"]
       const payload = method.codec.encode(value)
       if (!(payload instanceof Uint8Array)) throw notBytes("payload", payload)
-      const body = slab.take(header.byteLength + payload.byteLength)
+      const body = slab.prepend(header.byteLength, payload)
       body.set(header)
-      body.set(payload, header.byteLength)
       return caller === undefined ? body : Envelope.encode({ caller, body })
     },
     decode: (bytes) => {

@@ -96,12 +96,10 @@ export const encode = ({ body, caller, key, session }: Envelope<SessionHeader>):
   const keyHeader = key === undefined ? noBytes : encodeKey(key)
   const callerOffset = session === undefined ? 0 : sessionHeaderBytes[session._tag]
   const keyOffset = callerOffset + callerHeader.byteLength
-  const bodyOffset = keyOffset + keyHeader.byteLength
-  const bytes = slab.take(bodyOffset + body.byteLength)
+  const bytes = slab.prepend(keyOffset + keyHeader.byteLength, body)
   if (session !== undefined) writeSession(bytes, session)
   bytes.set(callerHeader, callerOffset)
   bytes.set(keyHeader, keyOffset)
-  bytes.set(body, bodyOffset)
   return bytes
 }
 
