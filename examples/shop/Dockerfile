@@ -18,4 +18,5 @@ EXPOSE 3000
 HEALTHCHECK --interval=5s --start-period=5m \
   CMD ["node", "--eval", "fetch(`http://${process.env.LISTEN_HOST}:${process.env.PORT}/readyz`).then(({ ok }) => process.exit(ok ? 0 : 1))"]
 # Without npm or a shell in between, SIGTERM reaches the node, which drains and hands over. SIGUSR1 would open a debugger.
-ENTRYPOINT ["node", "--disable-sigusr1", "/app/main.mjs"]
+# With a smaller heap, large commands cause several full garbage collections a second.
+ENTRYPOINT ["node", "--disable-sigusr1", "--initial-old-space-size=128", "/app/main.mjs"]

@@ -77,7 +77,7 @@ describe("the files in deploy", () => {
     Effect.gen(function* () {
       const given = found(
         "{compose.yaml,systemd/*,kubernetes/templates/_node.tpl}",
-        /(?<=[\s"[=])(?<!NODE_OPTIONS=)--[a-z-]+/g
+        /(?<=[\s"[=])(?<!NODE_OPTIONS=)--(?!initial-old-space-size)[a-z-]+/g
       )
       expect(given.size).toBeGreaterThan(10)
       const help = (yield* InProcess.run(["serve", "--help"])).outputLines.join("\n")
@@ -88,6 +88,18 @@ describe("the files in deploy", () => {
   it.for(["Dockerfile", "systemd/effect-raft.service"])("set the variables that `up` sets: %s", (file) => {
     const wanted = Object.entries(NodeProcess.environmentWith({})).map(([name, value]) => `${name}=${value}`)
     expect([...found(file, /(?<=^(ENV |Environment=)).+/g)]).toEqual([wanted.join(" ")])
+  })
+
+  it.for([
+    "Dockerfile",
+    "compose.yaml",
+    "systemd/node.env",
+    "../examples/shop/Dockerfile",
+    "../docs/guides/operate/one-server.md"
+  ])("give the heap the size that the reference recommends: %s", (file) => {
+    const flag = /--initial-old-space-size=\d+/g
+    expect(found(file, flag).size).toBe(1)
+    expect(found(file, flag)).toEqual(found("../docs/reference/operating.md", flag))
   })
 
   it("give the chart the version of the packages", () => {

@@ -26,7 +26,8 @@ const runUnit = Effect.fnUntraced(function* (changes: Readonly<Record<string, st
   const { dev, ino } = statSync(journal, { bigint: true })
   const { authorityFile, certificateFile, keyFile } = new Authority().issue(directory, { name: "n1" })
   const settings = parseEnv(read("node.env")) as Record<string, string>
-  const command = settings["COMMAND"]!.replace(/^\S+/, `${process.execPath} ${Command.bundle}`)
+  const command = settings["COMMAND"]!.replace(/^node/, process.execPath)
+    .replace("/usr/local/bin/effect-raft", Command.bundle)
     .replace("/var/lib/effect-raft", directory)
     .replace("/etc/effect-raft/node.crt", certificateFile)
     .replace("/etc/effect-raft/node.key", keyFile)
