@@ -48,13 +48,13 @@ const measureMemoryQuietly = (): Promise<unknown> => {
 
 const make = Effect.gen(function* () {
   let usedBytes = 0
-  // Only a major collection finalizes objects. A `PerformanceObserver` would also be called for every minor
-  // one.
+  // V8 allocates a symbol in the old generation, so only a major collection finalizes it. A new object or a
+  // `PerformanceObserver` would also report minor collections, which leave the old generation's garbage.
   const collections = new FinalizationRegistry<void>(() => {
     usedBytes = measureUsedBytes()
     watchNextCollection()
   })
-  const watchNextCollection = (): void => collections.register({}, undefined, collections)
+  const watchNextCollection = (): void => collections.register(Symbol(), undefined, collections)
   yield* Effect.acquireRelease(Effect.sync(watchNextCollection), () =>
     Effect.sync(() => collections.unregister(collections))
   )

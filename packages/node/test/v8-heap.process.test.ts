@@ -1,0 +1,28 @@
+/** What the quota of memory sees of V8's heap, in a process that can start each kind of collection. */
+import { assert, it } from "@effect/vitest"
+import { execFileSync } from "node:child_process"
+
+const program = `
+  import { Heap } from "@effect-raft/core/RaftNode"
+  import * as Effect from "effect/Effect"
+  import { layer } from "../src/internal/V8Heap.ts"
+
+  const measureAfter = Effect.fnUntraced(function* (type) {
+    gc({ type })
+    yield* Effect.sleep(50)
+    return (yield* Heap).usedBytes()
+  })
+  const sizes = Effect.forEach(["major", "minor", "major"], measureAfter).pipe(Effect.provide(layer))
+  console.log(JSON.stringify(await Effect.runPromise(sizes)))
+`
+
+it("the heap is measured after each major collection, and not after a minor one, which leaves garbage", () => {
+  const output = execFileSync(process.execPath, ["--expose-gc", "--input-type=module", "--eval", program], {
+    cwd: import.meta.dirname,
+    encoding: "utf8"
+  })
+  const [first, afterMinor, afterMajor] = JSON.parse(output) as [number, number, number]
+  assert.isAbove(first, 0)
+  assert.strictEqual(afterMinor, first)
+  assert.notStrictEqual(afterMajor, first)
+})
