@@ -75,3 +75,14 @@ it.each([
   assert.isAbove(sum(records()), 0.8 * maxBytes)
   assert.isTrue(records().every(isIntact))
 })
+
+it("a deletion does not write into a restored chunk that is a Buffer, whose `slice` does not copy", () => {
+  const source = open(0)
+  source.put("a", 32 * KiB)
+  const record = source.store.current.bytesOf("a")!
+  const chunk = Buffer.alloc(record.byteLength, record)
+  const { store } = open(8192 * KiB)
+  store.addRecords(chunk, 0, 1)
+  store.delete("a", 2)
+  assert.isTrue(chunk.equals(record))
+})

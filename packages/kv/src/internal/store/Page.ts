@@ -32,7 +32,8 @@ export class Page {
    * too.
    */
   static borrowed(bytes: Uint8Array, start: number): Page {
-    const page = new Page(bytes)
+    // A storage may return a `Buffer`, whose `slice` does not copy.
+    const page = new Page(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength))
     page.isPinned = true
     page.firstStart = start
     return page
