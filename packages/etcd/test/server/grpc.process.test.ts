@@ -255,3 +255,12 @@ it.effect("at a shutdown the client gets a GOAWAY, and its open call still gets 
     yield* closed
   })
 )
+
+it.effect("a client may have many large requests in flight on one connection, but a stranger may not", () =>
+  Effect.gen(function* () {
+    const [client, stranger] = [yield* serve(), yield* serve({ refusal })]
+    for (const { call } of [client, stranger]) yield* call("Put")
+    assert.isAbove(client.session.state.remoteWindowSize!, 1_000_000)
+    assert.isBelow(stranger.session.state.remoteWindowSize!, 64 * 1024)
+  })
+)

@@ -37,6 +37,12 @@ const strangerLimits: Limits = {
   maxSessionMemory: 1
 }
 
+/**
+ * HTTP/2's default of 64 KiB is shared by all calls of a connection, so large puts would arrive one or two at
+ * a time, and get an fsync each. The window of each stream still bounds what Node buffers.
+ */
+const connectionWindowBytes = 1024 * 1024
+
 /** A client that has vanished would keep its watches. */
 const pingIntervalMillis = 60_000
 const pingTimeoutMillis = 20_000
@@ -52,6 +58,9 @@ export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQue
   return (socket: Socket, peer: Peer): void => {
     const limits = peer.refusal === undefined ? clientLimits : strangerLimits
     const session = Http2.performServerHandshake(socket, limits)
+    session.once("connect", () => {
+      if (peer.refusal === undefined && !session.destroyed) session.setLocalWindowSize(connectionWindowBytes)
+    })
     session.on("stream", (stream, headers) => {
       // A client's resets and protocol errors are not the node's errors. "close" follows, and ends the call.
       stream.on("error", ignore)
