@@ -8,9 +8,12 @@ const program = `
   import { layer } from "../src/internal/V8Heap.ts"
 
   const measureAfter = Effect.fnUntraced(function* (type) {
+    const { usedBytes } = yield* Heap
+    const before = usedBytes()
     gc({ type })
-    yield* Effect.sleep(50)
-    return (yield* Heap).usedBytes()
+    // Finalizers run in a later turn of the event loop.
+    for (let turn = 0; turn < 50 && usedBytes() === before; turn++) yield* Effect.sleep(2)
+    return usedBytes()
   })
   const sizes = Effect.forEach(["major", "minor", "major"], measureAfter).pipe(Effect.provide(layer))
   console.log(JSON.stringify(await Effect.runPromise(sizes)))
