@@ -12,6 +12,7 @@ import * as Story from "../src/Story.ts"
 import { sample } from "../../../tools/vitest/Scale.ts"
 
 const folder = new URL("../stories/", import.meta.url)
+const names = readdirSync(folder).filter((name) => name.endsWith(".txt"))
 const storyOf = (name: string): Story.Story => ({ name, text: readFileSync(new URL(name, folder), "utf8") })
 
 /** The cluster without its times, which differ when a story is played with other commands. */
@@ -29,29 +30,26 @@ const claims: ReadonlyArray<readonly [words: string, isTrue: (node: Recording.Mo
 ]
 
 describe("the stories", () => {
-  it.each(sample(readdirSync(folder)))(
-    "%s can be read section by section, and changed from any moment",
-    (name) => {
-      const story = storyOf(name)
-      const played = Story.play(story, [])
-      assert.isNotEmpty(played.title)
-      for (const { commands, fromMillis, prose, toMillis } of played.sections) {
-        assert.isNotEmpty(prose)
-        assert.isNotEmpty(commands)
-        assert.isBelow(fromMillis, toMillis)
-      }
-      for (let atMillis = 0; atMillis < played.recording.endMillis; atMillis += stepMillis) {
-        const { recording } = Story.play(story, Story.commandsUntil(played, atMillis))
-        assert.deepStrictEqual(
-          clusterAt(recording, recording.endMillis - 1),
-          clusterAt(played.recording, atMillis),
-          `at ${atMillis}`
-        )
-      }
+  it.each(sample(names))("%s can be read section by section, and changed from any moment", (name) => {
+    const story = storyOf(name)
+    const played = Story.play(story, [])
+    assert.isNotEmpty(played.title)
+    for (const { commands, fromMillis, prose, toMillis } of played.sections) {
+      assert.isNotEmpty(prose)
+      assert.isNotEmpty(commands)
+      assert.isBelow(fromMillis, toMillis)
     }
-  )
+    for (let atMillis = 0; atMillis < played.recording.endMillis; atMillis += stepMillis) {
+      const { recording } = Story.play(story, Story.commandsUntil(played, atMillis))
+      assert.deepStrictEqual(
+        clusterAt(recording, recording.endMillis - 1),
+        clusterAt(played.recording, atMillis),
+        `at ${atMillis}`
+      )
+    }
+  })
 
-  it.each(readdirSync(folder))("%s rests in each step on what its text says", (name) => {
+  it.each(names)("%s rests in each step on what its text says", (name) => {
     const { recording, sections } = Story.play(storyOf(name), [])
     for (const section of sections) {
       const { nodes } = Recording.at(recording, restOf(section))
@@ -62,7 +60,7 @@ describe("the stories", () => {
     }
   })
 
-  it.each(readdirSync(folder))("%s has a short name, and a rule for each step", (name) => {
+  it.each(names)("%s has a short name, and a rule for each step", (name) => {
     assert.isNotEmpty(Story.labelOf(storyOf(name)))
     for (const { prose, rule } of Story.play(storyOf(name), []).sections) assert.isDefined(rule, prose)
   })

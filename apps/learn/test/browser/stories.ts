@@ -4,7 +4,9 @@ import * as Story from "../../src/Story.ts"
 
 const folder = new URL("../../stories/", import.meta.url)
 
-export const stories = readdirSync(folder).map((file) => {
+const files = readdirSync(folder).filter((file) => file.endsWith(".txt"))
+
+export const stories = files.map((file) => {
   const name = file.replace(/^\d+-|\.txt$/g, "")
   const { sections, title } = Story.play({ name, text: readFileSync(new URL(file, folder), "utf8") }, [])
   return { name, title, sections: sections.length }
