@@ -16,7 +16,12 @@ const vite = await createServer({
   customLogger: { ...logger, error },
   server: { host: "127.0.0.1", port, strictPort: true, proxy }
 })
-await vite.listen()
+await vite.listen().catch((cause: Error) => {
+  console.error(
+    `${cause.message}. Stop the program that uses the port, or choose another with the variable PORT.`
+  )
+  process.exit(1)
+})
 vite.printUrls()
 
 const node = spawn(process.execPath, ["--watch", "--watch-preserve-output", "src/dev-node.ts"], {

@@ -395,6 +395,10 @@ scenario(
       expect(yield* shell(directory, "npm test")).toMatch(/5 passed/)
       const dev = yield* npmRun("dev")
       yield* dev.waitForOutput(/Listening on/)
+      const second = yield* npmRun("dev")
+      expect(yield* second.ended).toBe(1)
+      expect(second.stderr()).toMatch(/already in use.*PORT/)
+      expect(second.stderr()).not.toMatch(/^ +at /m)
       yield* Effect.promise(async () => {
         const page = await open(1)
         await buy(page, "A1")
