@@ -13,9 +13,8 @@ const tryOnUp = Effect.fnUntraced(function* (nextBlock: () => string) {
   const { paste, untilReady } = yield* open
   yield* paste(nextBlock())
   yield* Effect.forEach([1, 2, 3], untilReady)
-  const block = nextBlock()
-  const shown = block.match(/(?<= # ).*/g)!.flatMap((comment) => comment.split(", "))
-  expect((yield* paste(block)).output).toMatch(new RegExp([...shown, btoa("hello")].join("[^]*")))
+  const shown = ["OK", "greeting", "hello", "n1", "n2", "n3", "locked", "hello", btoa("hello")]
+  expect((yield* paste(nextBlock())).output).toMatch(new RegExp(shown.join("[^]*")))
 }, Effect.scoped)
 
 const manageUsers = Effect.fnUntraced(function* (nextBlock: () => string) {

@@ -13,7 +13,7 @@ const checks: ReadonlyArray<{ readonly name: string; readonly command: string }>
   { name: "effect diagnostics", command: "node tools/check/effect-diagnostics.ts" },
   { name: "unused", command: "knip --no-config-hints" },
   { name: "examples", command: "node tools/check/examples.ts" },
-  { name: "links", command: "node tools/check/links.ts" },
+  { name: "markdown", command: "node tools/check/markdown/main.ts" },
   { name: "test files", command: "node tools/check/test-files.ts" },
   { name: "packages", command: "node tools/check/packages.ts" },
   { name: "public names", command: "node tools/check/public-names.ts --check" },

@@ -95,9 +95,9 @@ const formatOverview = (all: Recorded) => {
       toStoreRow("store: puts per second, 64 callers in one client", Budget.cases.put64, "perSecond"),
       toStoreRow("store: puts per second, 64 callers through etcd's API", Budget.cases.etcdPut, "perSecond"),
       toStoreRow("store: puts per second, one caller", Budget.cases.put1, "perSecond"),
-      ...Budget.toLargeRows(all.compare).map((row) =>
-        toStoreRow(`store: ${row.title}`, row.case, row.figure, row.nodeFlags)
-      ),
+      ...Budget.toLargeRows(all.compare)
+        .filter((row) => row.case.api !== "etcd")
+        .map((row) => toStoreRow(`store: ${row.title}`, row.case, row.figure, row.nodeFlags)),
       toStoreRow("store: failover after `kill -9` of the leader, ms", Budget.cases.failover, gap),
       toStoreRow("store: failover from a leader that falls silent, ms", Budget.cases.frozenLeader, gap),
       toStoreRow("store: memory of three idle servers, MB", Budget.cases.idle, "serverResidentMb"),

@@ -1,18 +1,19 @@
 /**
- * Checks that every relative link in our Markdown leads to a file, and that a test that is named is in the
- * file to which its name leads: `node tools/check/links.ts`.
+ * Checks our Markdown: every relative link leads to a file, a test that is named is in the file to which its
+ * name leads, and every shell block can be pasted into zsh.
  */
 import { existsSync, globSync, readFileSync } from "node:fs"
 import * as path from "node:path"
-import { relativeLinks } from "./markdown/relativeLinks.ts"
-import { testLinks } from "./markdown/testLinks.ts"
+import { relativeLinks } from "./relativeLinks.ts"
+import { checkForZsh, shellBlocks } from "./shellBlocks.ts"
+import { testLinks } from "./testLinks.ts"
 
-const root = path.resolve(import.meta.dirname, "../..")
+const root = path.resolve(import.meta.dirname, "../../..")
 const files = globSync(
   [
     "*.md",
     "docs/**/*.md",
-    "deploy/*.md",
+    "deploy/{,kubernetes/}*.md",
     "{packages,apps,tools}/*/*.md",
     "{examples,tests}/{,*/}*.md",
     "tools/scripted/scripts/*.md"
@@ -38,7 +39,13 @@ const unnamed = files.flatMap((file) =>
     .map(({ target, words }) => `${file}: there is no test "${words}" in ${target}`)
 )
 
-const wrong = [...broken, ...unnamed]
+const unpastable = files.flatMap((file) =>
+  shellBlocks(textOf(file))
+    .flatMap(({ code }) => checkForZsh(code))
+    .map((problem) => `${file}: ${problem}`)
+)
+
+const wrong = [...broken, ...unnamed, ...unpastable]
 for (const line of wrong) console.log(line)
-console.log(`${files.length} files, ${wrong.length} broken links`)
+console.log(`${files.length} files, ${wrong.length} problems`)
 process.exitCode = wrong.length === 0 ? 0 : 1
