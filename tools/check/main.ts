@@ -15,6 +15,7 @@ const checks: ReadonlyArray<{ readonly name: string; readonly command: string }>
   { name: "examples", command: "node tools/check/examples.ts" },
   { name: "markdown", command: "node tools/check/markdown/main.ts" },
   { name: "test files", command: "node tools/check/test-files.ts" },
+  { name: "path lengths", command: "node tools/check/path-lengths.ts" },
   { name: "packages", command: "node tools/check/packages.ts" },
   { name: "public names", command: "node tools/check/public-names.ts --check" },
   { name: "format", command: "node tools/check/format/main.ts --check" }
