@@ -12,7 +12,8 @@ fi
 release=$1
 namespace=$(kubectl config view --minify --output 'jsonpath={..namespace}')
 namespace=${namespace:-default}
-new_key=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
+# A Mac's own openssl needs named_curve here and -sha256 below, or Node refuses its certificates.
+new_key=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -pkeyopt ec_param_enc:named_curve -nodes)
 umask 077
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -35,7 +36,7 @@ names="DNS:localhost,DNS:*.$release.$namespace.svc,DNS:$release-http,DNS:$releas
 for pod in 0 1 2 3 4 5 6; do names+=",DNS:$release-$pod"; done
 printf 'subjectAltName=%s\nextendedKeyUsage=serverAuth,clientAuth\n' "$names" >"$work/extensions"
 quietly openssl req "${new_key[@]}" -subj "/OU=node/CN=$release" -keyout "$work/tls.key" -out "$work/request"
-quietly openssl x509 -req -in "$work/request" -CA authority.crt -CAkey authority.key -days 365 \
+quietly openssl x509 -req -sha256 -in "$work/request" -CA authority.crt -CAkey authority.key -days 365 \
   -set_serial "0x$(openssl rand -hex 16)" -extfile "$work/extensions" -out "$work/tls.crt"
 
 kubectl create secret generic "$release-tls" --type kubernetes.io/tls --from-file "$work/tls.crt" --from-file "$work/tls.key" \
