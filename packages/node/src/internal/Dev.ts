@@ -130,6 +130,8 @@ const describeEdit = (error: RaftNode.StartError): string | undefined => {
     case "IncompatibleSchema":
       return `version ${error.version} of ${error.machine} has changed: ${error.detail}`
     case "HistoryChanged":
+      if (error.processor !== undefined)
+        return `the processor has changed from ${error.processor.other} to ${error.processor.own}, and the log now gives ${error.machine} a different state`
       if (error.v8 !== undefined)
         return `V8 has changed from ${error.v8.other} to ${error.v8.own}, and the log now gives ${error.machine} a different state`
       return `a handler of ${error.machine} was edited, or is not deterministic, or the release of effect-raft has changed: the log now gives a different state`

@@ -113,7 +113,7 @@ const start = Effect.fnUntraced(function* (options: Partial<ConsistencyCheck.Opt
     setDiverged: () => {},
     requestCheck: () => {},
     isDatabase: () => false,
-    compareV8: () => undefined,
+    comparePlatform: () => ({}),
     replayedIndex: 0,
     voters: () => three,
     isChecked: () => true,

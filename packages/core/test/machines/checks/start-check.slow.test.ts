@@ -529,3 +529,54 @@ describe("after an upgrade of Node.js, the error names both versions of V8", () 
     })
   )
 })
+
+describe("on a different processor", () => {
+  const { arch } = process
+  const setArch = (value: string | undefined) =>
+    Effect.sync(() => Object.defineProperty(process, "arch", { value }))
+  const moveTo = (value: string | undefined) => Effect.acquireRelease(setArch(value), () => setArch(arch))
+  const advice = new RegExp(
+    `runs on the processor mips, but .* computed on the processor ${arch}\\..*Start this node .* whose processor is ${arch}`
+  )
+  const alone = () => ({ size: 1 })
+
+  test(
+    "a node that differs from its own record names both processors, and one that agrees starts",
+    alone,
+    (bank) =>
+      Effect.gen(function* () {
+        yield* bank.deposit(1)
+        yield* bank.cluster.stop(n1)
+        assert.notInclude((yield* Effect.flip(bank.start(n1, WithFee))).message, "processor")
+        yield* moveTo("mips")
+        assert.match((yield* Effect.flip(bank.start(n1, WithFee))).message, advice)
+        yield* bank.start(n1, Bank)
+      })
+  )
+
+  test(
+    "a node that differs from its peers names both, while it runs and when it starts",
+    everySecond,
+    (bank) =>
+      Effect.gen(function* () {
+        yield* moveTo("mips")
+        yield* diverge(bank, [[n3, WithFee]])
+        assert.match((yield* bank.failureOf(n3)).message, advice)
+        yield* bank.cluster.stop(n3)
+        yield* bank.start(n3, WithFee)
+        assert.match((yield* bank.failureOf(n3)).message, advice)
+      })
+  )
+
+  test("a record without a processor does not count as a difference", alone, (bank) =>
+    Effect.gen(function* () {
+      yield* bank.cluster.stop(n1)
+      yield* moveTo(undefined)
+      yield* bank.start(n1, Bank)
+      yield* bank.deposit(1)
+      yield* bank.cluster.stop(n1)
+      yield* moveTo("mips")
+      assert.notInclude((yield* Effect.flip(bank.start(n1, WithFee))).message, "processor")
+    })
+  )
+})

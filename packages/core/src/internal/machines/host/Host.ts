@@ -37,7 +37,7 @@ export interface Host
   extends
     Omit<RaftHandle<Reply, SpecificReason>, "identity" | keyof MachineHealth.WithHealth>,
     MachineHealth.WithHealth,
-    Pick<CheckedNode, "v8"> {
+    Pick<CheckedNode, "platform"> {
   readonly config: MachineConfig
   readonly identity: () => StoredIdentity
   readonly replicas: Replicas

@@ -6,18 +6,18 @@ import * as Schema from "effect/Schema"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
 import type { MachineId } from "../../raft/model/MachineId.ts"
 import { Term } from "../../raft/model/Term.ts"
+import { Platform } from "./Platform.ts"
 
 /** The digest of each state machine, with its sessions and its schedule. */
 export const MachineDigests = Schema.Array(Schema.Struct({ machine: Schema.String, digest: Schema.Natural }))
 export type MachineDigests = typeof MachineDigests.Type
 
-/** The digests after an entry, which a replay of the log must reach again. */
+/** The digests after an entry, which a replay of the log must reach again, and where they were computed. */
 export const RecordedDigests = Schema.Struct({
   index: LogIndex,
   term: Term,
   digests: MachineDigests,
-  /** The version of V8 that has computed the state. */
-  v8: Schema.optionalKey(Schema.String)
+  ...Platform.fields
 })
 export type RecordedDigests = typeof RecordedDigests.Type
 

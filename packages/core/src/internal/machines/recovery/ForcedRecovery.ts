@@ -12,7 +12,7 @@ import * as LogEntry from "../../raft/model/LogEntry.ts"
 import type * as LogIndex from "../../raft/model/LogIndex.ts"
 import * as Membership from "../../raft/model/Membership.ts"
 import type { RecordedDigests } from "../model/StateDigest.ts"
-import * as V8Version from "../model/V8Version.ts"
+import * as Platform from "../model/Platform.ts"
 import type { DatabaseFiles } from "../database/DatabaseFiles.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
@@ -62,7 +62,7 @@ export const complete = Effect.fnUntraced(function* (
       yield* ConsistencyCheck.compute(state, () => 0),
       expected,
       savedIndex,
-      V8Version.read()
+      Platform.read()
     )
   })
   const membership = Membership.fromPayload(last.payload)
