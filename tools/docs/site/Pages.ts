@@ -49,7 +49,7 @@ const languages: Partial<Record<string, string>> = {
 const listing = (folder: string): string =>
   fs
     .readdirSync(path.join(root, folder))
-    .filter((name) => name !== "node_modules" && name !== "dist")
+    .filter((name) => !["node_modules", "dist", ".DS_Store"].includes(name))
     .map((name) =>
       /^(deploy|examples|docs\/snippets)/.test(folder)
         ? `- [${name}](${path.posix.basename(folder)}/${name})`
