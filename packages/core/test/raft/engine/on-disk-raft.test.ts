@@ -63,6 +63,22 @@ describe("propose", () => {
     })
   )
 
+  it.effect.each(["n1", "n2"])("on %s does not read the caller's buffer after the call has ended", (nodeId) =>
+    Effect.gen(function* () {
+      const cluster = yield* started()
+      yield* cluster.write(nodeId, 1)
+      const buffer = Buffer.from("pay A")
+      const { propose } = cluster.raft(nodeId)
+      yield* Fiber.interrupt(yield* Effect.forkChild(propose(buffer), { startImmediately: true }))
+      buffer.write("pay B")
+      yield* drive(propose(buffer))
+      assert.lengthOf(
+        (yield* cluster.read("n3")).filter((text) => text === "pay B"),
+        1
+      )
+    })
+  )
+
   it.effect("refuses what is too large or not bytes, and fails without a leader, with no effect", () =>
     Effect.gen(function* () {
       const cluster = yield* started()
