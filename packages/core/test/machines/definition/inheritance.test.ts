@@ -127,10 +127,27 @@ const Club = defineClub({
   ...Billing
 })
 const afterClub = (definition: object) => defineClub({ previous: Club, ...definition })
+/** A new feature whose cron has the same label as that of `Billing`. */
+const withSameLabel = (run: string, payload?: object) =>
+  StateMachine.implement(
+    { commands: { Tidy: { payload: { days: Schema.Int } } } },
+    { Tidy: { allow, apply } },
+    {
+      state,
+      crons: { billing: { cron: Cron.parseUnsafe("0 3 * * *"), run, ...(payload && { payload }) } as never }
+    }
+  )
+const tidy = withSameLabel("Tidy", { days: 1 })
 
 it.each<readonly [string, object, ReadonlyArray<string>]>([
   ["adds one", { crons: { purge: { cron, run: "Purge" } } }, ["billing Bill", "mail Mail", "purge Purge"]],
   ["replaces one", { crons: { billing: { cron, run: "Purge" } } }, ["billing Purge", "mail Mail"]],
+  ["has a feature that changes the time of one", withSameLabel("Bill"), ["billing Bill", "mail Mail"]],
+  [
+    "drops one, and has a feature with its label",
+    { without: ["Bill"], ...tidy },
+    ["mail Mail", "billing Tidy"]
+  ],
   ["drops the command of one", { without: ["Bill"] }, ["mail Mail"]]
 ])("the other crons remain when a version %s", (_, definition, expected) =>
   assert.deepEqual(
@@ -154,6 +171,11 @@ const larger = Schema.Struct({ ...state.fields, note: Schema.optional(Schema.Str
 const migrate = (before: unknown) => before
 
 it.each<readonly [message: string, definition: object]>([
+  ["would end the inherited cron of that name, which runs Bill", tidy],
+  [
+    "would end the inherited cron of that name, which runs Tidy",
+    { previous: afterClub({ without: ["Bill"], ...tidy }), ...withSameLabel("Tidy", { days: 7 }) }
+  ],
   ["Bill is defined again without the allow rule", { commands: { Bill: { apply } } }],
   ["Count is defined again without the allow rule", { queries: { Count } }],
   [
