@@ -28,7 +28,14 @@ export const Key = Schema.Uint8Array.pipe(Schema.decodeTo(ValidKey, asBytes))
 /** As `Key`, for the bound of a range. */
 export const Bound = Schema.Uint8Array.pipe(Schema.decodeTo(Schema.String, asBytes))
 
-/** A key with its value and its revision metadata. */
+/**
+ * A key with its value and its revision metadata.
+ *
+ * A small `value`, whether from a read or a watch, is a view of a buffer of a few kilobytes that also holds
+ * the results of other callers. So copy it with `new Uint8Array(value)` before you use its `buffer`, or keep
+ * it for a long time. In particular, transferring it to a worker or enqueuing it in a byte stream would empty
+ * the other callers' values.
+ */
 export const Entry = Schema.Struct({
   key: Key,
   value: Schema.Uint8Array,
