@@ -5,7 +5,7 @@ import * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import { RaftClientTransport } from "../../../src/RaftClientTransport.ts"
+import { ConnectFailed, RaftClientTransport } from "../../../src/RaftClientTransport.ts"
 import type { ClientOptions } from "../../../src/RaftConfig.ts"
 import {
   addressOf,
@@ -28,11 +28,18 @@ const setUp = Effect.fnUntraced(function* (cluster: TallyCluster, { clientNetwor
   const run = yield* FiberSet.makeRuntime<never, unknown, never>()
   const delays = { handshakeMillis: 0, requestMillis: 0 }
   const dials: Array<string> = []
+  const sent: Array<string> = []
+  /** The endpoints whose host answers no dial. */
+  const vanished = new Set<string>()
   const transport = RaftClientTransport.of({
     ...clientNetwork.transport,
     connect: Effect.fnUntraced(function* (options) {
       dials.push(options.endpoint)
       if (options.endpoint === "silent") return yield* Effect.never
+      if (vanished.has(options.endpoint)) {
+        yield* Effect.sleep(options.dialTimeoutMillis ?? Infinity)
+        return yield* new ConnectFailed({ endpoint: options.endpoint, detail: "no answer", isRefusal: false })
+      }
       if (cluster.nodeIds.some((id) => addressOf(id) === options.endpoint && cluster.isUp(id)))
         yield* Fiber.join(
           run(processors.get(options.endpoint)!.withPermit(Effect.sleep(delays.handshakeMillis)))
@@ -41,6 +48,7 @@ const setUp = Effect.fnUntraced(function* (cluster: TallyCluster, { clientNetwor
       return {
         handshake,
         send: (request) => {
+          sent.push(request._tag)
           if (delays.requestMillis === 0) return send(request)
           run(
             Effect.delay(
@@ -59,7 +67,7 @@ const setUp = Effect.fnUntraced(function* (cluster: TallyCluster, { clientNetwor
       RaftClientTransport,
       transport
     )
-  return { connect, delays, dials, endpoints, leader }
+  return { connect, delays, dials, endpoints, leader, sent, vanished }
 })
 
 const three = { size: 3 }
@@ -182,4 +190,35 @@ clientTest("after an eviction, a client logs in again instead of using a spare",
     yield* cluster.drive(Count())
     assert.deepStrictEqual(dials, [endpoints[1], endpoints[0], endpoints[1], endpoints[0]])
   })
+)
+
+clientTest(
+  "a client dials an address again after its host was silent for two connect timeouts",
+  three,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, endpoints, vanished } = yield* setUp(cluster, remote)
+      vanished.add(endpoints[0]!)
+      const { Append } = yield* connect({ endpoints: [endpoints[0]!], connectTimeout: 500 })
+      const write = yield* Effect.forkChild(Append({ text }), { startImmediately: true })
+      yield* cluster.advance(100)
+      vanished.clear()
+      assert.strictEqual(yield* cluster.drive(Fiber.join(write), { within: 1000 }), 1)
+    })
+)
+
+clientTest(
+  "a node that is listed twice is asked about a stalled leader only once",
+  three,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, delays, endpoints, sent } = yield* setUp(cluster, remote)
+      const { Append } = yield* connect({ endpoints: endpoints.toSpliced(1, 0, endpoints[1]!) })
+      Object.assign(delays, { handshakeMillis: 10, requestMillis: 900 })
+      yield* cluster.drive(Append({ text }))
+      assert.lengthOf(
+        sent.filter((tag) => tag === "AwaitLeader"),
+        1
+      )
+    })
 )

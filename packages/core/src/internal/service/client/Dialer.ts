@@ -19,6 +19,7 @@ import * as Spares from "./Spares.ts"
 /** The decoded `ClientOptions`. */
 export interface Settings {
   readonly transport: RaftClientTransport["Service"]
+  /** Without duplicates, or two probes would use the same connection. */
   readonly endpoints: ReadonlyArray<string>
   readonly clusterName: ClusterName
   /** The configured cluster, or the one to which the client connected first. All its dialers share it. */
@@ -37,6 +38,9 @@ export const maxBackoffMillis = 250
 
 /** The deadline of a handshake, during which the client may try other nodes. */
 const connectTimeoutsPerHandshake = 8
+
+/** A dial that no host has answered has cost no node any work, and the next one may find a new address. */
+const connectTimeoutsPerDial = 2
 
 export type Dialer = ReturnType<typeof make>
 
@@ -96,7 +100,9 @@ export const make = (settings: Settings) => {
   /** Waits for a connection until its handshake's deadline. It is closed with the Scope at the latest. */
   const awaitHandshake = Spares.make((endpoint, handler) => {
     const clusterId = MutableRef.get(settings.clusterId)
-    return transport.connect({ endpoint, clusterName, clusterId, groupId, machineName, handler }).pipe(
+    const dialTimeoutMillis = connectTimeoutsPerDial * connectTimeoutMillis
+    const options = { endpoint, clusterName, clusterId, groupId, machineName, handler, dialTimeoutMillis }
+    return transport.connect(options).pipe(
       failAfter(endpoint, connectTimeoutsPerHandshake * connectTimeoutMillis),
       Effect.tap((connection) => checkCluster(endpoint, connection)),
       Effect.tap(markConnected(endpoint))

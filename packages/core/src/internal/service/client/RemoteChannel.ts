@@ -62,6 +62,7 @@ export const make = Effect.fnUntraced(function* (
   }
   const settings = {
     ...options,
+    endpoints: [...new Set(options.endpoints)],
     clusterId: MutableRef.make(options.clusterId ?? null),
     machineName,
     transport
