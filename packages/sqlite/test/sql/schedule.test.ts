@@ -51,6 +51,18 @@ it.effect("a handler that catches the exception of meta.schedule keeps its row a
   }).pipe(Effect.provide(Rows.layerMemory))
 )
 
+it.effect("two clusters that schedule jobs at the same index and time give them different ids", () =>
+  Effect.gen(function* () {
+    const scheduleTwo = Effect.gen(function* () {
+      yield* (yield* Rows).Add({ id: 1, after: 0, catches: false })
+      return yield* (yield* RaftNode.RaftNode).scheduled()
+    }).pipe(Effect.provide(Rows.layerMemory))
+    const ids = [...(yield* scheduleTwo), ...(yield* scheduleTwo)].map(({ id }) => id)
+    assert.lengthOf(new Set(ids.map((id) => id.slice(0, id.lastIndexOf("-")))), 1)
+    assert.lengthOf(new Set(ids), 4)
+  })
+)
+
 class Ticks extends SqlMachine.Service<Ticks>()("test/Ticks", {
   migrations: ["CREATE TABLE ticks (minute INTEGER PRIMARY KEY)"],
   crons: { hourly: { cron: Cron.parseUnsafe("0 * * * *"), run: "Tick", payload: { failsAt: 120 } } },
