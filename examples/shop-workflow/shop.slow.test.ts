@@ -69,3 +69,23 @@ it.effect(
       assert.deepEqual(yield* shop.Seats(), [{ seat: "a1", status: "sold", isMine: false }])
     })
 )
+
+it.effect("two clusters charge their first orders with different keys", () =>
+  Effect.gen(function* () {
+    const keys = new Set<string>()
+    const providers = Layer.succeed(Providers, {
+      charge: (_, key) => Effect.sync(() => void keys.add(key)),
+      mail: () => Effect.void
+    })
+    const app = Layer.provide(App, [RaftCluster.layerMemory, providers])
+    const buy = Effect.gen(function* () {
+      const shop = yield* Shop
+      yield* shop.StartSession({ guest: "ann" })
+      yield* shop.Hold({ seat: "a1" }).pipe(asGuest("ann"))
+      yield* shop.Checkout({ seat: "a1" }).pipe(asGuest("ann"))
+      yield* TestClock.adjust("5 seconds")
+    }).pipe(Effect.provide(Layer.provideMerge(app, StateMachine.layerMemory(machines))))
+    yield* Effect.replicateEffect(buy, 2)
+    assert.lengthOf(keys, 2)
+  })
+)

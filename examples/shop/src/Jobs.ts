@@ -23,11 +23,11 @@ export const LoggingProviders = Layer.succeed(Providers, {
 })
 
 export const Jobs = Shop.layerJobs({
-  Pay: Effect.fnUntraced(function* ({ orderId }, job) {
+  Pay: Effect.fnUntraced(function* ({ orderId, paymentKey }) {
     const shop = yield* Shop
     // An operator may retry the job of an order that is cancelled.
     if (!(yield* shop.IsPaying({ orderId }))) return
-    yield* Providers.use((providers) => providers.charge(orderId, job.id))
+    yield* Providers.use((providers) => providers.charge(orderId, paymentKey))
     yield* shop.Settle({ orderId })
   }),
   Mail: ({ orderId }, job) => Providers.use((providers) => providers.mail(orderId, job.id))

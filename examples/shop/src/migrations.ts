@@ -6,7 +6,8 @@ export const migrations = [
   `CREATE TABLE sessions (guest TEXT PRIMARY KEY) STRICT;
    CREATE TABLE seats (seat TEXT PRIMARY KEY, guest TEXT NOT NULL, status TEXT NOT NULL) STRICT;
    CREATE TABLE orders (
-     id INTEGER PRIMARY KEY AUTOINCREMENT, seat TEXT NOT NULL, guest TEXT NOT NULL, status TEXT NOT NULL
+     id INTEGER PRIMARY KEY AUTOINCREMENT, seat TEXT NOT NULL, guest TEXT NOT NULL, status TEXT NOT NULL,
+     payment_key TEXT NOT NULL
    ) STRICT;
    CREATE INDEX orders_guest ON orders (guest)`
 ]

@@ -10,7 +10,7 @@ import { isGuest, serverOnly } from "./Sessions.ts"
 
 const payload = { orderId: Schema.Int }
 const internal = {
-  jobs: { Pay: { payload }, Mail: { payload } },
+  jobs: { Pay: { payload: { ...payload, paymentKey: Schema.String } }, Mail: { payload } },
   commands: { Settle: { payload }, Cancel: { payload } },
   queries: { IsPaying: { payload, success: Schema.Boolean } }
 }
@@ -28,10 +28,13 @@ export const Orders = SqlMachine.implement(Contract.merge(orders, internal), {
       const changed = sql.run`
         UPDATE seats SET status = 'paying' WHERE seat = ${seat} AND guest = ${guest} AND status = 'held'`
       if (changed === 0) return { error: new NotHeld() }
+      // The order's id won't do as a key: a restored cluster, or another one, hands it out again.
+      const paymentKey = crypto.randomUUID()
       const { id } = sql.get<{ id: number }>`
-        INSERT INTO orders (seat, guest, status) VALUES (${seat}, ${guest}, 'paying') RETURNING id`!
+        INSERT INTO orders (seat, guest, status, payment_key)
+        VALUES (${seat}, ${guest}, 'paying', ${paymentKey}) RETURNING id`!
       meta.cancel(`hold ${seat}`)
-      meta.schedule("Pay", { orderId: id })
+      meta.schedule("Pay", { orderId: id, paymentKey })
       return { success: id }
     }
   },
