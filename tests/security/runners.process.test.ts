@@ -58,6 +58,18 @@ it.live.each([
   })
 )
 
+it.live.each([
+  { has: "no certificate", tls: Effect.undefined, why: /it requires TLS/ },
+  { has: "a certificate without a role", tls: issue("none"), why: /it refuses this process's certificate/ }
+])("a caller that is refused because it has $has logs why", ({ tls, why }) =>
+  Effect.gen(function* () {
+    const { port } = yield* startRunner("node")
+    const { layer, lines } = yield* captureLog
+    yield* Effect.forkScoped(Effect.provide(openVault(port, yield* tls), layer))
+    expect(yield* logged(lines, /Cannot connect to the runner/)).toMatch(why)
+  })
+)
+
 it.live("a runner does not start with a reader's certificate", () =>
   Effect.gen(function* () {
     const { message } = yield* Effect.flip(startRunner("reader"))

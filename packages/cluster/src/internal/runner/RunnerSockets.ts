@@ -57,6 +57,16 @@ const requireOpen = (socket: Net.Socket) =>
       : Effect.succeed(socket)
   )
 
+/** Effect's protocol has no message for a refusal, so a runner just closes the connection. */
+const wasClosedUnanswered = (socket: Net.Socket) =>
+  socket.bytesWritten > 0 && socket.bytesRead === 0 && (socket.readableEnded || socket.errored !== null)
+
+const explainRefusal = (security: Tcp.Security) =>
+  "it closed the connection without answering. Unless it was stopping or overloaded, " +
+  (security._tag === "Plain"
+    ? "it requires TLS. Give RaftCluster.layer the option tls"
+    : `it refuses this process's certificate, which needs an authority that the runner trusts, and at least the role ${neededRole}. The runner's log has the reason`)
+
 /** Connects to a runner, until the scope closes. Keep-alives end a connection to a lost machine. */
 export type Dial = (address: Address) => Effect.Effect<Net.Socket, Socket.SocketError, Scope.Scope>
 
@@ -69,11 +79,14 @@ export const makeDial = Effect.fnUntraced(function* (options: Tcp.SecurityOption
   const dial: Dial = Effect.fnUntraced(function* (address) {
     const runner = format(address)
     // Effect retries silently, so only the log can show a mistake in the configuration.
-    const fail = (message: string) =>
-      Effect.andThen(warn(runner, `Cannot connect to the runner ${runner}: ${message}`), toOpenError(message))
+    const report = (message: string) => warn(runner, `Cannot connect to the runner ${runner}: ${message}`)
+    const fail = (message: string) => Effect.andThen(report(message), toOpenError(message))
     const target = yield* Effect.mapError(Effect.fromResult(Host.hostPortFromString(runner)), toOpenError)
     const { proof, socket } = yield* Effect.catch(Tcp.dialServer(target, security, neededRole), (error) =>
       error._tag === "DialFailed" && error.isPortClosed ? toOpenError(error.cause) : fail(error.message)
+    )
+    yield* Effect.addFinalizer(() =>
+      wasClosedUnanswered(socket) ? report(explainRefusal(security)) : Effect.void
     )
     const problem = checkRole(proof.caller.role, security)
     return yield* problem === undefined ? requireOpen(socket.setKeepAlive(true, 30_000)) : fail(problem)
@@ -109,6 +122,7 @@ const listen = Effect.fnUntraced(function* (options: Tcp.SecurityOptions) {
     maxConnections: Tcp.defaultMaxConnections("runners"),
     acceptsPlaintext: true
   }).pipe(Effect.mapError(({ message }) => new InvalidOptions({ option: "runner", detail: message })))
+  yield* Tcp.warnOfForgottenTls("RaftCluster.layer", format({ host: ip, port }), options)
 
   const run = Effect.fnUntraced(function* <R, E, A>(
     handler: (socket: Socket.Socket) => Effect.Effect<A, E, R>
