@@ -126,7 +126,9 @@ for (const each of cases) {
           expect((yield* Effect.flip<unknown, Error, never>(call({ song: "Help" }))).message).toContain(
             `0-of-${before} is sealed`
           )
-        yield* run("backUp")
+        const { output } = yield* run("backUp")
+        const indexes = [...output.matchAll(/sealed at index (\d+), backup at index (\d+)/g)]
+        expect(indexes.filter(([, sealed, saved]) => Number(saved) >= Number(sealed))).toHaveLength(before)
         yield* Shell.kill(oldNodes, "SIGTERM")
         yield* run("restore")
         return (yield* run("startNew")).started[0]!
