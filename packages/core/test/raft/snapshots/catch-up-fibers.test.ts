@@ -49,13 +49,13 @@ const makeFibers = (
   {
     copyForPeer,
     entries = noEntries,
-    isSnapshotUnchecked = () => false,
+    checkPhase = () => "Passed",
     openSnapshot,
     send
   }: Pick<CatchUpFibers.LeadingNode, "send"> & {
     readonly openSnapshot: SnapshotStore["reader"]
     readonly copyForPeer?: CatchUpFibers.LeadingNode["copyForPeer"]
-    readonly isSnapshotUnchecked?: () => boolean
+    readonly checkPhase?: CatchUpFibers.LeadingNode["checkPhase"]
     readonly entries?: StoredEntries
   }
 ) => {
@@ -64,7 +64,7 @@ const makeFibers = (
   const store = { entries, snapshots: { reader: openSnapshot } }
   return CatchUpFibers.make({
     ...view,
-    isSnapshotUnchecked,
+    checkPhase,
     send,
     store,
     lag,
@@ -305,7 +305,7 @@ it.effect.each(["it has passed its check", "the only other voter is gone"] as co
       const fibers = yield* makeFibers(node, {
         send: (to) => receivers.add(to),
         openSnapshot: Effect.succeed(readerOf(at(5, 1))),
-        isSnapshotUnchecked: () => !happened.has("it has passed its check")
+        checkPhase: () => (happened.has("it has passed its check") ? "Passed" : "SavingEarly")
       })
       yield* fibers.reconcile([n2])
       const runForAWhile = Effect.gen(function* () {

@@ -89,7 +89,7 @@ export const make = Effect.fnUntraced(function* (
       return { meta: completeMeta(ofRaft, taken), chunks: taken.chunks }
     },
     // A binary without the old code or engine starts only from a later snapshot.
-    snapshotHints: () => ({ dueIndex: replicas.lastChangeIndex(), ...checks.startCheck.hints }),
+    snapshotHints: () => ({ dueIndex: replicas.lastChangeIndex() }),
     forwarding: calls.forwarding,
     reportHealth: () => {
       const health = node.health.current()

@@ -11,9 +11,9 @@ import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import type { Mutable } from "effect/Types"
 import * as CatchUp from "../consensus/CatchUp.ts"
+import * as CheckPhase from "../consensus/CheckPhase.ts"
 import type { PageRead } from "../consensus/Event.ts"
 import { isResponding, type Progress } from "../consensus/Progress.ts"
-import * as Quorum from "../consensus/Quorum.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -29,8 +29,7 @@ export interface LeadingNode extends SnapshotSender.SendingNode {
   readonly lag: PeerLag
   /** Replaces the stored snapshot, if that leaves out the application's own files. */
   readonly copyForPeer: Effect.Effect<SnapshotReader, StorageError, Scope.Scope> | undefined
-  /** Whether the node has saved a state that it has not yet compared with that of its peers. */
-  readonly isSnapshotUnchecked: () => boolean
+  readonly checkPhase: () => CheckPhase.CheckPhase
   readonly post: (event: PageRead) => void
   /** Starts a fiber in the current Scope, and stops the node if the fiber fails. */
   readonly fork: (
@@ -139,7 +138,7 @@ const serve = Effect.fnUntraced(function* (
         yield* node.lag.warnOfRepeat(catchingUp)
         catchingUp.receiving = "Snapshot"
         catchingUp.installed = undefined
-        if (node.isSnapshotUnchecked()) yield* awaitCheck(node, nextTurn)
+        yield* awaitCheck(node, nextTurn)
         yield* send
       }
     }
@@ -156,24 +155,14 @@ const recordLagAfterInstall = ({ lag }: LeadingNode, progress: Progress, catchin
   catchingUp.installed = { ...installed, missingBytes: lag.bytesAfter(LogIndex.plus(progress.nextIndex, -1)) }
 }
 
-/**
- * Holds back an unchecked snapshot, because its receiver would side with this node even if its state is
- * wrong. But the check needs a committed entry, so the wait ends when there has been no quorum without such
- * receivers for a request timeout.
- */
+/** Waits until the start check allows this node to send its snapshot. */
 const awaitCheck = Effect.fnUntraced(function* (node: LeadingNode, nextTurn: Effect.Effect<void>) {
-  const { config, self } = node.state()
-  const canAppend = (peer: NodeId): boolean => {
-    const progress = CatchUp.progressOf(node.state(), peer)
-    if (progress === undefined) return peer === self
-    return (
-      isResponding(progress, config, node.nowMillis()) && node.lag.describe(peer).receiving !== "Snapshot"
-    )
-  }
+  const isWaiting = (peer: NodeId) => node.lag.describe(peer).receiving === "Snapshot"
   let lastQuorumMillis = node.nowMillis()
-  while (node.isSnapshotUnchecked() && node.nowMillis() - lastQuorumMillis < config.requestTimeoutMillis) {
+  while (!CheckPhase.maySendSnapshot(node.checkPhase(), node.state(), node.nowMillis() - lastQuorumMillis)) {
     yield* nextTurn
-    if (Quorum.isQuorum(node.state(), canAppend)) lastQuorumMillis = node.nowMillis()
+    if (CheckPhase.canCommitWithout(node.state(), isWaiting, node.nowMillis()))
+      lastQuorumMillis = node.nowMillis()
   }
 })
 
