@@ -42,6 +42,10 @@ export const recover = Command.make(
       )
     const planned = yield* run(true)
     yield* Effect.forEach(warnings, (warning) => Console.error(`WARNING: ${warning}`), { discard: true })
+    if (planned.earlySnapshot !== undefined)
+      yield* Console.error(
+        `WARNING: ${snapshotWarnings[planned.earlySnapshot]}. If you can, recover another node or restore a backup`
+      )
     if (dryRun) return yield* Console.log(textOf(planned, directory, true))
     yield* RemoveFlag.confirm(othersOf(planned), named)
     // The directory is not locked while the operator thinks, so its node may have run.
@@ -88,6 +92,12 @@ const warnings = [
   "the node forms a new cluster, and refuses the previous members and their clients",
   "copy this directory before you start the node"
 ]
+
+const snapshotWarnings = {
+  Unchecked: "this node's snapshot has not passed a start check, so its state may differ from the cluster's",
+  Rejected:
+    "this node's start check has rejected its snapshot, because other nodes had a different state. It will start only with acceptHistory"
+}
 
 const nextForService = [
   "next:     start your service on this directory",

@@ -10,6 +10,7 @@ import { RaftStorage } from "@effect-raft/core/RaftStorage"
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as ClusterIdentity from "@effect-raft/core/internal/raft/model/ClusterIdentity"
 import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
+import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { databasePort } from "@effect-raft/sqlite/internal/files/Files"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
@@ -74,6 +75,32 @@ const fingerprint = (directory: string) =>
     const path = NodePath.join(directory, name)
     return `${name} ${NodeFs.statSync(path).mtimeMs} ${NodeFs.readFileSync(path, "base64")}`
   })
+
+const rejection = { machine: "app/Bank", fromIndex: 1, toIndex: 4, others: ["n2"], isOutvoted: false }
+
+it.live.each([
+  ["was rejected", { uncheckedAfterIndex: 0, rejection }, 1, "start check has rejected"],
+  ["has no verdict yet", { uncheckedAfterIndex: 0 }, 0, "not passed a start check"],
+  ["is older than the rejected state", { uncheckedAfterIndex: 2, rejection }, 0, undefined]
+] as const)(
+  "inspect and recover tell whether to trust a snapshot that %s",
+  ([_, fields, exitCode, warning]) =>
+    Effect.gen(function* () {
+      const directory = yield* storeDirectory
+      yield* Effect.gen(function* () {
+        const store = yield* (yield* RaftStorage).open(owner)
+        yield* store.saveIdentity({ ...ids, ...fields })
+        yield* takeSnapshot(store, snapshotOf(2, { term: 3 }))
+      }).pipe(Effect.scoped, Effect.provide(FileStorage.layer({ directory, segmentBytes: 4096 })))
+
+      const { code, text } = yield* inspect(directory)
+      expect([code, text.includes("has rejected this snapshot")]).toEqual([exitCode, exitCode === 1])
+      const { errorLines } = yield* InProcess.run(["recover", "--directory", directory, "--dry-run"])
+      expect(errorLines.filter((line) => String(line).includes("snapshot"))).toEqual(
+        warning === undefined ? [] : [expect.stringContaining(warning)]
+      )
+    })
+)
 
 describe("inspect", () => {
   it.live("prints the node, term, vote and entries of a directory, and changes nothing", () =>

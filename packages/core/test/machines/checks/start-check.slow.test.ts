@@ -5,6 +5,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { DatabaseDisk } from "@effect-raft/testing/internal/disk/DatabaseDisk"
+import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import { NodeId } from "../../../src/Identity.ts"
 import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import { DatabaseFiles } from "../../../src/internal/machines/database/DatabaseFiles.ts"
@@ -257,16 +258,117 @@ describe.each([
   test("stops after an edit, also after restarts and a rollback, and asks for a rebuild", options, (bank) =>
     Effect.gen(function* () {
       yield* catchUp(bank, WithFee)
-      for (const binary of [WithFee, Bank]) {
-        yield* bank.cluster.kill(n3)
-        yield* bank.start(n3, binary)
-        const { message } = yield* bank.failureOf(n3)
-        assert.match(message, /^The entries 1 to .* a rollback is not enough.* rebuild this node/)
-      }
+      yield* bank.cluster.kill(n3)
+      yield* bank.start(n3, WithFee)
+      const { message } = yield* bank.failureOf(n3)
+      assert.match(message, /^The entries 1 to .* a rollback is not enough.* rebuild this node/)
+      yield* bank.cluster.kill(n3)
+      // The start itself fails, so the node answers no read and is nobody's witness.
+      for (const binary of [WithFee, Bank])
+        assert.strictEqual((yield* Effect.flip(bank.start(n3, binary))).message, message)
       yield* bank.ready(n1, n2)
     })
   )
+
+  test("stays rejected if it is outvoted despite acceptHistory, or crashes before", options, (bank) =>
+    Effect.gen(function* () {
+      yield* catchUp(bank, WithFee)
+      yield* bank.failureOf(n3)
+      yield* bank.cluster.kill(n3)
+      for (const awaitsVerdict of [false, true]) {
+        bank.accepting.add(n3)
+        yield* bank.start(n3, Bank)
+        if (awaitsVerdict) yield* bank.failureOf(n3)
+        yield* bank.cluster.kill(n3)
+        bank.accepting.clear()
+        assert.deepInclude(yield* Effect.flip(bank.start(n3, Bank)), { isSaved: true })
+      }
+    })
+  )
+
+  test("starts again only with a fresh acceptHistory, and then forgets the rejection", options, (bank) =>
+    Effect.gen(function* () {
+      yield* bank.deposit(1)
+      yield* bank.cluster.stop(n3)
+      bank.accepting.add(n3)
+      yield* bank.start(n3, Bank)
+      yield* bank.cluster.advance("5 seconds")
+
+      // The edit affects only an entry after the early snapshot, which the node can't know.
+      yield* catchUp(bank, Bank)
+      yield* bank.cluster.kill(n3)
+      yield* bank.cluster.at().Deposit({ amount: 1000 })
+      bank.overrides.config = { snapshotEveryBytes: 1_000_000 }
+      yield* bank.start(
+        n3,
+        bankWith((balance, amount) => balance + Math.min(amount, 10))
+      )
+      yield* bank.failureOf(n3)
+      yield* bank.cluster.kill(n3)
+      yield* Effect.flip(bank.start(n3, Bank))
+      bank.accepting.clear()
+      yield* Effect.flip(bank.start(n3, Bank))
+
+      bank.accepting.add(n3)
+      for (let starts = 0; starts < 2; starts++) {
+        yield* bank.start(n3, Bank)
+        yield* bank.ready(n3)
+        yield* bank.cluster.kill(n3)
+        bank.accepting.clear()
+      }
+    })
+  )
+
+  test("is not rejected for good by a single unchecked peer", options, (bank) =>
+    Effect.gen(function* () {
+      yield* catchUp(bank, WithFee)
+      yield* bank.cluster.kill(n3)
+      yield* bank.cluster.advance("5 seconds")
+      for (const nodeId of [n1, n2]) yield* bank.cluster.kill(nodeId)
+      for (const nodeId of [n1, n3]) yield* bank.start(nodeId, Bank)
+      assert.deepInclude(yield* bank.failureOf(n3), { others: [n1] })
+      yield* bank.cluster.kill(n3)
+      yield* bank.start(n3, Bank)
+    })
+  )
 })
+
+it.effect("a rollback cures a rejected node whose early snapshot was never completed", () =>
+  virtually(
+    "never completed",
+    Effect.gen(function* () {
+      const disk = MemoryDisk.make()
+      let isStuck = true
+      const open: typeof disk.storage.open = (owner) =>
+        Effect.map(disk.storage.open(owner), (store) =>
+          owner.nodeId === n3 && isStuck
+            ? { ...store, snapshots: { ...store.snapshots, writer: () => Effect.never } }
+            : store
+        )
+      const bank = yield* setUp({
+        config: { snapshotEveryBytes: 1024 },
+        disk: { ...disk, storage: { open } }
+      })
+      yield* bank.ready(n1, n2, n3)
+      yield* bank.cluster.kill(n3)
+      yield* bank.deposit(60)
+      bank.cluster.network.configure({ requestDelayMillis: [50, 50], replyDelayMillis: [50, 50] })
+      yield* bank.start(n3, WithFee)
+      assert.deepInclude(yield* bank.failureOf(n3), { isSaved: true })
+      yield* bank.cluster.kill(n3)
+
+      // The old verdict must not apply to the early snapshot of the correct binary.
+      isStuck = false
+      yield* bank.start(n3, Bank)
+      yield* bank.cluster.until("n3 has a snapshot", () => bank.cluster.state(n3).snapshot !== undefined)
+      assert.notEqual(bank.healthOf(n3), "Healthy")
+      yield* bank.cluster.kill(n3)
+      yield* bank.start(n3, Bank)
+      yield* bank.ready(n3)
+      assert.strictEqual(yield* bank.balanceAt(n3), 600)
+    })
+  )
+)
 
 test("a long log is not saved before it has matched the node's own record", inMemory, (bank) =>
   Effect.gen(function* () {

@@ -4,7 +4,14 @@
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
-import { damageAdvice, isUsed, lastIndexOf, LogEntry, LogIndex } from "@effect-raft/core/unstable"
+import {
+  damageAdvice,
+  isUsed,
+  judgeSnapshot,
+  lastIndexOf,
+  LogEntry,
+  LogIndex
+} from "@effect-raft/core/unstable"
 import { type StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
 import { NodeId, StoredIdentity } from "@effect-raft/core/Identity"
@@ -141,6 +148,12 @@ const judge = (directory: ReadableDirectory, { ids, log, names, newest }: Findin
   const hasMachines = ids.found?.machines?.length !== 0
   if (hasMachines && newest?.report.meta?.ownFileBytes !== undefined && !names.some(StoreDirectory.isOfState))
     return damaged(directory.path, 0, "the state is a database, but its files (state*) are missing")
+  if (newest !== undefined && judgeSnapshot(ids.found, newest.report.meta?.lastIndex) === "Rejected")
+    return damaged(
+      join(directory.path, newest.report.name),
+      0,
+      "the node's start check has rejected this snapshot, because other nodes had a different state"
+    )
   const fileOf = (number: number) => join(directory.path, SegmentHeader.nameOf(number))
   if (ahead !== undefined && ahead.tornBytes > 0) {
     const offset = SegmentHeader.headerBytes
@@ -344,7 +357,10 @@ const Verdict = Schema.TaggedUnion({
   Sound: {},
   /** It removes an incomplete write, on which no acknowledged write depends, and starts. */
   TornTail: { file: Schema.String, offset: Schema.Natural, bytes: Schema.Natural },
-  /** It does not start, because bytes are missing or have changed. */
+  /**
+   * It does not start, because bytes are missing or have changed, or its start check has rejected its
+   * snapshot.
+   */
   Damaged: {
     file: Schema.String,
     offset: Schema.Natural,

@@ -9,7 +9,15 @@
  * starts, it continues its log at the index in that record (see `Continuation`).
  */
 import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
-import { clusterIdOf, findWriter, LogEntry, LogIndex, Membership, newStore } from "@effect-raft/core/unstable"
+import {
+  clusterIdOf,
+  findWriter,
+  judgeSnapshot,
+  LogEntry,
+  LogIndex,
+  Membership,
+  newStore
+} from "@effect-raft/core/unstable"
 import type { Term } from "@effect-raft/core/LogEntry"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -66,6 +74,11 @@ export interface Recovery {
    * only the service can take.
    */
   readonly continuesAfter: LogIndex.LogIndex
+  /**
+   * Set if the node saved its snapshot before it had compared its state with its peers, and has not passed
+   * that comparison since. With a `Rejected` snapshot, the node starts only with `acceptHistory`.
+   */
+  readonly earlySnapshot?: "Unchecked" | "Rejected" | undefined
 }
 
 /**
@@ -183,7 +196,8 @@ const planOf = Effect.fnUntraced(function* (
     index,
     term: Continuation.termAt(aboveLostCluster, hardState.currentTerm),
     hasMachines,
-    continuesAfter: hasMachines ? aboveLostCluster : index
+    continuesAfter: hasMachines ? aboveLostCluster : index,
+    earlySnapshot: judgeSnapshot(recovered.identity, snapshot?.lastIndex)
   }
   return plan
 })

@@ -118,7 +118,8 @@ export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
         `${finding} on ${others}: ${cause}. This node had to save that state while it caught up, so a rollback is not enough`,
         "Leave the running nodes as they are, and keep a copy of this node's directory",
         `Give this node, and any other that is down, the binary and version of Node.js of ${this.others.join(" or ")}${onProcessor(this)}`,
-        `${ifOthersHaveLeader}, rebuild this node on an empty directory (docs/guides/operate/repair.md). If they can't form a majority, restore a backup as a new cluster`
+        `${ifOthersHaveLeader}, rebuild this node on an empty directory (docs/guides/operate/repair.md). If they can't form a majority, restore a backup as a new cluster`,
+        "As a last resort, if no other node and no backup is left, recover from this directory and start once with acceptHistory, which changes what clients were told"
       )
     if (this.isOutvoted)
       return withSteps(`${finding} on ${others} (a majority): ${cause}`, ...majoritySteps(this))
