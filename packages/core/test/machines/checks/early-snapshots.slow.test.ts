@@ -90,6 +90,18 @@ it.effect("a follower with a slow snapshot takes no more entries until it is wri
   })
 )
 
+it.effect("a node that answers reads is not ready until it has passed", () =>
+  Effect.gen(function* () {
+    const { cluster, pass } = yield* setUp
+    const { catchUp, ready } = cluster.raftNode(n3)
+    yield* cluster.drive(catchUp)
+    assert.include((yield* cluster.drive(Effect.flip(ready))).message, "This node is not ready")
+    yield* pass
+    yield* cluster.advance("5 seconds")
+    yield* cluster.drive(ready)
+  })
+)
+
 it.effect("a leader takes no snapshot until it has passed", () =>
   Effect.gen(function* () {
     const { add, cluster, elect, pass, savedIndex } = yield* setUp

@@ -82,6 +82,8 @@ export const make = (node: Sources) => {
   /** Whether the node may be ready although it has not been checked yet. Set by the startup check. */
   let isCheckHeldUp = (): boolean => false
 
+  const isChecking = (): boolean => !node.isChecked() && !isCheckHeldUp()
+
   const ranSince = (sinceMillis: number, nowMillis: number): number =>
     nowMillis - sinceMillis - node.pauses.pausedSince(sinceMillis, nowMillis)
 
@@ -126,10 +128,9 @@ export const make = (node: Sources) => {
     const nowMillis = node.nowMillis()
     const ageMillis = lagMillis()
     const unflushedMillis = ranSince(unflushed.sinceMillis() ?? nowMillis, nowMillis)
-    const isChecking = !node.isChecked() && !isCheckHeldUp()
     const state = node.state()
     const ready = whyNotVoting(state) ?? "Healthy"
-    const upToDate = isDiverged ? "Diverged" : isChecking ? "Checking" : ready
+    const upToDate = isDiverged ? "Diverged" : isChecking() ? "Checking" : ready
     const wallMillis = node.wallMillis()
     const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
     const isStalled = unflushedMillis > Math.max(limitMillis, SlowDisk.stallTimeoutMillis(state, nowMillis))
@@ -219,6 +220,7 @@ export const make = (node: Sources) => {
       const reason = whyOutdated()
       return reason === undefined ? Deferred.await(outdated) : Effect.fail(reason)
     }),
+    isChecking,
     isDiverged: () => isDiverged,
     setDiverged: (given: boolean) => void (isDiverged = given),
     setCheckHeldUp: (given: () => boolean) => void (isCheckHeldUp = given),
