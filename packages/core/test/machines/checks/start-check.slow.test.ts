@@ -286,6 +286,45 @@ describe.each([
     })
   )
 
+  test("stays rejected despite acceptHistory if a single checked voter disagrees", options, (bank) =>
+    Effect.gen(function* () {
+      yield* catchUp(bank, WithFee)
+      yield* bank.failureOf(n3)
+      yield* bank.cluster.advance("5 seconds")
+      for (const nodeId of [n2, n3]) yield* bank.cluster.kill(nodeId)
+      bank.accepting.add(n3)
+      yield* bank.start(n3, Bank)
+      yield* bank.cluster.advance("10 seconds")
+      assert.isFalse(bank.cluster.local(n1).running.health.isDiverged())
+      yield* bank.cluster.kill(n3)
+      bank.accepting.clear()
+      assert.deepInclude(yield* Effect.flip(bank.start(n3, Bank)), { isSaved: true, others: [n1] })
+    })
+  )
+
+  test("returns with acceptHistory if the voter that rejected it had the edit", options, (bank) =>
+    Effect.gen(function* () {
+      const { cluster } = bank
+      yield* bank.ready(n1, n2, n3)
+      yield* cluster.stop(n1)
+      yield* bank.start(n1, WithFee)
+      yield* bank.ready(n1, n2, n3)
+      yield* cluster.kill(n3)
+      yield* bank.deposit(60)
+      yield* cluster.kill(n2)
+      cluster.network.configure({ requestDelayMillis: [50, 50], replyDelayMillis: [50, 50] })
+      yield* bank.start(n3, Bank)
+      yield* bank.failureOf(n3)
+      for (const nodeId of [n1, n3]) yield* cluster.kill(nodeId)
+      assert.deepInclude(yield* Effect.flip(bank.start(n3, Bank)), { others: [n1] })
+
+      bank.accepting.add(n3)
+      for (const nodeId of [n2, n3]) yield* bank.start(nodeId, Bank)
+      yield* bank.ready(n2, n3)
+      assert.strictEqual(yield* bank.balanceAt(n3), 600)
+    })
+  )
+
   test("starts again only with a fresh acceptHistory, and then forgets the rejection", options, (bank) =>
     Effect.gen(function* () {
       yield* bank.deposit(1)
