@@ -26,6 +26,22 @@ it.live("the backlog follows maxConnections", () =>
   })
 )
 
+// Deno resumes sessions whatever the options say, and then reports even an untrusted certificate as valid.
+it.live("a session that the runtime has resumed anyway is closed before it is served", () =>
+  Effect.gen(function* () {
+    const tls = new Authority().issue(yield* temporaryDirectory, { name: "a" })
+    const { port, serve } = yield* Listener.make({ ...options, tls })
+    let served = 0
+    yield* serve(() => Effect.sync(() => void (served += 1)))
+    const isReused = vi.spyOn(Tls.TLSSocket.prototype, "isSessionReused").mockReturnValue(true)
+    yield* Effect.addFinalizer(() => Effect.sync(() => isReused.mockRestore()))
+    yield* Effect.ignore(
+      Effect.tryPromise(() => Tls.connect({ host: "127.0.0.1", port, rejectUnauthorized: false }).toArray())
+    )
+    assert.strictEqual(served, 0)
+  })
+)
+
 it.live("a handshake survives a stall of the node that is longer than its time limit", () =>
   Effect.gen(function* () {
     const twoSteps = Effect.andThen(Effect.sleep(1), Effect.sleep(1))
