@@ -10,7 +10,7 @@ import * as Stream from "effect/Stream"
 import { calls, services } from "./OptionCalls.ts"
 import { findPublicOptions } from "./PublicOptions.ts"
 
-/** The functions whose objects only look like options. */
+/** The functions whose objects only look like options, and one that must not refuse any. */
 const notOptions = [
   // Sent or stored formats, and values that the library has made.
   /^core\/(Backup|LogEntry|RaftError|RaftMessage)\./,
@@ -18,6 +18,8 @@ const notOptions = [
   // Ports and callbacks, which the library calls.
   /^core\/(RaftStorage|RaftTransport|RaftClientTransport\.[A-Z])/,
   /\.(Allow|MachineAllow\.\w+|\w*Options\.\w+|MakeDisk)$|SimulatedFiles/,
+  // A refusal would fail the command, so adding a log line to a handler could change a replicated state.
+  /^core\/StateMachine\.CommandMeta\.log$/,
   // A contract.
   /^web\/MachineHttp\.group$/,
   // All machines share their methods' options, which `core/StateMachine` covers.

@@ -13,7 +13,8 @@ const maxFrames = 20
  */
 export type BoundedLog = (topic: string, message: string, cause?: unknown) => Effect.Effect<void>
 
-const shorten = (message: string): string => {
+/** Escapes control characters, and cuts a long text. */
+export const shorten = (message: string): string => {
   const escaped = ErrorText.escape(message.slice(0, maxMessageLength + 1))
   return escaped.length > maxMessageLength ? `${escaped.slice(0, maxMessageLength).toWellFormed()}…` : escaped
 }
