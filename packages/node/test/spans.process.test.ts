@@ -9,9 +9,9 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as Tracer from "effect/Tracer"
 import * as Patient from "../../../tools/vitest/Patient.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
+import * as Spans from "../../../tests/support/Spans.ts"
 
 class Sum extends StateMachine.Service<Sum>()("test/Sum", {
   state: Schema.Int,
@@ -19,21 +19,11 @@ class Sum extends StateMachine.Service<Sum>()("test/Sum", {
   commands: { Add: { payload: { by: Schema.Int }, apply: (sum, { by }) => ({ state: sum + by }) } }
 }) {}
 
-const recorder = () => {
-  const spans: Array<Tracer.Span> = []
-  const span: Tracer.Tracer["span"] = (options) => {
-    const created = new Tracer.NativeSpan(options)
-    spans.push(created)
-    return created
-  }
-  return { spans, tracer: Tracer.make({ span }) }
-}
-
 it.live("a command of a remote client or a follower is one trace with the span of the leader", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
     const [members, clients] = [yield* addresses, yield* addresses]
-    const ofNodes = recorder()
+    const ofNodes = Spans.makeRecorder()
     const nodes = yield* Effect.forEach(["n1", "n2", "n3"] as const, (nodeId) =>
       Layer.build(
         NodeRaft.layer(Sum, {
@@ -60,7 +50,7 @@ it.live("a command of a remote client or a follower is one trace with the span o
     const { leader } = Option.getOrThrow(known)
     const follower = nodes.find((node) => Context.get(node, RaftNode).nodeId !== leader)!
     for (const caller of [client, follower]) {
-      const { spans, tracer } = recorder()
+      const { spans, tracer } = Spans.makeRecorder()
       ofNodes.spans.length = 0
       yield* Context.get(caller, Sum).Add({ by: 1 }).pipe(Effect.withTracer(tracer))
       const [method] = spans

@@ -268,6 +268,7 @@ it.effect.each([
     for (const { send } of clients) send()
     yield* waitUntil(() => clients.every(({ reply }) => reply !== ""))
     expect(clients.filter(({ status }) => status() === 429).length > 150).toBe(isLimited)
+    expect(seen.warnings.join().includes('far more calls than the others: "eve"')).toBe(isLimited)
     expect(honest.every(({ status }) => status() === 204)).toBe(true)
   })
 )

@@ -48,7 +48,7 @@ export const make = Effect.fnUntraced(function* (notes: Notes, sources: Readonly
         },
         notes,
         sources: Effect.provideContext(sourcesOf(raft, own, server.url), connections)
-      })
+      }).pipe(Effect.withTracerEnabled(false))
     )
   })
   const lines = Stream.encodeText(Stream.map(own, (report) => `${JSON.stringify(report)}\n`))
@@ -67,7 +67,7 @@ export const make = Effect.fnUntraced(function* (notes: Notes, sources: Readonly
     const asked = atLeader(raft, server, `activity${(yield* isRedacted) ? redactedQuery : ""}`)
     const answer = Option.getOrUndefined(yield* Effect.timeoutOption(asked, "2 seconds"))
     return answer?.status === 200 ? answer : yield* activity
-  })
+  }).pipe(Effect.withTracerEnabled(false))
   return {
     ...(yield* Site.make()),
     events: Events.make(server, hub),

@@ -5,6 +5,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import * as Schedule from "effect/Schedule"
+import * as Spans from "../../../../tests/support/Spans.ts"
 import * as Nodes from "../support/Nodes.ts"
 
 const get = (url: string) =>
@@ -67,5 +68,24 @@ it.live("/metrics has etcd's names and labels", () =>
       `grpc_server_handling_seconds_count{${put}} [1-9]`
     ])
       assert.match(text, new RegExp(`\n${line}`))
+  })
+)
+
+it.live("probes and scrapes have no span, and another request has one", () =>
+  Effect.gen(function* () {
+    const { spans, tracer } = Spans.makeRecorder()
+    const [node] = yield* Effect.withTracer(Nodes.start({}), tracer)
+    const visit = (path: string) => Effect.promise(async () => (await fetch(node!.url + path)).text())
+    spans.length = 0
+    yield* Effect.forEach(
+      ["/health", "/livez", "/readyz?verbose", "/readyz/linearizable_read", "/metrics"],
+      visit
+    )
+    assert.deepStrictEqual(
+      spans.map(({ name }) => name),
+      []
+    )
+    yield* visit("/missing")
+    assert.lengthOf(spans, 1)
   })
 )
