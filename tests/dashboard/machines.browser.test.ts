@@ -75,7 +75,7 @@ it("the page shows the release, the migrations, size, tables, commands and sched
     .waitFor()
   await hold("a3")
   await table(/^seats 3$/)
-  for (const text of ["No commands since n1 started", "1 B of state"])
+  for (const text of ["n1 has counted none since it started", "1 B of state"])
     await section(Visits.key).getByText(text).waitFor()
   for (const text of [/^3 items, \d+ B$/, "the card 4242 was declined"])
     await section(Orders.key).getByText(text).waitFor()
@@ -115,7 +115,7 @@ it("a follower's page shows its own queries, and its most expensive statement op
   )
 
   const page = await open(await follower.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
-  await page.getByText(`called since ${role === "Leader" ? "n1" : "n2"} started`).waitFor()
+  await page.getByText(`answered by ${role === "Leader" ? "n1" : "n2"} as the leader`).waitFor()
   for (const name of [/^Report 0 [\d.]+ m?s [\d.]+ m?s 2 0$/, /^Changing .* 1 1 1 threw$/])
     await page.locator(".queries").getByRole("row", { name }).waitFor()
   const first = page.locator(".statements details").first()

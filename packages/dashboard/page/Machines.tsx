@@ -114,7 +114,7 @@ const describeSchema = ({ migrations, version }: MachineActivity["status"]): str
 const inactive = { Waiting: "is waiting until every member has it", Removed: "was removed" }
 
 const Machine = (props: Props) => {
-  const { commands, itemNames, size, status, tables } = props.machine
+  const { commands, itemNames, last, size, status, tables } = props.machine
   const [isManaging, setManaging] = useState(false)
   const { count, paused } = status.schedule
   const hasSchedule = count > 0 || paused !== undefined
@@ -132,13 +132,11 @@ const Machine = (props: Props) => {
       {isActive && (
         <div class="parts">
           {commands.length === 0 ? (
-            <p class="soft">{`No commands since ${props.answer.nodeId} started.`}</p>
+            <p class="soft">{`Only a leader counts commands, and ${props.answer.nodeId} has counted none since it started.`}</p>
           ) : (
-            <>
-              <Calls {...props} kind="commands" />
-              <Last {...props} />
-            </>
+            <Calls {...props} kind="commands" />
           )}
+          {last.length > 0 && <Last {...props} />}
           {hasSchedule && <Schedule {...props} onManage={() => setManaging(true)} />}
           <OwnWork name={status.name} />
           {tables.length > 0 && <Tables {...props} />}

@@ -33,7 +33,7 @@ export const Calls = ({ answer, kind, machine }: Props & { readonly kind: "comma
       {counted(machine[kind].length, kind === "commands" ? "command" : "query", kind)}{" "}
       <span class="soft">
         {kind === "commands"
-          ? `called since ${answer.nodeId} started`
+          ? `answered by ${answer.nodeId} as the leader`
           : `run by ${answer.nodeId} since it started`}
       </span>
     </h3>

@@ -16,7 +16,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
-import * as CommandStats from "./internal/CommandStats.ts"
+import * as LastCommands from "./internal/LastCommands.ts"
 import type { GatewayOptions } from "./internal/Gateway.ts"
 import * as Notes from "./internal/Notes.ts"
 import * as Routes from "./internal/Routes.ts"
@@ -67,7 +67,7 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Laye
       Effect.forkScoped
     )
     const sources = yield* Effect.forEach(node["~machines"], (service) =>
-      Effect.map(CommandStats.make(service), (stats) => ({ service, stats }))
+      Effect.map(LastCommands.make(service), (lastCommands) => ({ service, lastCommands }))
     )
     // Not at the first request, because a release may have replaced the application's files by then.
     const { make } = yield* Effect.promise(() => import("./internal/NodeRoutes.ts"))

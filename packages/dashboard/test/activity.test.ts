@@ -3,13 +3,15 @@ import * as Caller from "@effect-raft/core/Caller"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as Redacted from "effect/Redacted"
 import * as Schema from "effect/Schema"
 import * as Activity from "../src/internal/Activity.ts"
-import * as CommandStats from "../src/internal/CommandStats.ts"
+import * as LastCommands from "../src/internal/LastCommands.ts"
 
 class Taken extends Schema.TaggedError<Taken>()("Taken", { by: Schema.String }) {}
 
@@ -52,7 +54,7 @@ class Rows extends SqlMachine.Service<Rows>()("test/Rows", {
 
 const start = Effect.gen(function* () {
   const service = (yield* RaftNode)["~machines"][0]!
-  const read = yield* Activity.make("n1", [{ service, stats: yield* CommandStats.make(service) }])
+  const read = yield* Activity.make("n1", [{ service, lastCommands: yield* LastCommands.make(service) }])
   return (isRedacted: boolean) => Effect.map(read(isRedacted), ({ machines }) => machines[0]!)
 })
 
@@ -108,4 +110,20 @@ it.effect("only an operator sees the statements", () =>
     )
     assert.isEmpty((yield* read(true)).statements)
   }).pipe(Effect.provide(Rows.layerMemory))
+)
+
+it.effect("a follower lists the last commands, but only the leader counts them", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Users, { size: 2, app: Layer.empty })
+    const leader = yield* cluster.awaitLeader()
+    const atLeader = yield* Effect.provideContext(start, cluster.app(leader))
+    const atFollower = yield* Effect.provideContext(start, cluster.app(leader === "n1" ? "n2" : "n1"))
+    yield* cluster
+      .at(Users, leader)
+      .Add({ name: "ann", password: Redacted.make(""), key: Uint8Array.of(), id: 7n })
+    yield* cluster.advance("1 second")
+    assert.deepInclude((yield* atLeader(true)).commands[0], { name: "Add", count: 1 })
+    const { commands, last } = yield* atFollower(true)
+    assert.deepStrictEqual([commands, last.map(({ name }) => name)], [[], ["Add"]])
+  })
 )

@@ -12,12 +12,12 @@ import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as RcRef from "effect/RcRef"
-import { type CommandStats, toPercentiles } from "./CommandStats.ts"
 import type { Activity, MachineActivity } from "./Contract.ts"
+import type { LastCommands } from "./LastCommands.ts"
 
 export interface Source {
   readonly service: MachineService
-  readonly stats: CommandStats
+  readonly lastCommands: LastCommands
 }
 
 type Measured = Pick<MachineActivity, "size" | "tables" | "scheduled">
@@ -107,12 +107,24 @@ const readPayload = ({ machine, node }: MachineService, index: number): string |
   }
 }
 
-const listQueries = ({ replica }: MachineService): MachineActivity["queries"] =>
-  Array.from(replica.view().monitor?.queries ?? [], ([name, { calls, latestMillis, outcomes }]) => ({
+const toPercentiles = (latencies: ReadonlyArray<number>) => {
+  const sorted = latencies.toSorted((a, b) => a - b)
+  const percentile = (share: number) => sorted[Math.ceil(share * sorted.length) - 1] ?? null
+  return { p50Millis: percentile(0.5), p99Millis: percentile(0.99) }
+}
+
+const listCalls = <Outcome extends string>(
+  byName:
+    | ReadonlyMap<string, { calls: number; latestMillis: Array<number>; outcomes: Record<Outcome, number> }>
+    | undefined,
+  error: Outcome,
+  defect: Outcome
+): MachineActivity["commands"] =>
+  Array.from(byName ?? [], ([name, { calls, latestMillis, outcomes }]) => ({
     name,
     count: calls,
-    errors: outcomes.denied,
-    defects: outcomes.failed,
+    errors: outcomes[error],
+    defects: outcomes[defect],
     ...toPercentiles(latestMillis)
   }))
     .filter(({ count }) => count > 0)
@@ -133,16 +145,17 @@ export const make = Effect.fnUntraced(function* (nodeId: string, sources: Readon
   const measuring = yield* RcRef.make({ acquire: keepMeasuring(sources), idleTimeToLive: "1 minute" })
   return Effect.fnUntraced(function* (isRedacted: boolean) {
     const latest = yield* RcRef.get(measuring)
-    const machines = sources.map(({ service, stats }): MachineActivity => {
-      const { commands, last } = stats()
+    const machines = sources.map(({ lastCommands, service }): MachineActivity => {
+      const last = lastCommands()
+      const { monitor } = service.replica.view()
       const status = ReplicaStatus.describe(service.node, service.replica)
       const { scheduled, ...measured } = latest.get(service) ?? unmeasured
       return {
         ...measured,
         status: isRedacted ? redactMachine(status) : status,
         isFull: service.replica.isFull(),
-        commands,
-        queries: listQueries(service),
+        commands: listCalls(monitor?.commands, "error", "defect"),
+        queries: listCalls(monitor?.queries, "denied", "failed"),
         statements: isRedacted ? [] : listStatements(service),
         itemNames: ReplicaStatus.listItemNames(service.replica),
         last: isRedacted
