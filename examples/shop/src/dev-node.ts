@@ -1,9 +1,11 @@
 /** `npm run dev`: a single node. It starts empty after an edit that does not fit its data. */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { App } from "./App.ts"
 import { Shop } from "./Shop.ts"
+import { Telemetry } from "./Telemetry.ts"
 
 const node = NodeRaft.layerDev(Shop, { http: `127.0.0.1:${process.env["DASHBOARD_PORT"] ?? 7101}` })
-NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(App, node)))
+NodeRaft.launch(Layer.provideMerge(App, node)).pipe(Effect.provide(Telemetry), NodeRuntime.runMain)

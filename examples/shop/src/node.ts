@@ -6,9 +6,11 @@ import * as NodeLog from "@effect-raft/node/NodeLog"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Config from "effect/Config"
+import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { App } from "./App.ts"
 import { Shop } from "./Shop.ts"
+import { Telemetry } from "./Telemetry.ts"
 
 // These are defaults. RAFT_OPTIONS overrides them key by key.
 const options = NodeRaft.optionsFromEnv({
@@ -39,4 +41,8 @@ const node = NodeRaft.layerConfig(
 
 // `NodeLog` writes lines of logfmt to standard error. A `Logger` that you provide to the layers takes its
 // place.
-NodeRaft.launch(Layer.provideMerge(App, node)).pipe(NodeLog.provide, NodeRuntime.runMain)
+NodeRaft.launch(Layer.provideMerge(App, node)).pipe(
+  NodeLog.provide,
+  Effect.provide(Telemetry),
+  NodeRuntime.runMain
+)

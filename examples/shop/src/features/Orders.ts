@@ -35,6 +35,7 @@ export const Orders = SqlMachine.implement(Contract.merge(orders, internal), {
         VALUES (${seat}, ${guest}, 'paying', ${paymentKey}) RETURNING id`!
       meta.cancel(`hold ${seat}`)
       meta.schedule("Pay", { orderId: id, paymentKey })
+      meta.log("order placed", { annotations: { orderId: id, seat } })
       return { success: id }
     }
   },
@@ -46,13 +47,16 @@ export const Orders = SqlMachine.implement(Contract.merge(orders, internal), {
       if (order === undefined) return
       sql.run`UPDATE seats SET status = 'sold' WHERE seat = ${order.seat}`
       meta.schedule("Mail", { orderId })
+      meta.log("order paid", { annotations: { orderId } })
     }
   },
   Cancel: {
     allow: serverOnly,
-    apply: (sql, { orderId }) => {
+    apply: (sql, { orderId }, meta) => {
       const order = endPayment(sql, orderId, "failed")
-      if (order !== undefined) sql.run`DELETE FROM seats WHERE seat = ${order.seat}`
+      if (order === undefined) return
+      sql.run`DELETE FROM seats WHERE seat = ${order.seat}`
+      meta.log("order cancelled, because its payment failed", { level: "Warn", annotations: { orderId } })
     }
   },
   IsPaying: {
