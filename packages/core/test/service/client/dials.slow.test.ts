@@ -222,3 +222,36 @@ clientTest(
       )
     })
 )
+
+clientTest(
+  "a handshake with the leader that finishes while the client waits for another node is used at once",
+  three,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, delays, dials, endpoints } = yield* setUp(cluster, remote)
+      delays.handshakeMillis = 1200
+      const { Append } = yield* connect({ endpoints: [endpoints[0]!, "silent"] })
+      assert.strictEqual(yield* cluster.drive(Append({ text }), { within: 1210 }), 1)
+      assert.deepStrictEqual(dials, [endpoints[0], "silent"])
+    })
+)
+
+clientTest(
+  "a handshake that finishes while the client uses a follower comes before the next endpoint",
+  three,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, delays, dials, endpoints } = yield* setUp(cluster, remote)
+      const [leader, follower] = [endpoints[0]!, endpoints[1]!]
+      Object.assign(delays, { handshakeMillis: 1200, requestMillis: 900 })
+      const { Count } = yield* connect({ endpoints: [leader, follower, "silent"], stallTimeout: 5000 })
+      const read = yield* Effect.forkChild(Count(), { startImmediately: true })
+      yield* cluster.advance(500)
+      delays.handshakeMillis = 0
+      yield* cluster.advance(800)
+      delays.requestMillis = 0
+      remote.clientNetwork.cut(follower)
+      assert.strictEqual(yield* cluster.drive(Fiber.join(read), { within: 200 }), 0)
+      assert.deepStrictEqual(dials, [leader, follower])
+    })
+)

@@ -105,9 +105,9 @@ export class Connection implements ConnectionHandler {
    */
   private readonly takesAnyNode: boolean
 
-  constructor(endpoint: string, wire: Spare, takesAnyNode = false) {
+  constructor(wire: Spare, takesAnyNode = false) {
     this.takesAnyNode = takesAnyNode
-    this.endpoint = endpoint
+    this.endpoint = wire.endpoint
     this.wire = wire
     this.handshake = wire.handshake
     wire.claim(this)

@@ -48,21 +48,19 @@ export const make = (settings: Settings) => {
   const { clusterName, connectTimeoutMillis, groupId, machineName, transport } = settings
   const endpoints = new Endpoints(settings.endpoints)
 
-  const pauseMillis = () => endpoints.pauseMillis(initialBackoffMillis, maxBackoffMillis)
+  const pauseMillis = (): number =>
+    spares.findNew() === undefined ? endpoints.pauseMillis(initialBackoffMillis, maxBackoffMillis) : 0
   /** Closed during a pause. */
   const mayDial = Latch.makeUnsafe(true)
 
-  /** Pauses if all nodes have failed, and returns the endpoint to try next. */
-  const nextEndpoint = Effect.gen(function* () {
+  /** Pauses if all nodes have failed. */
+  const backOff = Effect.gen(function* () {
     const millis = pauseMillis()
-    if (millis > 0) {
-      mayDial.closeUnsafe()
-      // Random, so that clients that failed together do not retry together.
-      yield* Effect.timeoutOption(mayDial.await, yield* Random.nextBetween(millis / 2, millis))
-      mayDial.openUnsafe()
-    }
-    return endpoints.next()
-  })
+    if (millis === 0) return
+    mayDial.closeUnsafe()
+    // Random, so that clients that failed together do not retry together.
+    yield* Effect.timeoutOption(mayDial.await, yield* Random.nextBetween(millis / 2, millis))
+  }).pipe(Effect.ensuring(mayDial.open))
 
   /** Ends a pause, and tries all endpoints before the next one. */
   const beginRound = (): void => {
@@ -97,8 +95,7 @@ export const make = (settings: Settings) => {
   /** Both when a handshake ends, for which nobody may be waiting, and when a spare is used again. */
   const markConnected = (endpoint: string) => Effect.sync(() => endpoints.connected(endpoint))
 
-  /** Waits for a connection until its handshake's deadline. It is closed with the Scope at the latest. */
-  const awaitHandshake = Spares.make((endpoint, handler) => {
+  const spares = Spares.make((endpoint, handler) => {
     const clusterId = MutableRef.get(settings.clusterId)
     const dialTimeoutMillis = connectTimeoutsPerDial * connectTimeoutMillis
     const options = { endpoint, clusterName, clusterId, groupId, machineName, handler, dialTimeoutMillis }
@@ -109,18 +106,22 @@ export const make = (settings: Settings) => {
     )
   })
 
+  const openNext = Effect.gen(function* () {
+    yield* backOff
+    const endpoint = endpoints.next(spares.findNew())
+    return yield* spares.open(endpoint).pipe(failAfter(endpoint, connectTimeoutMillis))
+  })
+
   return {
     endpoints,
-    nextEndpoint,
     beginRound,
     mustPause: () => pauseMillis() > 0,
     isPausing: () => !mayDial.isOpen(),
-    awaitHandshake,
-    /** Like `awaitHandshake`, but waits only for the connect timeout. */
-    connect: (endpoint: string) =>
-      awaitHandshake(endpoint).pipe(
-        failAfter(endpoint, connectTimeoutMillis),
-        Effect.tap(markConnected(endpoint))
-      )
+    /** Waits for a connection to one node, until its handshake's deadline. */
+    awaitHandshake: spares.open,
+    /** Tries the next node for the connect timeout, unless a handshake with an earlier one finishes first. */
+    connect: Effect.tap(Effect.raceFirst(spares.awaitAny, openNext), ({ endpoint }) =>
+      markConnected(endpoint)
+    )
   }
 }

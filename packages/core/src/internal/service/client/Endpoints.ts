@@ -44,11 +44,13 @@ export class Endpoints {
     this.configured = configured
   }
 
-  /** The next endpoint to connect to. */
-  next(): string {
+  /**
+   * The next endpoint to connect to: a redirect, else one that has just answered, else the next in the cycle.
+   */
+  next(answered?: string): string {
     const hint = this.hint
     this.hint = undefined
-    const endpoint = hint ?? this.configured[this.at++ % this.configured.length] ?? ""
+    const endpoint = hint ?? answered ?? this.configured[this.at++ % this.configured.length] ?? ""
     // For a call whose timeout is shorter than that for connecting.
     this.lastProblem ??= `${endpoint} did not answer`
     return endpoint

@@ -76,9 +76,9 @@ const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader:
   const connect = Effect.gen(function* () {
     yield* router.hasBacklog.await
     if (dialer.mustPause()) router.onRoundFailed()
-    const endpoint = yield* dialer.nextEndpoint
-    const connection = new Connection(endpoint, yield* dialer.connect(endpoint), !seeksLeader)
-    if (follow(connection.handshake.leaderAt))
+    const connection = new Connection(yield* dialer.connect, !seeksLeader)
+    const { endpoint, handshake } = connection
+    if (follow(handshake.leaderAt))
       connection.retire({ problem: `${endpoint} is not the leader`, state: "Declined", isReusable: true })
     return connection
   }).pipe(

@@ -55,7 +55,7 @@ const awaitStall = Effect.fnUntraced(function* ({ hasAnswered, isBusy }: Connect
 const ask = (endpoint: string, stalled: Connection, dialer: Dialer) =>
   Effect.flatMap(dialer.awaitHandshake(endpoint), (spare) =>
     Effect.acquireUseRelease(
-      Effect.sync(() => new Connection(endpoint, spare)),
+      Effect.sync(() => new Connection(spare)),
       Effect.fnUntraced(function* (other) {
         const query: Call = {
           request: (id) => ({ _tag: "AwaitLeader", id, otherThan: stalled.handshake.nodeId }),

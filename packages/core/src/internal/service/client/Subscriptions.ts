@@ -127,8 +127,7 @@ const connect = Effect.fnUntraced(function* (
   nowMillis: () => number,
   awaitTurn: Effect.Effect<void>
 ) {
-  const endpoint = yield* dialer.nextEndpoint
-  const { claim, close, handshake, send } = yield* dialer.connect(endpoint).pipe(
+  const { claim, close, endpoint, handshake, send } = yield* dialer.connect.pipe(
     // A handshake outlasts this attempt.
     Scope.provide(clientScope),
     Effect.mapError((error) =>
