@@ -1,5 +1,7 @@
 /** A listener at which many clients arrive at once, or whose own process is slow. */
+import { readFileSync } from "node:fs"
 import * as Net from "node:net"
+import { Duplex } from "node:stream"
 import * as Tls from "node:tls"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { assert, it, vi } from "@effect/vitest"
@@ -8,6 +10,7 @@ import * as Fiber from "effect/Fiber"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Handshake from "../../src/internal/net/Handshake.ts"
 import * as Listener from "../../src/internal/net/Listener.ts"
+import { maxEndsPerTurn } from "../../src/internal/tls/HandshakePacer.ts"
 import { dialRaw } from "../support/Peers.ts"
 
 const options = {
@@ -58,6 +61,7 @@ it.live("TLS handshakes that begin together are spread over turns of the event l
     const callers = yield* Effect.replicateEffect(dialRaw(address, Buffer.alloc(0)), 60)
     // This caller is refused, so the others were accepted before.
     yield* Effect.flatMap(dialRaw(address, Buffer.from("plain")), ({ closed }) => closed)
+    // Each handshake makes a TLS server of its own, so this spy counts the handshakes that have begun.
     const started = vi.spyOn(Tls.Server.prototype, "setSecureContext")
     yield* Effect.addFinalizer(() => Effect.sync(() => started.mockRestore()))
     for (const { socket } of callers) socket.write(Uint8Array.of(0x16))
@@ -66,5 +70,48 @@ it.live("TLS handshakes that begin together are spread over turns of the event l
       yield* Effect.yieldNow
       assert.isBelow(started.mock.calls.length - before, callers.length / 2)
     }
+  })
+)
+
+/** Does the first half of a handshake. Returns a function that sends the second half, and a greeting. */
+const stallHalfway = Effect.fnUntraced(function* (port: number, secureContext: Tls.SecureContext) {
+  const raw = Net.connect({ host: "127.0.0.1", port, noDelay: true })
+  const wire = new Duplex({
+    read: () => {},
+    write: (bytes: Buffer, _, done) => {
+      raw.write(bytes)
+      done()
+    }
+  })
+  raw.once("data", () => raw.cork()).on("data", (bytes) => wire.push(bytes))
+  const socket = Tls.connect({ socket: wire, secureContext, rejectUnauthorized: false })
+  yield* Effect.addFinalizer(() => Effect.sync(() => [socket, raw].forEach((each) => each.destroy())))
+  yield* Effect.promise(() => new Promise((written) => socket.write("hello", written)))
+  return () => raw.uncork()
+})
+
+it.live("TLS handshakes that end together are spread over turns too, and stalled ones keep nobody out", () =>
+  Effect.gen(function* () {
+    const tls = new Authority().issue(yield* temporaryDirectory, { name: "a" })
+    const { port, serve } = yield* Listener.make({ ...options, tls })
+    let [accepted, greeted] = [0, 0]
+    yield* serve(({ socket }) => {
+      accepted += 1
+      socket.once("data", () => (greeted += 1))
+      return Effect.never
+    })
+    const context = Tls.createSecureContext({
+      cert: readFileSync(tls.certificateFile),
+      key: readFileSync(tls.keyFile)
+    })
+    const stalled = yield* Effect.replicateEffect(stallHalfway(port, context), 80)
+    assert.strictEqual(accepted, 0)
+    for (const finish of stalled.slice(40)) finish()
+    const turn = Effect.gen(function* () {
+      const before = accepted
+      yield* Effect.yieldNow
+      assert.isAtMost(accepted - before, maxEndsPerTurn)
+    })
+    yield* Effect.repeat(turn, { until: () => greeted === 40 })
   })
 )
