@@ -61,14 +61,18 @@ it.live("TLS handshakes that begin together are spread over turns of the event l
     const callers = yield* Effect.replicateEffect(dialRaw(address, Buffer.alloc(0)), 60)
     // This caller is refused, so the others were accepted before.
     yield* Effect.flatMap(dialRaw(address, Buffer.from("plain")), ({ closed }) => closed)
-    // Each handshake makes a TLS server of its own, so this spy counts the handshakes that have begun.
-    const started = vi.spyOn(Tls.Server.prototype, "setSecureContext")
-    yield* Effect.addFinalizer(() => Effect.sync(() => started.mockRestore()))
+    // A handshake begins when its socket is passed to a TLS server, so this spy can count them.
+    const emit = vi.spyOn(Tls.Server.prototype, "emit")
+    const started = () =>
+      emit.mock.instances.filter(
+        (server, at) => server instanceof Tls.Server && emit.mock.calls[at]![0] === "connection"
+      ).length
+    yield* Effect.addFinalizer(() => Effect.sync(() => emit.mockRestore()))
     for (const { socket } of callers) socket.write(Uint8Array.of(0x16))
-    while (started.mock.calls.length < callers.length) {
-      const before = started.mock.calls.length
+    while (started() < callers.length) {
+      const before = started()
       yield* Effect.yieldNow
-      assert.isBelow(started.mock.calls.length - before, callers.length / 2)
+      assert.isBelow(started() - before, callers.length / 2)
     }
   })
 )
@@ -113,5 +117,34 @@ it.live("TLS handshakes that end together are spread over turns too, and stalled
       assert.isAtMost(accepted - before, maxEndsPerTurn)
     })
     yield* Effect.repeat(turn, { until: () => greeted === 40 })
+  })
+)
+
+it.live("handshakes share one parsed context, but a client can't resume a session", () =>
+  Effect.gen(function* () {
+    const tls = new Authority().issue(yield* temporaryDirectory, { name: "a" })
+    const { port, serve } = yield* Listener.make({ ...options, tls })
+    yield* serve(({ proof, socket }) =>
+      Effect.andThen(
+        Effect.sync(() => socket.write(proof.caller.id ?? "nobody")),
+        Effect.never
+      )
+    )
+    const parse = vi.spyOn(Tls.Server.prototype, "setSecureContext")
+    yield* Effect.addFinalizer(() => Effect.sync(() => parse.mockRestore()))
+    let session: Buffer | undefined
+    const askName = (own: Tls.ConnectionOptions) =>
+      Effect.promise(async () => {
+        const socket = Tls.connect({ host: "127.0.0.1", port, rejectUnauthorized: false, session, ...own })
+        socket.on("session", (given: Buffer) => (session = given))
+        return String(await socket.take(1).toArray())
+      })
+    assert.strictEqual(
+      yield* askName({ cert: readFileSync(tls.certificateFile), key: readFileSync(tls.keyFile) }),
+      "a"
+    )
+    assert.isDefined(session)
+    assert.strictEqual(yield* askName({}), "nobody")
+    assert.lengthOf(parse.mock.calls, 1)
   })
 )

@@ -16,11 +16,11 @@ export const parse = (pem: string): readonly [X509Certificate, ...Array<X509Cert
 export type Check = (authorities: ReadonlyArray<X509Certificate>, nowMillis: number) => string | undefined
 
 /** For the other end of a connection that OpenSSL has just accepted, with `authorities`. */
-export const checkOf = (socket: Tls.TLSSocket, authorities: ReadonlyArray<X509Certificate>): Check => {
+export const checkOf = (peer: Tls.PeerCertificate, authorities: ReadonlyArray<X509Certificate>): Check => {
   const chain = new Set<Tls.DetailedPeerCertificate>()
   // A root is its own issuer. The types are wrong: the issuer may be missing, and a closed socket has no
   // certificate.
-  let link = socket.getPeerCertificate(true) as Tls.DetailedPeerCertificate | undefined
+  let link = peer as Tls.DetailedPeerCertificate | undefined
   for (; link?.raw !== undefined && !chain.has(link); link = link.issuerCertificate) chain.add(link)
   const links = Array.from(chain)
   // OpenSSL cannot have used one that had expired already, such as an old cross-signed root.
