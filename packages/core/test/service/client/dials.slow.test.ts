@@ -7,6 +7,7 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import { ConnectFailed, RaftClientTransport } from "../../../src/RaftClientTransport.ts"
 import type { ClientOptions } from "../../../src/RaftConfig.ts"
+import { NotLeader } from "../../../src/RaftError.ts"
 import {
   addressOf,
   clientTest,
@@ -31,6 +32,8 @@ const setUp = Effect.fnUntraced(function* (cluster: TallyCluster, { clientNetwor
   const sent: Array<string> = []
   /** The endpoints whose host answers no dial. */
   const vanished = new Set<string>()
+  /** The nodes that answer each request with a redirect, and its target. */
+  const redirects = new Map<string, string>()
   const transport = RaftClientTransport.of({
     ...clientNetwork.transport,
     connect: Effect.fnUntraced(function* (options) {
@@ -49,6 +52,22 @@ const setUp = Effect.fnUntraced(function* (cluster: TallyCluster, { clientNetwor
         handshake,
         send: (request) => {
           sent.push(request._tag)
+          const leaderAt = redirects.get(options.endpoint)
+          if (leaderAt !== undefined) {
+            const answer = {
+              _tag: "Failed",
+              id: request.id,
+              reason: new NotLeader({ leader }),
+              leaderAt
+            } as const
+            run(
+              Effect.delay(
+                Effect.sync(() => options.handler.onAnswers([answer])),
+                1
+              )
+            )
+            return true
+          }
           if (delays.requestMillis === 0) return send(request)
           run(
             Effect.delay(
@@ -67,7 +86,7 @@ const setUp = Effect.fnUntraced(function* (cluster: TallyCluster, { clientNetwor
       RaftClientTransport,
       transport
     )
-  return { connect, delays, dials, endpoints, leader, sent, vanished }
+  return { connect, delays, dials, endpoints, leader, redirects, sent, vanished }
 })
 
 const three = { size: 3 }
@@ -253,5 +272,22 @@ clientTest(
       remote.clientNetwork.cut(follower)
       assert.strictEqual(yield* cluster.drive(Fiber.join(read), { within: 200 }), 0)
       assert.deepStrictEqual(dials, [leader, follower])
+    })
+)
+
+clientTest(
+  "redirects in a circle are paced, also while a late handshake is unused",
+  three,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, delays, endpoints, redirects, sent } = yield* setUp(cluster, remote)
+      for (const endpoint of endpoints) redirects.set(endpoint, endpoints[1]!)
+      delays.handshakeMillis = 1002
+      const { Append } = yield* connect()
+      yield* Effect.forkChild(Append({ text }), { startImmediately: true })
+      yield* cluster.advance(500)
+      delays.handshakeMillis = 0
+      yield* cluster.advance(4000)
+      assert.isBelow(sent.length, 100)
     })
 )

@@ -49,7 +49,7 @@ export const make = (settings: Settings) => {
   const endpoints = new Endpoints(settings.endpoints)
 
   const pauseMillis = (): number =>
-    spares.findNew() === undefined ? endpoints.pauseMillis(initialBackoffMillis, maxBackoffMillis) : 0
+    endpoints.pauseMillis(initialBackoffMillis, maxBackoffMillis, spares.findNew())
   /** Closed during a pause. */
   const mayDial = Latch.makeUnsafe(true)
 

@@ -64,9 +64,11 @@ export class Endpoints {
 
   /**
    * The pause before the next connection: none while there are nodes that were not tried in this round, and
-   * twice as long after each round. A redirect at the end of the first round is still a part of it.
+   * twice as long after each round. A redirect at the end of the first round is still a part of it. There is
+   * no pause either if the next endpoint is one that has just `answered`.
    */
-  pauseMillis(firstMillis: number, maxMillis: number): number {
+  pauseMillis(firstMillis: number, maxMillis: number, answered?: string): number {
+    if (answered !== undefined && (this.hint ?? answered) === answered) return 0
     const rounds = this.failures / this.configured.length
     if (rounds === 1 && this.hint !== undefined) return 0
     return rounds > 0 && Number.isInteger(rounds) ? Math.min(maxMillis, firstMillis * 2 ** (rounds - 1)) : 0
