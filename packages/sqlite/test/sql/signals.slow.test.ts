@@ -2,7 +2,7 @@
 import * as Caller from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { describe, expect, it } from "@effect/vitest"
+import { describe, expect, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
@@ -182,6 +182,18 @@ describe.each([
     yield* billing.Issue({ text: "alive" })
     expect(logged("alive")).toHaveLength(2)
     expect(logged("The logger threw")).toHaveLength(1)
+  })
+
+  test("a span that throws does not stop the node", function* ({ billing, leader, total }) {
+    const attribute = vi.spyOn(Tracer.NativeSpan.prototype, "attribute").mockImplementation((key) => {
+      if (key === "raft.queue_ms") throw new Error("the tracer has a bug")
+    })
+    yield* Effect.ensuring(
+      Effect.exit(billing.Issue({ text: "a" })),
+      Effect.sync(() => attribute.mockRestore())
+    )
+    yield* billing.Issue({ text: "b" })
+    expect(total("raft_commands_total", leader, "success")).toBe(2)
   })
 
   test("a command that a deposed leader could not commit is reported once, by the next", function* ({
