@@ -1,7 +1,9 @@
 /** What the web server tells an operator in traces and warnings. */
 import { expect, it } from "@effect/vitest"
 import { Effect, Fiber, Logger } from "effect"
+import { TracerHeaderFilter } from "effect/http/HttpMiddleware"
 import * as Spans from "../../../tests/support/Spans.ts"
+import * as Tokens from "../src/internal/Tokens.ts"
 import { serve } from "./support/Served.ts"
 
 const ann = { user: "ann" }
@@ -28,6 +30,24 @@ it.effect("each command of a page has its own trace, which includes the leader's
     const tracesOf = (name: string) => spans.filter((span) => span.name === name).map((span) => span.traceId)
     expect(new Set(tracesOf("Notes.Add")).size).toBe(2)
     expect(tracesOf("Notes.apply")).toEqual(tracesOf("Notes.Add"))
+  })
+)
+
+it.effect("a span that records all headers does not have a page's token", () =>
+  Effect.gen(function* () {
+    const { spans, tracer } = Spans.makeRecorder()
+    const { url } = yield* serve().pipe(
+      Effect.withTracer(tracer),
+      Effect.provideService(TracerHeaderFilter, () => true)
+    )
+    spans.length = 0
+    const protocols = Tokens.toProtocols("secret")
+    const socket = new WebSocket(`${url}/notes`, protocols)
+    socket.addEventListener("open", () => socket.close())
+    yield* Effect.repeat(Effect.yieldNow, { until: () => spans[0]?.status._tag === "Ended" })
+    const recorded = [...spans[0]!.attributes].join()
+    expect(recorded).toContain("sec-websocket-protocol")
+    expect(recorded).not.toContain(protocols[1])
   })
 )
 
