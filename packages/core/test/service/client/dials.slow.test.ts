@@ -1,5 +1,7 @@
 /** How often clients dial when nodes are slow. A slow node must not get more work because it is slow. */
 import { assert } from "@effect/vitest"
+import * as Clock from "effect/Clock"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
@@ -289,5 +291,26 @@ clientTest(
       delays.handshakeMillis = 0
       yield* cluster.advance(4000)
       assert.isBelow(sent.length, 100)
+    })
+)
+
+clientTest(
+  "a client whose own process stalls during a handshake does not dial another node",
+  three,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, delays, dials, endpoints } = yield* setUp(cluster, remote)
+      const clock = yield* Clock.Clock
+      const stallEndMillis = clock.currentTimeMillisUnsafe() + 1500
+      const stalling: Clock.Clock = Object.assign(Object.create(clock) as Clock.Clock, {
+        sleep: (duration: Duration.Duration) =>
+          clock.sleep(
+            Duration.max(duration, Duration.millis(stallEndMillis - clock.currentTimeMillisUnsafe()))
+          )
+      })
+      delays.handshakeMillis = 1600
+      const { Append } = yield* Effect.provideService(connect(), Clock.Clock, stalling)
+      assert.strictEqual(yield* cluster.drive(Append({ text })), 1)
+      assert.deepStrictEqual(dials, [endpoints[0]])
     })
 )
