@@ -37,18 +37,17 @@ We killed or froze the leader of three nodes while every client wrote once and f
 
 | clients | TLS | after \`kill -9\` | from a frozen leader |
 | --- | --- | --- | --- |
-| 1,000 | no | no failure; 4 s, 2.0 dials for each client | no failure; 4 s, 1.4 dials |
-| 1,500 | no | no failure; 6 s, 2.1 dials | not run |
-| 2,000 | no | all writes time out; the next ones succeed | no failure; 10 s, 2.2 dials |
-| 400 | yes | no failure; 8 s, 4.1 dials | no failure; 7 s, 1.9 dials |
-| 600 | yes | all writes time out; the next ones succeed | 30 % time out; the next ones succeed |
-| 1,000 | yes | all writes time out; the next ones succeed | 85 % time out |
+| 2,000 | no | no failure; 8 s, 1.7 dials for each client | 13 % of the writes time out |
+| 600 | yes | no failure in two runs of three, and 46 % time out in the third; 7 to 10 s, 1.7 to 2.5 dials | no failure in two runs of three, and 83 % time out in the third; 10 s, 2.0 to 2.3 dials |
+| 800 | yes | no failure in two runs of three, and all time out in the third | 14 % time out |
+| 1,000 | yes | all time out | not run |
 
-The first row is the median of three runs, and the others are single runs. Where most writes timed out, the live queries that had
-to move ended too. **All nodes and clients shared two cores**, of which the clients took more than half, so separate machines
-should carry more. A connection cost its node about 1.5 ms of CPU time, and 6 ms with TLS. A node that was busy with other calls
-accepted about 220 connections a second. For a larger fleet, raise the clients' \`timeout\` and \`connectTimeout\`, and share one
-client in each process.`
+The other cells are single runs. No live query ended in any run. The worst case is that all clients try the remaining follower
+first, and so need two handshakes each. On this machine, plan for 400 clients with TLS.
+
+**All nodes and clients shared two cores**, of which the clients took more than half, so separate machines
+should carry more. A connection cost its node about 1.5 ms of CPU time, and 5 ms with TLS. For a larger fleet, raise the clients'
+\`timeout\` and \`connectTimeout\`, and share one client in each process.`
   ),
   "metrics.md": page(
     "Metrics",
