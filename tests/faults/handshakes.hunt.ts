@@ -8,7 +8,7 @@
 import * as Net from "node:net"
 import * as Raft from "@effect-raft/core/Raft"
 import { layerMemory, RaftStorage } from "@effect-raft/core/RaftStorage"
-import { hashText, Rng } from "@effect-raft/testing/internal/network/LinkFaults"
+import { hashText, Rng } from "@effect-raft/testing/internal/Rng"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { assert, it } from "@effect/vitest"
 import * as Context from "effect/Context"

@@ -4,7 +4,7 @@
  */
 import type { MembershipChange } from "@effect-raft/core/internal/raft/model/Membership"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
-import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng, hashText } from "@effect-raft/testing/internal/Rng"
 import * as DrawOverload from "@effect-raft/testing/internal/simulation/DrawOverload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Fault, Plan, ScheduledFault, Victim } from "@effect-raft/testing/internal/simulation/Plan"

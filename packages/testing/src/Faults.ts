@@ -8,5 +8,5 @@ export type { DiskEvent, Fate, FaultyDisk, Make as MakeDisk } from "./internal/d
 export { make as makeMemoryDisk } from "./internal/disk/MemoryDisk.ts"
 export type { StateEvent } from "./internal/disk/DatabaseDisk.ts"
 export { make as makeWitness, type StorageWitness } from "./internal/disk/StorageWitness.ts"
-export { type Rng, makeRng } from "./internal/network/LinkFaults.ts"
+export { type Rng, makeRng } from "./internal/Rng.ts"
 export { type LinkSettings, longReordering, reliable, unreliable } from "./internal/network/Presets.ts"

@@ -1,5 +1,5 @@
 import { assert, it } from "vitest"
-import { makeRng, type Rng } from "@effect-raft/testing/internal/network/LinkFaults"
+import { makeRng, type Rng } from "@effect-raft/testing/internal/Rng"
 import * as Patches from "../src/internal/Patches.ts"
 import { scaled } from "../../../tools/vitest/Scale.ts"
 

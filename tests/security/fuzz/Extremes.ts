@@ -2,7 +2,7 @@
  * Draws valid transactions of the key-value store at and around its limits. The data stays below
  * `maxDataBytes`.
  */
-import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng } from "@effect-raft/testing/internal/Rng"
 
 const largeKeys = 24
 export const largeValueBytes = 1_040_000

@@ -3,7 +3,7 @@
  * type. Each input differs from a valid one in a single place, so that it passes the other checks and gets as
  * far as it can.
  */
-import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng } from "@effect-raft/testing/internal/Rng"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"

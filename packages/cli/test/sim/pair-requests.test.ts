@@ -2,7 +2,7 @@
  * The simulator's check of transactions and ranges finds a store that applies only a part of some
  * transactions.
  */
-import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng } from "@effect-raft/testing/internal/Rng"
 import { assert, it } from "@effect/vitest"
 import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"
 import { calls } from "../../src/sim/KvWorkload.ts"

@@ -1,5 +1,5 @@
 /** The state behind Effect's persisted queues, without a cluster. */
-import { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng } from "@effect-raft/testing/internal/Rng"
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import { assert, describe, it } from "@effect/vitest"
 import { PriorityQueue } from "../../src/internal/queues/PriorityQueue.ts"

@@ -16,7 +16,7 @@
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
-import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng, hashText } from "@effect-raft/testing/internal/Rng"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"

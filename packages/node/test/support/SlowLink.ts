@@ -13,7 +13,7 @@ import { MemoryStorage, MemoryTransport } from "@effect-raft/core/unstable"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
-import { Timers } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Timers } from "@effect-raft/testing/internal/time/Timers"
 import { Clock, Context, Effect, Exit, Layer, Logger, Queue, Schema, Scope, Stream } from "effect"
 import * as Autopilot from "../../src/Autopilot.ts"
 

@@ -2,7 +2,7 @@
 import { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import { Monotonic } from "@effect-raft/core/unstable"
-import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
+import * as Timers from "@effect-raft/testing/internal/time/Timers"
 import * as Coverage from "@effect-raft/testing/internal/simulation/Coverage"
 import { NodeProcess } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import * as VirtualRuntime from "@effect-raft/testing/internal/time/VirtualRuntime"
@@ -24,7 +24,7 @@ const eventsAfter = (holdUp: (process: NodeProcess, note: (what: string) => void
     const world = {
       clock,
       scheduler: yield* Scheduler.Scheduler,
-      setTimer: yield* LinkFaults.make,
+      setTimer: yield* Timers.make,
       network: () => ({ pause: () => {}, resume: () => note("messages") })
     }
     const process: NodeProcess = new NodeProcess(NodeId.make("n1"), world, 0)

@@ -4,7 +4,7 @@
  * time for leases to end.
  */
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
-import { Rng, hashText } from "@effect-raft/testing/internal/network/LinkFaults"
+import { Rng, hashText } from "@effect-raft/testing/internal/Rng"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Fault, Plan, ScheduledFault } from "@effect-raft/testing/internal/simulation/Plan"
 

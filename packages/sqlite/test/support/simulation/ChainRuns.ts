@@ -1,6 +1,6 @@
 /** Simulated runs in which the releases of the chain are rolled out and back, among all the usual faults. */
 import { NodeId } from "@effect-raft/core/Identity"
-import { makeRng } from "@effect-raft/testing/internal/network/LinkFaults"
+import { makeRng } from "@effect-raft/testing/internal/Rng"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Plan, ScheduledFault } from "@effect-raft/testing/internal/simulation/Plan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"

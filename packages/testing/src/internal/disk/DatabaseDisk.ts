@@ -13,7 +13,7 @@ import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import { type Rng, makeRng } from "../network/LinkFaults.ts"
+import { type Rng, makeRng } from "../Rng.ts"
 import type { Fate } from "./FaultyDisk.ts"
 
 /**

@@ -3,7 +3,7 @@
  *
  * Clusters run over it under a test's clock or a simulator's. The delay, loss or duplication of a message
  * depends only on the seed, the link and the message's number on it. So a run can be repeated from its seed,
- * in whatever order the fibers of the nodes run. `LinkFaults` has the settings and the partitions.
+ * in whatever order the fibers of the nodes run. `LinkFaults` has the settings, `Topology` the partitions.
  *
  * Messages that arrive in the same millisecond share one timer. So there are at most as many timers as the
  * longest delay has milliseconds, and a message costs one look-up in a map.
@@ -15,20 +15,17 @@ import type * as Scope from "effect/Scope"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import { MemoryTransport, RaftMessage } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
-import * as LinkFaults from "./LinkFaults.ts"
+import * as Timers from "../time/Timers.ts"
+import { Rng, hashText } from "../Rng.ts"
+import { type Direction, keyOf, Topology } from "./Topology.ts"
 import {
-  Rng,
-  type Direction,
   drawDelay,
-  hashText,
-  keyOf,
   leavesMillis,
   type Link,
   type LinkSettings,
   lost,
   type Transmission,
-  reliable,
-  Topology
+  reliable
 } from "./LinkFaults.ts"
 import { type Traffic, TrafficCount, type TrafficFilter } from "./TrafficCount.ts"
 
@@ -120,7 +117,7 @@ interface Sender {
 export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwork, never, Scope.Scope> =
   Effect.fnUntraced(function* (options) {
     const clock = yield* Clock.Clock
-    const setTimer = yield* LinkFaults.make
+    const setTimer = yield* Timers.make
 
     const topology = new Topology()
     const rng = new Rng()

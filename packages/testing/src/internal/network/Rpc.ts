@@ -14,7 +14,8 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Predicate from "effect/Predicate"
 import { show } from "../invariants/Difference.ts"
-import { drawDelay, type LinkSettings, lost, makeRng, type Rng } from "./LinkFaults.ts"
+import { drawDelay, type LinkSettings, lost } from "./LinkFaults.ts"
+import { makeRng, type Rng } from "../Rng.ts"
 
 /**
  * The methods of a service that return an Effect, as a caller on another machine sees them.

@@ -32,7 +32,7 @@ import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import type { DatabaseDisk } from "../disk/DatabaseDisk.ts"
 import * as SimulatedDatabases from "../disk/SimulatedDatabases.ts"
 import { digestOf } from "../invariants/MachineChecks.ts"
-import { makeRng } from "../network/LinkFaults.ts"
+import { makeRng } from "../Rng.ts"
 import type { Plan } from "./Plan.ts"
 
 export interface Backup {

@@ -14,8 +14,8 @@ import type { RaftError } from "@effect-raft/core/RaftError"
 import type { Nodes } from "../cluster/Nodes.ts"
 import type { Internals } from "../invariants/MachineChecks.ts"
 import type { Recorder } from "../linearizability/History.ts"
-import * as LinkFaults from "../network/LinkFaults.ts"
-import { makeRng } from "../network/LinkFaults.ts"
+import * as Timers from "../time/Timers.ts"
+import { makeRng } from "../Rng.ts"
 import type * as Coverage from "./Coverage.ts"
 import type { Plan } from "./Plan.ts"
 import * as SessionClients from "./SessionClients.ts"
@@ -47,7 +47,7 @@ export const run = (options: Options): Effect.Effect<void> =>
 const runClient = (options: Options, client: number): Effect.Effect<void> =>
   Effect.gen(function* () {
     const { cluster, plan, isStorm } = options
-    const setTimer = yield* LinkFaults.make
+    const setTimer = yield* Timers.make
     const clock = yield* Clock.Clock
     const start = Effect.runForkWith(yield* Effect.annotateLogs(Effect.context(), { fiber: "request" }))
     const rng = makeRng(`${plan.seed}/client/${client}`)
@@ -155,12 +155,12 @@ const runClient = (options: Options, client: number): Effect.Effect<void> =>
 class RequestTimeout {
   private readonly millis: number
   private readonly nowMillis: () => number
-  private readonly setTimer: LinkFaults.SetTimer
+  private readonly setTimer: Timers.SetTimer
   private request: Fiber.Fiber<unknown, unknown> | undefined
   private sinceMillis = 0
   private isTimerSet = false
 
-  constructor(millis: number, nowMillis: () => number, setTimer: LinkFaults.SetTimer) {
+  constructor(millis: number, nowMillis: () => number, setTimer: Timers.SetTimer) {
     this.millis = millis
     this.nowMillis = nowMillis
     this.setTimer = setTimer

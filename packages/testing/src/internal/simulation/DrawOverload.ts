@@ -6,7 +6,7 @@
  * checks only safety and liveness.
  */
 import { NodeId } from "@effect-raft/core/Identity"
-import { makeRng, type Rng } from "../network/LinkFaults.ts"
+import { makeRng, type Rng } from "../Rng.ts"
 import type { Expectation, Fault, Plan, ScheduledExpectation, ScheduledFault } from "./Plan.ts"
 
 /** What a scenario adds to a healthy plan. */

@@ -1,7 +1,7 @@
 /** Derives the plan of a run from its seed. */
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import { NodeId } from "@effect-raft/core/Identity"
-import { type Rng, makeRng } from "../network/LinkFaults.ts"
+import { type Rng, makeRng } from "../Rng.ts"
 import * as DrawOverload from "./DrawOverload.ts"
 import type { Fault, Plan, ScheduledFault, Victim } from "./Plan.ts"
 import { defaultPreemptAfterSteps } from "../time/VirtualRuntime.ts"

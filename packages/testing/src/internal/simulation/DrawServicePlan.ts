@@ -6,7 +6,7 @@
  * time to answer.
  */
 import * as Struct from "effect/Struct"
-import { makeRng, type Rng } from "../network/LinkFaults.ts"
+import { makeRng, type Rng } from "../Rng.ts"
 import * as DrawPlan from "./DrawPlan.ts"
 import type { Fault, Plan, ScheduledFault } from "./Plan.ts"
 

@@ -14,7 +14,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type * as Scheduler from "effect/Scheduler"
-import type { SetTimer } from "../network/LinkFaults.ts"
+import type { SetTimer } from "../time/Timers.ts"
 import type { MemoryNetwork } from "../network/MemoryNetwork.ts"
 import type { Counters } from "./Coverage.ts"
 

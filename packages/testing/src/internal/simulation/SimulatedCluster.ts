@@ -18,6 +18,7 @@ import type * as TestNodes from "../cluster/TestNodes.ts"
 import { combineTracers } from "../cluster/Tracers.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import * as LinkFaults from "../network/LinkFaults.ts"
+import * as Timers from "../time/Timers.ts"
 import * as Coverage from "./Coverage.ts"
 import * as DiskChecks from "./DiskChecks.ts"
 import type * as Nemesis from "./Nemesis.ts"
@@ -47,7 +48,7 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
   const world: World = {
     clock: yield* Clock.Clock,
     scheduler: yield* Scheduler.Scheduler,
-    setTimer: yield* LinkFaults.make,
+    setTimer: yield* Timers.make,
     network: () => cluster.network
   }
   const processes = new Map<NodeId, NodeProcess>()

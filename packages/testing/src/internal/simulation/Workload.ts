@@ -6,7 +6,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { Operation } from "../linearizability/History.ts"
-import type { Rng } from "../network/LinkFaults.ts"
+import type { Rng } from "../Rng.ts"
 
 /**
  * A linearizable read of the state. `label` tells a workload's `check` what was read.

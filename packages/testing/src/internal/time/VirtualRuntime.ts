@@ -20,8 +20,8 @@ import * as Exit from "effect/Exit"
 import type * as Fiber from "effect/Fiber"
 import { constVoid, identity } from "effect/Function"
 import type * as Scheduler from "effect/Scheduler"
-import * as LinkFaults from "../network/LinkFaults.ts"
-import { Rng, hashText } from "../network/LinkFaults.ts"
+import * as Timers from "./Timers.ts"
+import { Rng, hashText } from "../Rng.ts"
 import { Endless, endWaits, inside, OfRuntime, type Time, type Wait } from "./Time.ts"
 
 /** No task is ready, no timer is set, and the program has not ended. */
@@ -105,7 +105,7 @@ export class Execution<A, E> {
         track: identity,
         hold: identity
       }),
-      Effect.provideService(LinkFaults.Timers, (afterMillis, onTime) => {
+      Effect.provideService(Timers.Timers, (afterMillis, onTime) => {
         this.timers.push(dueMillisOf(this.nowMillis, afterMillis), onTime)
       })
     )

@@ -3,12 +3,13 @@
  * returned.
  */
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
+import type { Rng } from "@effect-raft/testing/internal/Rng"
 import { Effect, Random } from "effect"
 import type { Coverage } from "./Coverage.ts"
 import { healthyLinks, nodeIds, type Servers, webProcesses } from "./Servers.ts"
 
 /** Causes each kind of fault, in a random order. Those in the cluster overlap with those on the way to it. */
-export const run = (servers: Servers, rng: LinkFaults.Rng, coverage: Coverage) => {
+export const run = (servers: Servers, rng: Rng, coverage: Coverage) => {
   const { cluster } = servers
   const { disk, network } = cluster
   const pause = (minMillis: number, maxMillis: number) => Effect.sleep(rng.within([minMillis, maxMillis]))

@@ -3,7 +3,8 @@
  * nodes.
  */
 import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
+import type { Rng } from "@effect-raft/testing/internal/Rng"
+import * as Timers from "@effect-raft/testing/internal/time/Timers"
 import { Clock, Effect } from "effect"
 
 /** One direction of a connection. Like TCP, it keeps the order. */
@@ -17,9 +18,9 @@ export interface Link {
  * Returns the function that makes a link. Each link has its own latency, so either of two may be the slower
  * one.
  */
-export const makeLinks = Effect.fnUntraced(function* (rng: LinkFaults.Rng) {
+export const makeLinks = Effect.fnUntraced(function* (rng: Rng) {
   const clock = yield* Clock.Clock
-  const setTimer = (yield* LinkFaults.Timers)!
+  const setTimer = (yield* Timers.Timers)!
   return (): Link => {
     const maxMillis = rng.oneOf([2, 20, 50, 100])
     const inTransit: Array<() => void> = []

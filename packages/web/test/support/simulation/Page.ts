@@ -1,7 +1,7 @@
 /**
  * A simulated user in front of a real page. It records what the page shows, in the listeners of the atoms.
  */
-import type { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
+import type { Rng } from "@effect-raft/testing/internal/Rng"
 import { Cause, Clock, Effect, Exit, Predicate } from "effect"
 import { AsyncResult, type Atom, AtomRegistry } from "effect/reactivity"
 import type { ApiError } from "../../../src/ApiError.ts"

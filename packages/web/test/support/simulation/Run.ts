@@ -2,7 +2,7 @@
  * One simulated run: pages and an operator act during faults, then the faults end, and all pages must catch
  * up.
  */
-import { makeRng, type Rng } from "@effect-raft/testing/internal/network/LinkFaults"
+import { makeRng, type Rng } from "@effect-raft/testing/internal/Rng"
 import { Effect, Fiber, Logger, Random, Schedule } from "effect"
 import * as TestStopwatch from "../../../../../tests/support/TestStopwatch.ts"
 import { makeKey } from "../../../src/internal/page/Commands.ts"

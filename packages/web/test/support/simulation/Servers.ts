@@ -9,6 +9,7 @@ import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import { clientAttribute, RaftTrace } from "@effect-raft/core/unstable"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
+import type { Rng } from "@effect-raft/testing/internal/Rng"
 import { type Context, Effect, Exit, FiberSet, Layer, Scope } from "effect"
 import { HttpRouter, HttpServer, HttpServerRequest } from "effect/http"
 import { Socket } from "effect/socket"
@@ -47,12 +48,7 @@ const toUpgradeRequest = (url: string, socket: Links.SocketEnd): HttpServerReque
   return Object.defineProperty(HttpServerRequest.fromWeb(request), "upgrade", { value: upgrade })
 }
 
-export const make = Effect.fnUntraced(function* (
-  machine: Rooms,
-  seed: string,
-  rng: LinkFaults.Rng,
-  coverage: Coverage
-) {
+export const make = Effect.fnUntraced(function* (machine: Rooms, seed: string, rng: Rng, coverage: Coverage) {
   const running = new Map<string, Server>()
   const cluster = yield* TestCluster.make(machine, {
     size: nodeIds.length,

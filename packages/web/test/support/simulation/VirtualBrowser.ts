@@ -3,7 +3,7 @@
  * it inherits nothing from the simulation. Instead, the globals that it uses are replaced while the
  * simulation runs.
  */
-import type { Rng } from "@effect-raft/testing/internal/network/LinkFaults"
+import type { Rng } from "@effect-raft/testing/internal/Rng"
 import * as VirtualRuntime from "@effect-raft/testing/internal/time/VirtualRuntime"
 import { Clock, Context, Effect, Exit, Scheduler, type Scope } from "effect"
 
