@@ -7,12 +7,13 @@
  */
 import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Schema from "effect/Schema"
-import { type Counterexample, isWitness, renderCounterexample, toCounterexample } from "./Counterexample.ts"
+import { type Counterexample, renderCounterexample, toCounterexample } from "./Counterexample.ts"
 import { Demand } from "./Demand.ts"
 import type { Operation } from "./History.ts"
 import type { Model, Part } from "./Model.ts"
 import { type DeadEnd, type Found, search } from "./Search.ts"
 import * as SearchInput from "./SearchInput.ts"
+import { isWitness } from "./Witness.ts"
 import { findContradiction } from "./Zones.ts"
 
 export { Unknown } from "./Model.ts"
