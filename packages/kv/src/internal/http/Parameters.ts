@@ -40,7 +40,7 @@ export const validateForm = (text: string | undefined, { keys }: Form): string |
     ? `invalid key ${text}: with keys=json, expected a JSON string in double quotes`
     : undefined
 
-/** The key or bound that a text without a `validateForm` stands for. */
+/** Decodes a key or bound from the URL. Call `validateForm` first: this throws for a text that it rejects. */
 export const keyOf = (text: string, { keys }: Form): string =>
   keys === "json" ? Option.getOrThrow(parseJsonString(text)) : text
 
