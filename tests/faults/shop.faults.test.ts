@@ -131,139 +131,192 @@ const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Back
   return restored.filter(({ status }) => status === "paying").length
 }, Effect.scoped)
 
+const all = [1, 2, 3]
+
+/** Starts the shop's three processes, and returns the means to control and observe them. */
+const startCluster = Effect.gen(function* () {
+  const [directory, base] = [yield* temporaryDirectory, yield* reservePorts]
+  const address = (offset: number) => `127.0.0.1:${base + offset}`
+  const url = (n: number) => `http://${address(30 + n)}`
+  /** Every process that was started, with those that were killed. */
+  const processes: Array<Running> = []
+  const running = new Map<number, Running>()
+  const startNode = Effect.fnUntraced(function* (n: number) {
+    const process = yield* startExample(directory, "examples/shop-workflow/node.ts", [`n${n}`, String(base)])
+    processes.push(process)
+    running.set(n, process)
+  })
+  const kill = Effect.fnUntraced(function* (numbers: ReadonlyArray<number>) {
+    for (const n of numbers) running.get(n)!.kill("SIGKILL")
+    for (const n of numbers) yield* running.get(n)!.ended
+  })
+  /** Waits until the process charges a further order, and returns that. */
+  const awaitCharge = Effect.fnUntraced(function* (n: number) {
+    const charges = () => parseCalls([running.get(n)!], "charges")
+    const before = charges().length
+    yield* until(Effect.sync(() => charges().length > before))
+    return charges().at(-1)!.orderId
+  })
+  const connect = (numbers: ReadonlyArray<number>) =>
+    Layer.build(
+      NodeRaft.layerClient(machines, {
+        endpoints: numbers.map((n) => address(10 + n)),
+        timeout: "2 minutes"
+      })
+    )
+
+  yield* Effect.forEach(all, startNode)
+  const shop = yield* Effect.provide(Shop, yield* connect(all))
+  return { directory, base, address, url, processes, startNode, kill, awaitCharge, connect, shop }
+})
+
+type Cluster = Effect.Success<typeof startCluster>
+
+/** Customers buy seats until `stop`. Every third one leaves, and that hold must expire. */
+const startCustomers = Effect.fnUntraced(function* (shop: Shop["Service"]) {
+  const orders: Array<number> = []
+  let [holds, isOpen] = [0, true]
+  const customer = Effect.gen(function* () {
+    const hold = { seat: `${++holds}` }
+    if (holds % 3 === 0) return yield* shop.Hold({ ...hold, seconds: 2 })
+    yield* shop.Hold(hold)
+    orders.push(yield* shop.Checkout(hold))
+  }).pipe(asAnn, Effect.repeat({ while: () => isOpen, schedule: Schedule.spaced("500 millis") }))
+  yield* shop.StartSession({ guest: "ann" })
+  // So each backup has a long hold.
+  yield* asAnn(shop.Hold({ seat: "undecided" }))
+  const load = yield* Effect.forkChild(Effect.all([customer, customer, customer], { concurrency: 3 }))
+  const stop = Effect.gen(function* () {
+    isOpen = false
+    yield* Fiber.join(load)
+    yield* shop.Release({ seat: "undecided" })
+  })
+  return { orders, countHolds: () => holds, stop }
+})
+
+type Customers = Effect.Success<ReturnType<typeof startCustomers>>
+
+/** Kills processes during a payment, restarts them, and reports how long that order took to finish. */
+const killDuringPayment = Effect.fnUntraced(function* (
+  { awaitCharge, kill, processes, startNode }: Cluster,
+  victims: ReadonlyArray<number>
+) {
+  const orderId = yield* awaitCharge(victims[0]!)
+  const killedMillis = performance.now()
+  yield* kill(victims)
+  if (victims === all) yield* Effect.forEach(all, startNode)
+  yield* until(Effect.sync(() => countKeys(parseCalls(processes, "mails"), orderId) > 0))
+  const seconds = ((performance.now() - killedMillis) / 1000).toFixed(1)
+  yield* Console.log(
+    `n${victims.join(", n")} killed: a workflow from there, with its timer of 1 s, ended after ${seconds} s`
+  )
+  if (victims !== all) yield* startNode(victims[0]!)
+})
+
+/** Kills each process in turn and then all at once. Returns the backups that it takes between the kills. */
+const killAndBackUp = Effect.fnUntraced(function* (cluster: Cluster, { orders }: Customers) {
+  const { awaitCharge, directory, processes, url } = cluster
+  const backups: Array<Backup> = []
+  const backUp = Effect.fnUntraced(function* (n: number) {
+    yield* awaitCharge(n)
+    const [file, before] = [`${directory}/${backups.length}.backup`, [...orders]]
+    yield* command("backup", file, "--endpoint", url(n))
+    backups.push({ file, orders: before, charges: parseCalls(processes, "charges") })
+  })
+
+  const faults = Array.from({ length: rounds }, () => [[1], [2], [3], all]).flat()
+  for (const [at, victims] of faults.entries()) {
+    // All are runners with work, so the others are a quorum.
+    yield* Effect.forEach(all, awaitCharge, { concurrency: 3 })
+    while (backups.length < (backupCount * (at + 1)) / faults.length) yield* backUp(1 + (backups.length % 3))
+    yield* killDuringPayment(cluster, victims)
+  }
+  yield* Effect.forEach(all, awaitCharge, { concurrency: 3 })
+  return backups
+})
+
+/** Checks that each order is paid, and was charged and mailed with one key. */
+const checkOrders = Effect.fnUntraced(function* (
+  { processes, shop }: Cluster,
+  { countHolds, orders }: Customers
+) {
+  expect(new Set(yield* readPaid(shop))).toEqual(new Set(orders))
+  yield* until(
+    Effect.sync(
+      () => new Set(parseCalls(processes, "mails").map(({ orderId }) => orderId)).size === orders.length
+    )
+  )
+  for (const verb of ["charges", "mails"] as const) {
+    const calls = parseCalls(processes, verb)
+    expect(orders.filter((orderId) => countKeys(calls, orderId) !== 1)).toEqual([])
+    yield* Console.log(`${countHolds()} holds, ${orders.length} orders, ${calls.length} ${verb}`)
+  }
+})
+
+const replaceN1WithN4 = Effect.fnUntraced(function* ({ address, kill, startNode, url }: Cluster) {
+  yield* startNode(4)
+  yield* kill([1])
+  const voters = [2, 3, 4].map((n) => `n${n}=${address(n)}`)
+  yield* until(Effect.isSuccess(Http.request("GET", `${url(4)}/readyz`)))
+  yield* command("member", "replace", ...voters, "--remove", "n1", "--endpoint", `${url(2)},${url(3)}`)
+  yield* Http.awaitReady(url(4))
+})
+
+/** Checks that n4 answers for both machines, to operators and from its own state. */
+const checkN4 = Effect.fnUntraced(function* (
+  { address, connect, url }: Cluster,
+  { orders }: Customers,
+  seats: Effect.Success<ReturnType<typeof awaitSettled>>
+) {
+  const status = yield* command("status", "--endpoint", url(4))
+  const metrics = (yield* Http.request("GET", `${url(4)}/metrics`)).text
+  for (const { key } of machines) {
+    expect(status).toContain(key)
+    expect(metrics).toContain(`machine="${key}"`)
+  }
+  expect(metrics).toContain("cluster_workflows{")
+  expect((yield* Http.request("GET", `${url(4)}/workflows`)).text).toContain("Payment")
+  expect(yield* command("workflows", "list", "--endpoint", `raft://${address(14)}`)).toContain("Payment")
+  const stale = { consistency: "stale" } as const
+  yield* Effect.gen(function* () {
+    expect(yield* (yield* Shop).Seats(undefined, stale)).toEqual(seats)
+    const counts = yield* (yield* ClusterMachine).CountWorkflows(undefined, stale)
+    expect(counts.reduce((sum, { count }) => sum + count, 0)).toBe(orders.length)
+  }).pipe(Effect.provide(yield* connect([4])))
+})
+
+/** Checks every backup, and that at least one of them has caught a payment under way. */
+const checkBackups = Effect.fnUntraced(function* ({ base }: Cluster, backups: ReadonlyArray<Backup>) {
+  const unpaid = yield* Effect.forEach(
+    backups,
+    (backup, at) => checkBackup(backup, base + restoredOffsets[2 * at]!),
+    {
+      concurrency: "unbounded"
+    }
+  )
+  yield* Console.log(
+    `${backups.length} backups restored; payments that were under way in each: ${unpaid.join(" ")}`
+  )
+  expect(Math.max(...unpaid)).toBeGreaterThan(0)
+})
+
 scenario(
   "the shop: through kills, backups and a replaced member, each hold ends and each order is charged with one key",
   () =>
     Effect.gen(function* () {
-      const [directory, base] = [yield* temporaryDirectory, yield* reservePorts]
-      const address = (offset: number) => `127.0.0.1:${base + offset}`
-      const url = (n: number) => `http://${address(30 + n)}`
-      /** Every process that was started, with those that were killed. */
-      const processes: Array<Running> = []
-      const running = new Map<number, Running>()
-      const startNode = Effect.fnUntraced(function* (n: number) {
-        const process = yield* startExample(directory, "examples/shop-workflow/node.ts", [
-          `n${n}`,
-          String(base)
-        ])
-        processes.push(process)
-        running.set(n, process)
-      })
-      const kill = Effect.fnUntraced(function* (numbers: ReadonlyArray<number>) {
-        for (const n of numbers) running.get(n)!.kill("SIGKILL")
-        for (const n of numbers) yield* running.get(n)!.ended
-      })
-      /** Waits until the process charges a further order, and returns that. */
-      const awaitCharge = Effect.fnUntraced(function* (n: number) {
-        const charges = () => parseCalls([running.get(n)!], "charges")
-        const before = charges().length
-        yield* until(Effect.sync(() => charges().length > before))
-        return charges().at(-1)!.orderId
-      })
-      const connect = (numbers: ReadonlyArray<number>) =>
-        Layer.build(
-          NodeRaft.layerClient(machines, {
-            endpoints: numbers.map((n) => address(10 + n)),
-            timeout: "2 minutes"
-          })
-        )
+      const cluster = yield* startCluster
+      const customers = yield* startCustomers(cluster.shop)
+      const backups = yield* killAndBackUp(cluster, customers)
+      yield* customers.stop
 
-      const all = [1, 2, 3]
-      yield* Effect.forEach(all, startNode)
-      const shop = yield* Effect.provide(Shop, yield* connect(all))
+      const seats = yield* awaitSettled(cluster.shop)
+      yield* checkOrders(cluster, customers)
 
-      // Every third customer leaves, and that hold must expire.
-      const orders: Array<number> = []
-      let [holds, isOpen] = [0, true]
-      const customer = Effect.gen(function* () {
-        const hold = { seat: `${++holds}` }
-        if (holds % 3 === 0) return yield* shop.Hold({ ...hold, seconds: 2 })
-        yield* shop.Hold(hold)
-        orders.push(yield* shop.Checkout(hold))
-      }).pipe(asAnn, Effect.repeat({ while: () => isOpen, schedule: Schedule.spaced("500 millis") }))
-      yield* shop.StartSession({ guest: "ann" })
-      // So each backup has a long hold.
-      yield* asAnn(shop.Hold({ seat: "undecided" }))
-      const load = yield* Effect.forkChild(Effect.all([customer, customer, customer], { concurrency: 3 }))
+      yield* replaceN1WithN4(cluster)
+      yield* checkN4(cluster, customers, seats)
 
-      const backups: Array<Backup> = []
-      const backUp = Effect.fnUntraced(function* (n: number) {
-        yield* awaitCharge(n)
-        const [file, before] = [`${directory}/${backups.length}.backup`, [...orders]]
-        yield* command("backup", file, "--endpoint", url(n))
-        backups.push({ file, orders: before, charges: parseCalls(processes, "charges") })
-      })
-
-      const faults = Array.from({ length: rounds }, () => [[1], [2], [3], all]).flat()
-      for (const [at, victims] of faults.entries()) {
-        // All are runners with work, so the others are a quorum.
-        yield* Effect.forEach(all, awaitCharge, { concurrency: 3 })
-        while (backups.length < (backupCount * (at + 1)) / faults.length)
-          yield* backUp(1 + (backups.length % 3))
-        const orderId = yield* awaitCharge(victims[0]!)
-        const killedMillis = performance.now()
-        yield* kill(victims)
-        if (victims === all) yield* Effect.forEach(all, startNode)
-        yield* until(Effect.sync(() => countKeys(parseCalls(processes, "mails"), orderId) > 0))
-        const seconds = ((performance.now() - killedMillis) / 1000).toFixed(1)
-        yield* Console.log(
-          `n${victims.join(", n")} killed: a workflow from there, with its timer of 1 s, ended after ${seconds} s`
-        )
-        if (victims !== all) yield* startNode(victims[0]!)
-      }
-      yield* Effect.forEach(all, awaitCharge, { concurrency: 3 })
-      isOpen = false
-      yield* Fiber.join(load)
-      yield* shop.Release({ seat: "undecided" })
-
-      const seats = yield* awaitSettled(shop)
-      expect(new Set(yield* readPaid(shop))).toEqual(new Set(orders))
-      yield* until(
-        Effect.sync(
-          () => new Set(parseCalls(processes, "mails").map(({ orderId }) => orderId)).size === orders.length
-        )
-      )
-      for (const verb of ["charges", "mails"] as const) {
-        const calls = parseCalls(processes, verb)
-        expect(orders.filter((orderId) => countKeys(calls, orderId) !== 1)).toEqual([])
-        yield* Console.log(`${holds} holds, ${orders.length} orders, ${calls.length} ${verb}`)
-      }
-
-      // n4 replaces n1. It then answers for both machines.
-      yield* startNode(4)
-      yield* kill([1])
-      const voters = [2, 3, 4].map((n) => `n${n}=${address(n)}`)
-      yield* until(Effect.isSuccess(Http.request("GET", `${url(4)}/readyz`)))
-      yield* command("member", "replace", ...voters, "--remove", "n1", "--endpoint", `${url(2)},${url(3)}`)
-      yield* Http.awaitReady(url(4))
-      const status = yield* command("status", "--endpoint", url(4))
-      const metrics = (yield* Http.request("GET", `${url(4)}/metrics`)).text
-      for (const { key } of machines) {
-        expect(status).toContain(key)
-        expect(metrics).toContain(`machine="${key}"`)
-      }
-      expect(metrics).toContain("cluster_workflows{")
-      expect((yield* Http.request("GET", `${url(4)}/workflows`)).text).toContain("Payment")
-      expect(yield* command("workflows", "list", "--endpoint", `raft://${address(14)}`)).toContain("Payment")
-      const stale = { consistency: "stale" } as const
-      yield* Effect.gen(function* () {
-        expect(yield* (yield* Shop).Seats(undefined, stale)).toEqual(seats)
-        const counts = yield* (yield* ClusterMachine).CountWorkflows(undefined, stale)
-        expect(counts.reduce((sum, { count }) => sum + count, 0)).toBe(orders.length)
-      }).pipe(Effect.provide(yield* connect([4])))
-      yield* kill([2, 3, 4])
-
-      const unpaid = yield* Effect.forEach(
-        backups,
-        (backup, at) => checkBackup(backup, base + restoredOffsets[2 * at]!),
-        {
-          concurrency: "unbounded"
-        }
-      )
-      yield* Console.log(
-        `${backups.length} backups restored; payments that were under way in each: ${unpaid.join(" ")}`
-      )
-      expect(Math.max(...unpaid)).toBeGreaterThan(0)
+      yield* cluster.kill([2, 3, 4])
+      yield* checkBackups(cluster, backups)
     }),
   rounds * 240_000
 )
