@@ -371,7 +371,23 @@ const requirements: Record<string, (session: Session, sample: Sample) => Effect.
         )
       }
     }
-  )
+  ),
+
+  "an engine that reports its size returns a number of bytes": (session, { all }) =>
+    session(
+      "measured",
+      Effect.fnUntraced(function* (engine) {
+        if (engine.sizeBytes === undefined) return
+        for (const commands of [[], all]) {
+          yield* Effect.andThen(applyInBatches(engine, commands), engine.flush)
+          const bytes = yield* engine.sizeBytes
+          if (!Number.isFinite(bytes) || bytes < 0)
+            return yield* violated(
+              `sizeBytes is the ${typeof bytes} ${bytes}, expected a number of 0 or more`
+            )
+        }
+      })
+    )
 }
 
 /** A node reads the position at every start, whatever the install left behind. */

@@ -20,6 +20,7 @@ import { GroupId } from "@effect-raft/core/Identity"
 import { defaultGroup, OptionSchema } from "@effect-raft/core/unstable"
 import * as Schema from "effect/Schema"
 import * as CatchUpContract from "./internal/contracts/CatchUpContract.ts"
+import * as IdentityContract from "./internal/contracts/IdentityContract.ts"
 import * as LogBaseScripts from "./internal/contracts/LogBaseScripts.ts"
 import * as SnapshotContract from "./internal/contracts/SnapshotContract.ts"
 import * as SnapshotWriterContract from "./internal/contracts/SnapshotWriterContract.ts"
@@ -60,7 +61,7 @@ export interface ContractOptions<R = never> {
    * one.
    */
   readonly homes: "Many" | "One"
-  /** Simulates a power failure: everything that was not durable is lost. */
+  /** Simulates a power failure: everything that was not durable is lost, and the open store is closed. */
   readonly losePower?: (owner: StoreOwner) => Effect.Effect<void, never, R>
 }
 
@@ -85,15 +86,20 @@ export const cases = <R = never>(options: ContractOptions<R>): ReadonlyArray<Con
     run: writeThrough(script)
   })),
   ...sessionCases,
+  ...IdentityContract.cases,
   ...SnapshotContract.cases,
   ...SnapshotWriterContract.cases,
   ...CatchUpContract.cases,
   ...(OptionSchema.decodeOrThrow(schema, options).homes === "Many"
-    ? [...manyHomesCases, ...SnapshotContract.manyHomesCases]
+    ? [...manyHomesCases, IdentityContract.manyHomesCase, ...SnapshotContract.manyHomesCases]
     : oneHomeCases),
   ...(options.losePower === undefined
     ? []
-    : [...powerCases(options.losePower), ...SnapshotWriterContract.powerCases(options.losePower)])
+    : [
+        ...powerCases(options.losePower),
+        IdentityContract.powerCase(options.losePower),
+        ...SnapshotWriterContract.powerCases(options.losePower)
+      ])
 ]
 
 const writeThrough = ({ batches }: StorageScript) =>

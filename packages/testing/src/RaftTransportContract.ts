@@ -234,6 +234,31 @@ const requirements: ReadonlyArray<Requirement> = [
     })
   },
   {
+    name: "no message arrives from a peer whose introduction is refused",
+    test: Effect.fnUntraced(function* (site) {
+      const sites = { a: yield* site, b: yield* site, c: yield* site }
+      const refused = yield* open(sites.a, a, sites)
+      const other = yield* open(sites.b, b, sites, { refuses: a })
+      const knock = Effect.suspend(() => Effect.as(Effect.yieldNow, refused.send(b, probe)))
+      yield* Effect.forkScoped(Effect.forever(knock))
+      while (other.introductionOf(a) === undefined && !other.hasReceivedFrom(a)) yield* Effect.yieldNow
+      // A new connection takes longer than a message on the refused one would.
+      yield* connect(other, yield* open(sites.c, c, sites))
+      yield* expect(
+        !other.hasReceivedFrom(a),
+        "a message arrived although onIntroduced had returned a refusal"
+      )
+    })
+  },
+  {
+    name: "the address of a site is valid",
+    test: Effect.fnUntraced(function* (site) {
+      const { a: one, peers } = yield* pair(site)
+      const problem = one.validateAddress(peers.b.address)
+      yield* expect(problem === undefined, `validateAddress refuses "${peers.b.address}": ${problem}`)
+    })
+  },
+  {
     name: "nodes of another cluster or group are not reached",
     test: Effect.fnUntraced(function* (site) {
       const elsewhere: ReadonlyArray<Partial<EndpointOptions>> = [

@@ -98,3 +98,10 @@ it.effect("an engine that stores each command's index and timestamp passes", () 
     assert.strictEqual(failures, "")
   )
 })
+
+it.effect("an engine whose size is not a number fails", () => {
+  const measuring = OnDiskStateMachine.useSync((engine) => ({ ...engine, sizeBytes: Effect.succeed(NaN) }))
+  const open = () => Layer.provide(Layer.effect(OnDiskStateMachine, measuring), TextEngine.layer())
+  const cases = Contract.cases({ open, commands }).filter(({ name }) => name.includes("its size"))
+  return Effect.map(failuresOf(cases), (failures) => assert.match(failures, /sizeBytes is the number NaN/))
+})

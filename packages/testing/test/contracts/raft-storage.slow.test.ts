@@ -1,4 +1,4 @@
-/** The cases for retained entries and spools name the mistake of each broken store. */
+/** The cases for the identity, retained entries and spools name the mistake of each broken store. */
 import { type LogStore, RaftStorage, type Retention } from "@effect-raft/core/RaftStorage"
 import { LogEntry, LogIndex, MemoryStorage } from "@effect-raft/core/unstable"
 import { assert, it } from "@effect/vitest"
@@ -56,7 +56,20 @@ const sharingSpool: Mistake = ({ snapshots }) => {
   return { snapshots: { ...snapshots, spool: (meta, fill) => snapshots.spool(meta, (first ??= fill)) } }
 }
 
+const forgetting: Mistake = () => ({ saveIdentity: () => Effect.void })
+
+const savingKnownFields: Mistake = ({ saveIdentity }) => ({
+  saveIdentity: ({ cluster, storeId }) => saveIdentity({ cluster, storeId })
+})
+
+const merging: Mistake = ({ recovered, saveIdentity }) => ({
+  saveIdentity: (identity) => saveIdentity({ ...recovered.identity, ...identity })
+})
+
 it.effect.each([
+  ["discards the identity", forgetting, "has no identity", /identity is undefined/],
+  ["keeps only a part of the identity", savingKnownFields, "has no identity", /, not .*ofApplication/],
+  ["merges two identities", merging, "has no identity", /ofApplication.*, not /],
   ["retains nothing", overriding({ bytes: 0 }), "they are compacted", /entry 1 is missing/],
   ["retains too little", overriding({ bytes: 1 }), "as is wanted", /less than 2 MiB/],
   ["ignores the cap", overriding({ maxBytes: Infinity }), "beyond the cap", /still retained/],

@@ -59,7 +59,9 @@ const openAll = (transport: RaftTransport["Service"]) =>
   Effect.all([open(transport, n1), open(transport, n2), open(transport, n3)])
 
 describe("MemoryTransport", () => {
-  const network = Effect.map(MemoryTransport.make, (transport) => Effect.succeed({ transport, address: "" }))
+  const network = Effect.map(MemoryTransport.make, (transport) =>
+    Effect.succeed({ transport, address: "memory" })
+  )
   for (const { name, run } of RaftTransportContract.cases(network)) it.effect(name, () => run)
 
   if (includesSlow)
@@ -69,12 +71,30 @@ describe("MemoryTransport", () => {
           const transport: { readonly open: typeof open } = {
             open: ({ handler: { onIntroduced: _, ...handler }, ...options }) => open({ ...options, handler })
           }
-          return Effect.succeed({ transport, address: "" })
+          return Effect.succeed({ transport, address: "memory" })
         })
         const all = Effect.forEach(RaftTransportContract.cases(without), ({ run }) => run)
         assert.include((yield* Effect.flip(all)).message, "onIntroduced did not get")
       })
     )
+
+  it.effect("fails the contract if it ignores a refusal", () =>
+    Effect.gen(function* () {
+      const { open } = yield* MemoryTransport.make
+      const transport: RaftTransport["Service"] = {
+        open: ({ handler, ...options }) =>
+          open({
+            ...options,
+            handler: { ...handler, onIntroduced: (...args) => void handler.onIntroduced?.(...args) }
+          })
+      }
+      const cases = RaftTransportContract.cases(
+        Effect.succeed(Effect.succeed({ transport, address: "memory" }))
+      )
+      const { run } = cases.find(({ name }) => name.includes("is refused"))!
+      assert.include((yield* Effect.flip(run)).message, "had returned a refusal")
+    })
+  )
 
   it.effect("delivers a message immediately, and reports when it cannot", () =>
     Effect.gen(function* () {
@@ -101,7 +121,7 @@ describe("MemoryTransport", () => {
 
 describe("MemoryNetwork", () => {
   const network = Effect.map(MemoryNetwork.make({ seed: "contract" }), ({ transport }) =>
-    Effect.succeed({ transport, address: "" })
+    Effect.succeed({ transport, address: "memory" })
   )
   for (const { name, run } of RaftTransportContract.cases(network)) it.effect(name, () => run)
 

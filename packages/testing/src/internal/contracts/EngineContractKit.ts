@@ -114,6 +114,7 @@ export const makeSessions = ({ observe, open }: Options, prefix: string) => {
           )
         ),
       flush: machine.flush,
+      sizeBytes: machine.sizeBytes,
       export: machine.export,
       install: (bytes) => Effect.suspend(() => machine.install(bytes)),
       state,

@@ -66,7 +66,7 @@ export const open = Effect.fnUntraced(function* (
   site: Site,
   id: NodeId,
   peers: Readonly<Record<string, Site>>,
-  options: Partial<EndpointOptions> = {}
+  { refuses, ...options }: Partial<EndpointOptions> & { readonly refuses?: NodeId } = {}
 ) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   const inbox = yield* Queue.dropping<{ readonly from: NodeId; readonly message: RaftMessage.RaftMessage }>(
@@ -89,7 +89,10 @@ export const open = Effect.fnUntraced(function* (
           if (!isProbe(message)) Queue.offerUnsafe(inbox, { from, message })
         },
         introduce: (peer) => `${id} to ${peer}, number ${changes}`,
-        onIntroduced: (peer, introduction) => void introductions.set(peer, introduction),
+        onIntroduced: (peer, introduction) => {
+          introductions.set(peer, introduction)
+          return peer === refuses ? { detail: "the contract refuses it", isTemporary: true } : undefined
+        },
         onPeerFound: (peer) => Queue.offerUnsafe(finds, peer),
         onPeerLost: (peer) => Queue.offerUnsafe(losses, peer)
       },

@@ -96,7 +96,8 @@ export interface RecoveredState {
 }
 
 /**
- * An open store. Only one `write` may run at a time.
+ * An open store. Only one `write` may run at a time. Once its Scope has closed, `write`, `snapshots.writer`
+ * and `snapshots.reader` fail with `IoFailed`.
  *
  * @since 0.1.0
  * @category models
@@ -122,7 +123,8 @@ export interface LogStore {
   readonly write: (batch: WriteBatch) => Effect.Effect<void, StorageError>
   /**
    * Replaces the identity of the store and its cluster. Succeeds when it is durable. After a crash, the store
-   * contains the old identity or the new one. May be called while `write` runs.
+   * contains the old identity or the new one. May be called while `write` runs. Store all of it, for example
+   * as JSON, because it can have more fields than its type names.
    */
   readonly saveIdentity: (identity: StoredIdentity) => Effect.Effect<void, StorageError>
   readonly snapshots: SnapshotStore
@@ -200,8 +202,8 @@ export interface SnapshotStore {
   /**
    * Starts writing a snapshot. With `resume`, it continues from the intact part of an unfinished snapshot
    * with the same `purpose` and `meta`. If the Scope closes before `commit`, the partial snapshot is kept for
-   * a later `resume`. A partial snapshot with different `meta` is removed. Dies if a writer for the same
-   * `purpose` is already open.
+   * a later `resume`, except for at most its last MiB. A partial snapshot with different `meta` is removed.
+   * Dies if a writer for the same `purpose` is already open.
    */
   readonly writer: (options: {
     readonly meta: SnapshotMeta
@@ -243,7 +245,7 @@ export interface SnapshotWriter {
   readonly write: (chunk: Uint8Array) => Effect.Effect<void, StorageError>
   /**
    * Durably stores the snapshot as the newest one, and removes older ones. A snapshot that ends before the
-   * newest one is dropped instead. The writer must not be used afterwards.
+   * newest one is dropped instead. Any later `write` or `commit` dies.
    */
   readonly commit: Effect.Effect<void, StorageError>
 }
@@ -410,8 +412,8 @@ export class RaftStorage extends Context.Service<
   {
     /**
      * Opens the store of `owner`, or creates it, and reads its contents. When this succeeds, everything in
-     * `recovered` is durable, even a batch whose `write` never succeeded. The store is locked until the Scope
-     * closes.
+     * `recovered` is durable, even a batch whose `write` never succeeded. Until the Scope closes, another
+     * `open` of this store fails with `StoreLocked`.
      */
     readonly open: (owner: StoreOwner) => Effect.Effect<LogStore, StorageError, Scope.Scope>
   }

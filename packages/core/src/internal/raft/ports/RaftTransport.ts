@@ -77,9 +77,12 @@ export interface TransportHandler {
    * sent.
    */
   readonly onMessage: (from: NodeId, message: RaftMessage) => void
-  /** The connection to this peer broke, so the peer may be down. May be called several times, or never. */
+  /**
+   * The connection to this peer broke, so the peer may be down. It must be called when a connected peer
+   * closes its endpoint, but a silent failure may go unnoticed. May be called several times.
+   */
   readonly onPeerLost: (peer: NodeId) => void
-  /** A connection to this peer was established. May be called several times, or never. */
+  /** A connection to this peer was established. Called at both ends, and possibly several times. */
   readonly onPeerFound?: (peer: NodeId) => void
   /** The introduction that this node sends to `peer` at the beginning of each connection. Default: none. */
   readonly introduce?: (peer: NodeId) => string
@@ -149,7 +152,8 @@ export interface Endpoint {
   /**
    * Queues a message and returns immediately; `false` if the message was dropped, because the peer is unknown
    * or the queue is full. It can also reply to a connected node that is not in `peers` but has this node as a
-   * peer.
+   * peer. While a connection lasts, its messages and introductions arrive unchanged and in order. A message
+   * can have several MiB.
    */
   readonly send: (to: NodeId, message: RaftMessage) => boolean
   /** Replaces the set of peers: connects to new ones, and disconnects from removed ones. */
