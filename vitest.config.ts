@@ -32,7 +32,7 @@ const gate = [
     exclude: [
       ...configDefaults.exclude,
       "packages/cli/bundle/**",
-      "**/*.{process,smoke,faults,e2e,browser,clients,containers,kubernetes,runtimes}.test.ts",
+      "**/*.{process,smoke,faults,power,api,e2e,browser,clients,containers,kubernetes,runtimes}.test.ts",
       ...(isShort ? ["**/*.slow.test.ts"] : []),
       ...longExamples
     ]
@@ -46,9 +46,12 @@ const gate = [
 ]
 
 const longRun = [
+  project("api", ["**/*.api.test.ts"]),
   // One at a time: their nodes have the default timeouts, which assume that a node gets CPU time when it
   // needs some.
   project("faults", ["**/*.faults.test.ts"], { globalSetup: [bundle], maxWorkers: 1 }),
+  // Skipped, with the reason, unless it can mount loop devices.
+  project("power-cuts", ["**/*.power.test.ts"]),
   project("e2e", ["**/*.e2e.test.ts", ...longExamples], { globalSetup: [bundle] }),
   // One browser at a time: the tests measure the frame rate.
   project("browser", ["**/*.browser.test.ts"], {

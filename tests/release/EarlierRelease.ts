@@ -10,16 +10,16 @@ import * as NodePath from "node:path"
 import { parseAst } from "rolldown/parseAst"
 import { Visitor } from "rolldown/utils"
 
-const root = NodePath.resolve(import.meta.dirname, "../..")
+export const root = NodePath.resolve(import.meta.dirname, "../..")
 
 /** Both releases run this commit's version of the test's application, so that their machines match. */
 const application = "tests/release/upgrade"
 
-const run = (directory: string, command: string, ...args: ReadonlyArray<string>): string =>
+export const run = (directory: string, command: string, ...args: ReadonlyArray<string>): string =>
   NodeChildProcess.execFileSync(command, args, { cwd: directory, encoding: "utf8" })
 
 /** The last release before this commit. The release workflow runs on the new tag, which does not count. */
-const findLastRelease = (): string | undefined =>
+export const findLastRelease = (): string | undefined =>
   run(root, "git", "tag", "--list", "v*", "--merged=HEAD", "--no-contains=HEAD", "--sort=-version:refname")
     .split("\n")
     .find(Boolean)
@@ -66,12 +66,15 @@ const copyReworded = (directory: string): void => {
 }
 
 /** Writes the earlier release into an empty directory, and installs what its lockfile says. */
-export const checkOut = (directory: string): void => {
-  const release = findLastRelease()
+export const checkOut = (directory: string, release = findLastRelease()): void => {
   if (release === undefined) copyReworded(directory)
   else {
-    const flags = ["--quiet", "--shared", "--branch", release]
-    run(root, "git", "-c", "advice.detachedHead=false", "clone", ...flags, root, directory)
+    if (NodeChildProcess.spawnSync("git", ["cat-file", "-e", release], { cwd: root }).status !== 0)
+      throw new Error(
+        `This clone lacks the release ${release}. Fetch it with \`git fetch --unshallow --tags\``
+      )
+    run(root, "git", "clone", "--quiet", "--shared", "--no-checkout", root, directory)
+    run(directory, "git", "switch", "--quiet", "--detach", release)
     NodeFs.cpSync(NodePath.join(root, application), NodePath.join(directory, application), {
       recursive: true
     })

@@ -1,0 +1,61 @@
+/** The check of the API reports each kind of breaking change, and passes harmless ones. */
+import * as NodeFs from "node:fs"
+import * as NodeOs from "node:os"
+import { afterAll, beforeAll, expect, it } from "vitest"
+import * as Declarations from "./Declarations.ts"
+
+/** A module in which `«before|after»` marks the change, and the end of its report. */
+const cases: ReadonlyArray<readonly [string, string?]> = [
+  ["export interface «A|B» {}", ".A was removed"],
+  ["declare class A {}; export «|type» { A }", ".A was removed"],
+  ["interface S { «get|read»(): void }; export const f: () => Promise<S>", ".f().get was removed"],
+  ["export const f: (o: { «a?: 1;|» b: 1 }) => void", ".f(o).a was removed"],
+  ["export const f: (o: { a«?|»: 1 }) => void", ".f(o).a is now required"],
+  ["export const f: () => { a«|?»: 1 }", ".f().a is now optional"],
+  ["export const f: (o: { a: 1«|; b: 1» }) => void", ".f(o).b is new and required"],
+  ["export const f: (o«?|»: 1) => void", ".f(o) is now required"],
+  ["export const f: («o: 1|») => void", ".f(o) was removed"],
+  ["export const f: () => «string|number»", ".f() has changed from string to number"],
+  ["export const f: () => «Array|Set»<1>", ".f() has changed from T[] to Set<T>"],
+  ["export const f: <T extends «unknown|string»>() => void", ".f<> has changed from unknown to string"],
+  ["export function f(): 1; «export function f(a: 1): 2|»", ".f has lost a signature"],
+  ["export type A = { _tag: 'a' } | { _tag: 'b' }«| | { _tag: 'c' }»", '.A can now also be "c"'],
+  ["export type A<T> = { [K in keyof T]: T[K] extends 1 ? { «a|b»: 1 } : never }", ".A.a was removed"],
+  ["export const f: (o: { a: 1«|; b?: 1» }«|, more?: 1») => void"],
+  ["export const f: () => { a: 1«|; b: 1» }"],
+  ["export const f: (handler: (meta: { a: 1«|; log(): void» }«|, more: 1») => void) => void"],
+  ["export class A { private «a|b»; c: 1 }«|; export const more: 1»"],
+  ["export interface A {\n/** @internal */\n«a|b»: 1 }"],
+  ["interface «A|B» { a: 1 }; export const f: («a: A|b: B») => void"]
+]
+
+const directory = NodeFs.mkdtempSync(`${NodeOs.tmpdir()}/effect-raft-api-`)
+let changes: ReadonlyArray<string> = []
+
+beforeAll(() => {
+  for (const [side, choice] of [
+    ["before", "$1"],
+    ["after", "$2"]
+  ] as const) {
+    const folder = `${Declarations.packagesOf(directory, side)}/test`
+    NodeFs.mkdirSync(folder, { recursive: true })
+    const exports = Object.fromEntries(cases.map((_, at) => [`./M${at}`, `./${at}.js`]))
+    const removed = side === "before" ? { "./Removed": "./0.js", "./unstable": "./0.js" } : {}
+    NodeFs.writeFileSync(`${folder}/package.json`, JSON.stringify({ exports: { ...exports, ...removed } }))
+    for (const [at, [code]] of cases.entries())
+      NodeFs.writeFileSync(`${folder}/${at}.d.ts`, `${code.replaceAll(/«(.*?)\|(.*?)»/g, choice)}\nexport {}`)
+  }
+  changes = Declarations.findChanges(directory)
+})
+
+afterAll(() => NodeFs.rmSync(directory, { recursive: true }))
+
+for (const [at, [code, expected]] of cases.entries())
+  it(`${expected === undefined ? "passes" : "reports"} ${code}`, () => {
+    const found = changes.filter((line) => line.startsWith(`test/M${at}.`))
+    expect(found).toEqual(expected === undefined ? [] : [expect.stringContaining(expected)])
+  })
+
+it("reports a removed module, unless it is unstable", () => {
+  expect(changes.filter((line) => !line.startsWith("test/M"))).toEqual(["test/Removed was removed"])
+})
