@@ -120,3 +120,27 @@ describe("a leader that receives forwarded commands", () => {
     }
   })
 })
+
+describe("a node that receives a late forwarded command", () => {
+  const request = { from: "n2", requestId: 7, term, currentTerm: term, isLeader: true }
+
+  it("refuses it if it has stepped down, or leads a later term", () => {
+    const dedup = new ForwardDedup(2 as Term)
+    expect(dedup.check({ ...request, isLeader: false })).toBe("Refuse")
+    expect(dedup.check({ ...request, currentTerm: 4 as Term })).toBe("Refuse")
+  })
+
+  // After a refusal the sender tries again, so the command would be applied twice.
+  it("does not refuse a copy of one that it accepted, however many terms it has led since", () => {
+    const dedup = new ForwardDedup(2 as Term)
+    for (let led: number = term; led < 20; led++) {
+      const currentTerm = led as Term
+      expect(dedup.check({ ...request, term: currentTerm, currentTerm })).toBe("Accept")
+      expect(dedup.check({ ...request, currentTerm })).toBe("Ignore")
+    }
+  })
+
+  it("does not refuse one that it may have accepted before a restart", () => {
+    expect(new ForwardDedup(term).check({ ...request, isLeader: false })).toBe("Ignore")
+  })
+})

@@ -1,7 +1,9 @@
-/** Forwarded commands at the leader. */
+/** Forwarded commands at the leader, and at the node that sends them. */
 import * as Effect from "effect/Effect"
-import { expect, it } from "vitest"
+import * as Fiber from "effect/Fiber"
+import { describe, expect, it } from "vitest"
 import {
+  InvariantBroken,
   NotLeader,
   OutcomeUnknown,
   Overloaded,
@@ -107,6 +109,10 @@ it.each<{ readonly reason: SpecificReason; readonly sent: SpecificReason }>([
   expect(decodeReason((sent[0] as { outcome: { reason: string } }).outcome.reason)).toEqual(expected)
 })
 
+it("a leader that stops after it may have accepted a command does not invite a retry", () => {
+  expect(decodeReason(encodeReason(new InvariantBroken({ detail: "a bug" }))).outcome).toBe("unknown")
+})
+
 it("a reason of a newer leader that this version does not know has an unknown outcome", () => {
   expect(decodeReason('{"_tag":"FromTheFuture"}')).toMatchObject({
     _tag: "OutcomeUnknown",
@@ -200,4 +206,48 @@ it("a forwarded command does not time out while it waits at the leader, but does
   expect([report(sender, 1, 1000), report(sender, 2, 2000), report(NodeId.make("n5"), 1, 2500)]).toEqual([
     1000, 1000, 1000
   ])
+})
+
+it("a leader refuses a command that was forwarded for another term, and does not propose it", () => {
+  const sent: Array<RaftMessage> = []
+  const leader = makeLeader(() => expect.unreachable(), { isMember: () => true, sent })
+  leader.onMessage(sender, { ...request(1), term: (term + 1) as Term })
+  expect(sent).toMatchObject([{ outcome: { reason: encodeReason(new NotLeader({ leader: null })) } }])
+})
+
+describe("a node that has forwarded a command to n1, and a second later one to n2,", () => {
+  const forwardTwo = () => {
+    let nowMillis = 0
+    const sent: Array<RaftMessage> = []
+    const node = makeLeader(() => Effect.never, { isMember: () => true, sent, nowMillis: () => nowMillis })
+    const forward = (to: NodeId) => Effect.runFork(Effect.flip(node.forward(to, term, request(0))))
+    const first = forward("n1")
+    nowMillis = 1000
+    return { node, sent, forward, first, second: forward("n2") }
+  }
+
+  it.each<[string, (node: ReturnType<typeof makeLeader>) => void]>([
+    ["its timeout has passed", (node) => node.expire(0)],
+    ["the connection to n1 breaks", (node) => node.onPeerLost("n1")],
+    ["n2 has replaced n1", (node) => node.onFailover("n2")]
+  ])("gives up only the first when %s", (_, happen) => {
+    const { first, node, second } = forwardTwo()
+    happen(node)
+    expect(first.pollUnsafe()).toMatchObject({ value: { outcome: "unknown" } })
+    expect(second.pollUnsafe()).toBeUndefined()
+  })
+
+  it("tells the leader when a caller gives up, and forgets that command", () => {
+    const { node, second, sent } = forwardTwo()
+    Effect.runSync(Fiber.interrupt(second))
+    expect([sent.at(-1), node.size()]).toEqual([{ _tag: "ForwardAbandoned", term, requestId: 2 }, 1])
+  })
+
+  it("ends both when it stops, and refuses later ones", () => {
+    const { first, forward, node, second } = forwardTwo()
+    node.failAll()
+    expect([first, second, forward("n2")].map((call) => call.pollUnsafe())).toMatchObject(
+      ["unknown", "unknown", "none"].map((outcome) => ({ value: { outcome } }))
+    )
+  })
 })

@@ -118,6 +118,51 @@ for (const checkQuorum of [true, false]) {
   )
 }
 
+clusterTest(
+  "a leader with a lease answers a lease read alone, but a linearizable read still needs a quorum",
+  { size: 3, config: { leaseReads: true } },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      yield* cluster.at(leader).Append({ text: "x" })
+      yield* cluster.advance("200 millis")
+      cluster.network.isolate(leader)
+      const byLease = cluster.node(leader).read(journal, { consistency: "lease" })
+      assert.deepStrictEqual(yield* cluster.drive(byLease), ["x"])
+      const error = yield* cluster.drive(Effect.flip(readAt(cluster, leader)))
+      assert.strictEqual(error.reason._tag, "NoLeader")
+    })
+)
+
+clusterTest(
+  "a restarted follower does not answer a read from a late reply to its previous run",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const [follower] = followersOf(cluster, leader)
+      const link = { from: leader, to: follower }
+      yield* cluster.at(leader).Append({ text: "old" })
+      cluster.network.configureLink(link, { replyDelayMillis: [500, 500], inOrder: false })
+      // Several requests, because a node that starts also makes some of its own.
+      for (let reads = 0; reads < 5; reads++) {
+        yield* Effect.forkChild(Effect.ignore(readAt(cluster, follower)), { startImmediately: true })
+        yield* cluster.advance("2 millis")
+      }
+      yield* cluster.kill(follower)
+      yield* cluster.start(follower)
+      yield* cluster.advance("450 millis")
+
+      // The follower misses a write, and the late replies arrive during its next read.
+      cluster.network.configureLink(link, { requestLoss: 1, replyLoss: 1 })
+      yield* cluster.at(leader).Append({ text: "new" })
+      const read = yield* Effect.forkChild(readAt(cluster, follower), { startImmediately: true })
+      yield* cluster.advance("100 millis")
+      cluster.network.configureLink(link, reliable)
+      assert.deepStrictEqual(yield* cluster.drive(Fiber.join(read)), ["old", "new"])
+    })
+)
+
 /** The request timeout, and the heartbeat interval after which the node checks its waiting calls. */
 const withinRequestTimeout = { within: "3105 millis" } as const
 
