@@ -54,40 +54,42 @@ describe("a restarted node", () => {
     expect(node.state.commitIndex).toBe(4)
   })
 
-  it("does not start from a snapshot that contradicts a committed entry", () => {
-    const recoveredWith = (committed: number) =>
-      NodeState.initial({
-        self: Build.id("n1"),
-        storeId: Build.storeOf(Build.id("n1")),
-        config: Build.config(),
-        membership: Build.membership({ voters: 3 }),
-        hardState: { currentTerm: term(3), votedFor: null },
-        base: Build.logBase(Build.start),
-        blocks: Build.blocks([1, 1, 1]),
-        committed: index(committed),
-        snapshot: Build.snapshot(at(2, 2)),
-        firstRequestId: 0,
-        readings: { nowMillis: 0, wallMillis: 0, jitter: 0 }
-      })
-    expect(Snapshotting.reconcile(recoveredWith(1), () => {}).commitIndex).toBe(2)
-    expect(() => Snapshotting.reconcile(recoveredWith(3), () => {})).toThrow("replace the committed entry")
-  })
-
-  it("drops obsolete entries if it crashed between the snapshot and the compaction", () => {
+  const startWith = (stored: Partial<Parameters<typeof NodeState.initial>[0]>) => {
     const recovered = NodeState.initial({
       self: Build.id("n1"),
       storeId: Build.storeOf(Build.id("n1")),
       config: Build.config(),
       membership: Build.membership({ voters: 3 }),
-      hardState: { currentTerm: term(1), votedFor: null },
+      hardState: { currentTerm: term(3), votedFor: null },
       base: Build.logBase(Build.start),
       blocks: Build.blocks([1, 1, 1, 1]),
       committed: index(0),
-      snapshot: { ...Build.snapshot(at(3, 1)), obsoleteIndex: index(2) },
+      snapshot: undefined,
       firstRequestId: 0,
-      readings: { nowMillis: 0, wallMillis: 0, jitter: 0 }
+      readings: { nowMillis: 0, wallMillis: 0, jitter: 0 },
+      ...stored
     })
-    const { base, lastIndex } = Snapshotting.reconcile(recovered, () => {}).log
+    return Snapshotting.reconcile(recovered, () => {})
+  }
+
+  it("does not start from a snapshot that contradicts a committed entry", () => {
+    const snapshot = Build.snapshot(at(2, 2))
+    expect(startWith({ snapshot, committed: index(1) }).commitIndex).toBe(2)
+    expect(() => startWith({ snapshot, committed: index(3) })).toThrow("replace the committed entry")
+  })
+
+  it("forgets the voters of a discarded entry if it crashed while it installed a snapshot (section 7)", () => {
+    const membership = Build.membership({ voters: 5 })
+    const state = startWith({
+      blocks: [...Build.blocks([1, 1]), Build.configuration(at(3, 1), Build.membership({ voters: 2 }))],
+      snapshot: { ...Build.snapshot(at(2, 2)), membership }
+    })
+    expect([state.log.lastIndex, state.membership]).toEqual([2, membership])
+  })
+
+  it("drops obsolete entries if it crashed between the snapshot and the compaction", () => {
+    const snapshot = { ...Build.snapshot(at(3, 1)), obsoleteIndex: index(2) }
+    const { base, lastIndex } = startWith({ snapshot }).log
     expect([base.index, lastIndex]).toEqual([2, 4])
   })
 

@@ -87,3 +87,9 @@ it("a leader whose state machine is stalled hands over to a voter that has appli
   expect([successor(399), successor(400), successor(400, 0, 1)]).toEqual([undefined, "n2", undefined])
   expect([successor(1599, 2), successor(1600, 2)]).toEqual([undefined, "n2"])
 })
+
+it("a leader whose state machine is stalled keeps leading if no voter can succeed it", () => {
+  const { nowMillis, state } = follower({ term: 1, voters: 1 }).timesOut()
+  const stall = { stalledMillis: 60_000, handovers: 0, appliedIndex: 0, nowMillis, wallMillis: 0 }
+  expect([state.role._tag, Replay.successorOfStalled(state, stall)]).toEqual(["Leader", undefined])
+})
