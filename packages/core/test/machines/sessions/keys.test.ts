@@ -1,8 +1,9 @@
 /**
- * The limits of idempotency keys, and the digest of a call. `@effect-raft/sqlite` tests clusters of both
- * kinds of machine.
+ * The table of idempotency keys, and the digest of a call. `@effect-raft/sqlite` tests clusters of both kinds
+ * of machine.
  */
 import { expect, it } from "@effect/vitest"
+import * as Bytes from "effect/Bytes"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Codecs from "../../../src/internal/machines/definition/Codecs.ts"
@@ -16,13 +17,28 @@ const mebibyte = 1024 * 1024
 const replies = Codecs.ofExit({}, Codecs.binary)
 
 /** "new", "repeated", or why the call fails. */
-const send = (table: KeyTable, owner: string, key: number, reply: Uint8Array = new Uint8Array(1024)) => {
+const send = (
+  table: KeyTable,
+  owner: string,
+  key: number,
+  reply: Uint8Array = new Uint8Array(1024),
+  uptimeMillis = 0
+) => {
   const call = { owner: `[${owner}]`, isAnonymous: false, key: `${key}`, digest: 1 }
   const verdict = table.findReply(call)
   if (verdict !== undefined)
     return (replies.decode(verdict).value as RaftError | undefined)?.reason ?? "repeated"
-  table.recordReply(call, { ...metaAt(1), uptimeMillis: 0 }, reply)
+  table.recordReply(call, { ...metaAt(1), uptimeMillis }, reply)
   return "new"
+}
+
+const restoreFrom = (source: KeyTable, table = new KeyTable()): KeyTable => {
+  const { chunks, totals } = source.snapshot()
+  const saved = Bytes.concat(Array.from(chunks))
+  expect(saved.byteLength).toBe(totals?.savedBytes)
+  table.restore(totals, saved)
+  table.onRestored()
+  return table
 }
 
 if (includesSlow)
@@ -48,6 +64,48 @@ it("keys expire after ten minutes, a bounded number at each entry", () => {
   expect(send(table, "ann", 299)).toBe("repeated")
   table.expire(600_000)
   expect([table.bytes, table.snapshot().totals]).toEqual([0, undefined])
+})
+
+it("each key expires ten minutes after its own call, also on a node that has restored a snapshot", () => {
+  const table = new KeyTable()
+  for (const minute of [0, 5]) send(table, "ann", minute, new Uint8Array(1), minute * 60_000)
+  expect(table.nextExpiryMillis).toBeLessThanOrEqual(600_000)
+  table.expire(899_000)
+  const restored = restoreFrom(table)
+  expect([restored.bytes, send(restored, "ann", 5)]).toEqual([table.bytes, "repeated"])
+  expect(restored.nextExpiryMillis).toBeLessThanOrEqual(900_000)
+  restored.expire(900_000)
+  expect(restored.bytes).toBe(0)
+})
+
+it("a caller gets back the allowance of the keys that have expired, and no more", () => {
+  const table = new KeyTable()
+  const large = new Uint8Array(400_000)
+  const isReplyKept = (key: number, uptimeMillis: number) => {
+    table.expire(uptimeMillis)
+    send(table, "ann", key, large, uptimeMillis)
+    return send(table, "ann", key) === "repeated"
+  }
+  expect([isReplyKept(1, 0), isReplyKept(2, 60_000), isReplyKept(3, 60_000)]).toEqual([true, true, false])
+  expect([isReplyKept(4, 600_000), isReplyKept(5, 600_000)]).toEqual([true, false])
+})
+
+it("whoever waits for a key is told once, whether its command runs later, has run, or is in a snapshot", () => {
+  const [table, lagging] = [new KeyTable(), new KeyTable()]
+  const caller = { kind: "web", id: "ann" } as const
+  const told: Array<string> = []
+  const wait = (at: KeyTable, name: string, key = "a") => at.watch(key, caller, () => told.push(name))
+  wait(table, "early")
+  const cancel = wait(table, "cancelled")
+  cancel()
+  wait(lagging, "lagging")
+  wait(lagging, "unrelated", "b")
+  expect(told).toEqual([])
+  table.recordReply(IdempotencyKey.toCall({ key: "a", digest: 1 }, caller), metaAt(1), new Uint8Array(1))
+  expect(told).toEqual(["early"])
+  wait(table, "late")
+  restoreFrom(table, lagging)
+  expect(told).toEqual(["early", "late", "lagging"])
 })
 
 it("a full quota of the machine leaves the key unused", () => {

@@ -5,8 +5,9 @@ import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import { fromReason, OutcomeUnknown, specificOf } from "../../../src/RaftError.ts"
-import { decodeText, Journal } from "../../../../../tests/support/fixtures/Journal.ts"
+import { fromReason, InvalidCommand, NotLeader, OutcomeUnknown, specificOf } from "../../../src/RaftError.ts"
+import * as Session from "../../../src/internal/machines/sessions/Session.ts"
+import { decodeText, encodeText, Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as LocalSessions from "../../support/LocalSessions.ts"
 import { intercept, makeProposer } from "../../support/LocalSessions.ts"
 
@@ -21,6 +22,9 @@ const group = (options: Partial<LocalSessions.Options> = {}) => {
     slowOpen: intercept(local.channel, "Open", (attempt) => Effect.delay(attempt, "1 second"))
   }
 }
+
+const lost = fromReason(new OutcomeUnknown({ detail: "lost" }))
+const nowhere = fromReason(new NotLeader({ leader: null }))
 
 const start = <A, E>(effect: Effect.Effect<A, E>) => Effect.forkChild(effect, { startImmediately: true })
 
@@ -106,7 +110,7 @@ describe("Session.make", () => {
         failAfter: ({ _tag }) => {
           if (_tag !== "Command" || nowMillis > 0) return undefined
           nowMillis += 10 * limits.timeoutMillis
-          return fromReason(new OutcomeUnknown({ detail: "lost" }))
+          return lost
         }
       })
       const propose = yield* makeProposer(local.channel)
@@ -116,6 +120,72 @@ describe("Session.make", () => {
       assert.deepStrictEqual([error.reason._tag, error.outcome], ["SessionExpired", "unknown"])
       yield* propose("b")
       assert.deepStrictEqual(local.view(), ["a", "b"])
+    })
+  )
+
+  it.effect("does not repeat in a new session a command whose second attempt may have been applied", () =>
+    Effect.gen(function* () {
+      let attempts = 0
+      const local = group({
+        nowMillis: () => (attempts > 2 ? 10 * limits.timeoutMillis : 0),
+        failBefore: ({ _tag }) => (_tag === "Command" && ++attempts === 1 ? nowhere : undefined),
+        failAfter: () => (attempts === 2 ? lost : undefined)
+      })
+      const propose = yield* makeProposer(local.channel)
+      const call = yield* start(Effect.flip(propose("a")))
+      yield* TestClock.adjust("1 second")
+      assert.deepStrictEqual([local.view(), (yield* Fiber.join(call)).outcome], [["a"], "unknown"])
+    })
+  )
+
+  it.effect("keeps its session after a command that is refused", () =>
+    Effect.gen(function* () {
+      const invalid = fromReason(new InvalidCommand({ detail: "too large" }))
+      const local = group({ failBefore: ({ _tag }) => (_tag === "Command" ? invalid : undefined) })
+      const propose = yield* makeProposer(local.channel)
+      for (const text of ["a", "b"]) yield* Effect.flip(propose(text))
+      assert.strictEqual(local.count("Open"), 1)
+    })
+  )
+
+  it.effect("opens a session after an outage in which it could not, for a command that has time left", () =>
+    Effect.gen(function* () {
+      let isDown = true
+      const local = group({ failBefore: () => (isDown ? nowhere : undefined) })
+      const propose = yield* makeProposer(local.channel, { timeoutMillis: 10_000 })
+      const early = yield* start(Effect.flip(propose("early")))
+      yield* TestClock.adjust("5 seconds")
+      const late = yield* start(propose("late"))
+      yield* TestClock.adjust("6 seconds")
+      isDown = false
+      yield* TestClock.adjust("1 second")
+      yield* Fiber.join(late)
+      assert.deepStrictEqual([(yield* Fiber.join(early)).outcome, local.view()], ["none", ["late"]])
+    })
+  )
+
+  it.effect("refuses a stale token for certain, even without exactlyOnce and after a lost answer", () =>
+    Effect.gen(function* () {
+      const errors = [lost]
+      const local = group({ failAfter: ({ _tag }) => (_tag === "Command" ? errors.pop() : undefined) })
+      const channel = yield* Session.make(local.channel, { exactlyOnce: false })
+      const call = yield* start(Effect.flip(channel.propose(encodeText("a"), { token: 7 })))
+      yield* TestClock.adjust("1 second")
+      assert.deepStrictEqual([(yield* Fiber.join(call)).reason._tag, local.view()], ["StaleToken", []])
+    })
+  )
+
+  it.effect("fails a refused command at once, while an earlier one is still pending", () =>
+    Effect.gen(function* () {
+      const channel = yield* Session.make(
+        intercept(group().channel, "Command", (attempt, { token }) =>
+          token === undefined ? Effect.never : attempt
+        )
+      )
+      yield* start(channel.propose(encodeText("pending")))
+      const call = yield* start(Effect.flip(channel.propose(encodeText("stale"), { token: 7 })))
+      yield* TestClock.adjust(1)
+      assert.nestedPropertyVal(call.pollUnsafe(), "value.reason._tag", "StaleToken")
     })
   )
 

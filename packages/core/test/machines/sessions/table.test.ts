@@ -2,7 +2,7 @@
  * The requirements for the session table (thesis, section 6.3), one by one, and a comparison with a simple
  * model in random runs.
  */
-import { assert, describe, it } from "@effect/vitest"
+import { assert, describe, expect, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
@@ -10,6 +10,7 @@ import type { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import type { SessionId } from "../../../src/internal/machines/model/SessionId.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
 import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
+import { CommandFailed } from "../../../src/RaftError.ts"
 import { SessionModel, toExpected } from "@effect-raft/testing/internal/simulation/SessionClients"
 import { limits, TableDriver } from "../../support/TableDriver.ts"
 
@@ -17,6 +18,14 @@ const expectPart = (answer: SessionRecord.SessionAnswer, part: object) =>
   assert.deepInclude(answer as object, part)
 
 const tagOf = (answer: SessionRecord.SessionAnswer) => answer._tag
+
+const firstCommandOf = (session: SessionId): SessionRecord.Command => ({
+  _tag: "Command",
+  session,
+  sequence: 1,
+  acknowledgedBelow: 0,
+  command: new Uint8Array(1)
+})
 
 describe("a command of a session", () => {
   it("is applied once, and a copy gets the first answer", () => {
@@ -59,6 +68,42 @@ describe("a command of a session", () => {
     const foreign = { ...session, term: 7 as Term }
     assert.strictEqual(tagOf(driver.command(1, foreign, 1)), "Expired")
     assert.strictEqual(driver.applied, 0)
+  })
+
+  it("keeps its reply when only earlier commands are acknowledged, although those never arrived", () => {
+    const driver = new TableDriver()
+    const session = driver.opened(0)
+    driver.command(1, session, 5)
+    expectPart(driver.command(2, session, 5, 5), { _tag: "Applied", isRepeated: true })
+  })
+
+  it("that has thrown fails the same way when it is repeated, also after a restart", () => {
+    const driver = new TableDriver()
+    const record = firstCommandOf(driver.opened(0))
+    const entry = driver.entry(1, record)
+    const failure = { index: entry.index, isApplied: false, isOverLimit: true }
+    driver.table.recordReply(record, entry, new CommandFailed({ ...failure, detail: "too much work" }))
+    driver.restart()
+    expect(driver.apply(2, record)).toMatchObject({ _tag: "Failed", reason: failure, isRepeated: true })
+  })
+
+  it("with a token is applied only in the token's term", () => {
+    const driver = new TableDriver()
+    const record = firstCommandOf(driver.opened(0))
+    const answers = [2, 1].map((token) => driver.apply(1, { ...record, token }))
+    assert.deepStrictEqual(answers.map(tagOf), ["StaleToken", "Applied"])
+  })
+
+  it("does not reveal its reply to another caller who guesses the session's id", () => {
+    const driver = new TableDriver()
+    const { table } = driver
+    const at = driver.passTo(driver.entry(0, undefined))
+    const opened = table.applyRecord({ _tag: "Open", limits, maxSessions: 1, owner: "ann" }, at)
+    assert(opened._tag === "Opened")
+    const record = firstCommandOf(opened.session)
+    table.recordReply(record, at, new Uint8Array(1))
+    const answers = ["ann", "bob"].map((owner) => table.findAnswer({ ...record, owner }, at)?._tag)
+    assert.deepStrictEqual(answers, ["Applied", "Expired"])
   })
 
   it("is refused after its session was closed", () => {
