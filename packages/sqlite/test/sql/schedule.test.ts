@@ -63,6 +63,24 @@ it.effect("two clusters that schedule jobs at the same index and time give them 
   })
 )
 
+class Letters extends SqlMachine.Service<Letters>()("test/Letters", {
+  migrations: ["CREATE TABLE rows (id INTEGER PRIMARY KEY)"],
+  jobs: { Mail: { payload: { text: Schema.String } } },
+  commands: {
+    Send: { apply: (_sql, _, meta) => meta.schedule("Mail", { text: "x".repeat(60_000) }) }
+  }
+}) {}
+
+if (includesSlow)
+  it.effect("a SQL machine schedules more than the 8 MiB that a machine in memory may", () =>
+    Effect.gen(function* () {
+      for (let sent = 0; sent < 150; sent++) yield* (yield* Letters).Send()
+      const { schedule } = yield* (yield* Letters.Node).status
+      assert.strictEqual(schedule.count, 150)
+      assert.isAbove(schedule.bytes, 8 * 1024 * 1024)
+    }).pipe(Effect.provide(Letters.layerMemory))
+  )
+
 class Ticks extends SqlMachine.Service<Ticks>()("test/Ticks", {
   migrations: ["CREATE TABLE ticks (minute INTEGER PRIMARY KEY)"],
   crons: { hourly: { cron: Cron.parseUnsafe("0 * * * *"), run: "Tick", payload: { failsAt: 120 } } },

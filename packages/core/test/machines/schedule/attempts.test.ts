@@ -37,6 +37,29 @@ it.effect("after its last attempt a job runs its onFailure once, and is kept for
   }).pipe(inMemory)
 )
 
+it.effect("when a failed job expires, one that failed later is kept", () =>
+  Effect.gen(function* () {
+    yield* start(failForGood)
+    yield* add("old")
+    yield* TestClock.adjust("10 days")
+    yield* add("recent")
+    yield* TestClock.adjust("5 days")
+    expect(yield* items).toMatchObject([{ key: "recent", state: "Failed" }])
+  }).pipe(inMemory)
+)
+
+it.effect("resuming the schedule neither starts a running job again nor takes a slot from the others", () =>
+  Effect.gen(function* () {
+    const node = yield* RaftNode
+    const runs = yield* start(() => Effect.never, 2)
+    yield* add("a")
+    yield* node.pauseSchedule()
+    yield* node.resumeSchedule()
+    yield* add("b", "c")
+    assert.deepEqual(runs, ["a 1", "b 1"])
+  }).pipe(inMemory)
+)
+
 if (includesSlow)
   it.effect(
     "a PermanentFailure fails a job at once, and beyond 4 MiB the oldest failed jobs are dropped",

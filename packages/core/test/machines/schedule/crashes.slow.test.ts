@@ -173,6 +173,15 @@ it.effect("a pause holds a job that already waits for its turn", () =>
   })
 )
 
+it.effect("a drain does not start a job that already waits for its turn", () =>
+  Effect.gen(function* () {
+    const { cluster, leader, runs } = yield* startSuspects
+    yield* cluster.advance("1 second")
+    yield* cluster.drive((yield* leader).drainJobs)
+    assert.deepEqual(runs.slice(6), ["a 3"])
+  })
+)
+
 it.effect("a failure that is reported after an operator's retry does not fail the job again", () =>
   Effect.gen(function* () {
     const mayFail = yield* Latch.make()

@@ -86,6 +86,18 @@ it.effect(
     }).pipe(inMemory)
 )
 
+it.effect("a job whose backoff ends while its timed-out attempt is still cleaning up runs again", () =>
+  Effect.gen(function* () {
+    let attempts = 0
+    const Mail = () =>
+      ++attempts === 1 ? Effect.ensuring(Effect.never, Effect.sleep("2 seconds")) : Effect.void
+    yield* Layer.build(Orders.layerJobs({ Pay, Mail }))
+    yield* Orders.use((orders) => orders.Send({ to: ["ann"] }))
+    yield* TestClock.adjust("1 hour")
+    assert.deepEqual([attempts, (yield* schedule).count], [2, 0])
+  }).pipe(inMemory)
+)
+
 class Bounced extends Schema.TaggedError<Bounced>()("Bounced", { code: Schema.Int }) {}
 
 it.effect.each([
