@@ -30,10 +30,26 @@ const open = (state: KvState, range: KeyRange, after: number) => {
 
 const progress = (revision: number): LocalWatch.Event => ({ _tag: "Changes", revision, changes: [] })
 
-const restored = (state: KvState): KvState => {
+const restored = (state: KvState, into = new KvState(mebibyte)): KvState => {
   const restore = structure.restore({ index: state.revision } as Parameters<typeof structure.restore>[0])
   for (const chunk of structure.snapshot(state)) restore.add(chunk)
-  return restore.finish(new KvState(mebibyte))
+  return restore.finish(into)
+}
+
+/** The keys of each event that is more than a progress notice. */
+const summarize = (events: ReadonlyArray<LocalWatch.Event>): ReadonlyArray<string> =>
+  events
+    .map((event) =>
+      event._tag === "Changes"
+        ? event.changes.map((change) => (change._tag === "Put" ? change.entry : change).key).join()
+        : event._tag
+    )
+    .filter((keys) => keys !== "")
+
+/** Writes the keys from "100" to "399" in one revision. */
+const writeMany = (state: KvState): void => {
+  const revision = state.revision + 1
+  for (let key = 100; key < 400; key++) state.store.put(`${key}`, value, revision)
 }
 
 describe("a watch of a quiet range", () => {
@@ -212,4 +228,66 @@ it("a revision that is compacted while it is sent in parts is not delivered", ()
   assert.isUndefined(decode(watch.next()!))
   write(state, 10_000)
   assert.propertyVal(decode(watch.next()!), "_tag", "Compacted")
+})
+
+it("a revision of hundreds of keys reaches the watch of each key once", () => {
+  const state = new KvState(mebibyte)
+  const keys = Array.from({ length: 300 }, (_, at) => `${100 + at}`)
+  const reads = [...keys, { prefix: "" }].map((range) => open(state, range, 0))
+  for (const read of reads) read()
+  writeMany(state)
+  assert.deepStrictEqual(
+    reads.flatMap((read) => summarize(read())),
+    [...keys, keys.join()]
+  )
+})
+
+it("a watch that resumes at a lagging node does not get the changes that it already has", () => {
+  const state = new KvState(mebibyte)
+  const read = open(state, { prefix: "" }, 1)
+  writeMany(state)
+  write(state, 1, () => "new")
+  assert.deepStrictEqual(summarize(read()), ["new"])
+})
+
+it("a watch gets all parts of a large revision from the history before the next revision", () => {
+  const state = new KvState(16 * mebibyte)
+  for (const key of ["a", "b", "c"]) state.store.put(key, new Uint8Array(mebibyte / 2), 1)
+  write(state, 1, () => "d")
+  assert.deepStrictEqual(summarize(open(state, { prefix: "" }, 0)()), ["a,b,c", "d"])
+})
+
+describe("a watch that has not read a change is told that it has missed it", () => {
+  it.each(["100", "399"])("if its node installs a snapshot (key %s of a large revision)", (key) => {
+    const state = new KvState(mebibyte)
+    write(state, 1)
+    const openedBefore = open(state, key, 1)
+    writeMany(state)
+    const openedAfter = open(state, key, 1)
+    restored(state, state)
+    assert.deepStrictEqual(summarize([...openedBefore(), ...openedAfter()]), ["Compacted", "Compacted"])
+  })
+
+  it("if its node installs two snapshots in a row", () => {
+    const state = new KvState(mebibyte)
+    const read = open(state, "other", 0)
+    write(state, 3)
+    restored(state, restored(state, state))
+    assert.deepStrictEqual(summarize(read()), ["Compacted"])
+  })
+
+  it("if the history drops the change", () => {
+    const state = new KvState(20_000)
+    write(state, 1, () => "a")
+    const read = open(state, "a", 0)
+    write(state, 1000)
+    assert.deepStrictEqual(summarize(read()), ["Compacted"])
+  })
+})
+
+it("a closed watch is no longer woken", () => {
+  const state = new KvState(mebibyte)
+  LocalWatch.open(state, { range: "other", after: 0, previous: false }, () => assert.fail("woken")).close()
+  write(state, 1)
+  assert.strictEqual(state.watches.size, 0)
 })

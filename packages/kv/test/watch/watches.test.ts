@@ -257,6 +257,30 @@ describe("watches", () => {
     assert.strictEqual(quiet.counts.compacted, 0)
   })
 
+  it("that are idle get the new entries when their node catches up from a snapshot", () => {
+    const { model, nodes, write } = cluster(20_000)
+    const lagging = new Node(20_000)
+    const client = new Client(model, "a", 0, { entries: "IfCompacted", previous: false })
+    client.connect(lagging)
+    while (client.read()) continue
+    for (let round = 0; round < 3; round++) write("a", 10)
+    lagging.restoreFrom(nodes[0]!)
+    while (client.read()) continue
+    assert.deepStrictEqual([client.after, client.counts.resets], [3, 1])
+  })
+
+  it("that resume from before a compaction get all entries, and then the changes", () => {
+    const { model, nodes, write } = cluster(20_000)
+    for (let round = 0; round < 5; round++) write("a", 10)
+    nodes[0]!.store.compactedRevision = 5
+    const client = new Client(model, "a", 2, { entries: "IfCompacted", previous: false })
+    client.connect(nodes[0]!)
+    while (client.read()) continue
+    write("a", 10)
+    while (client.read()) continue
+    assert.deepInclude(client.counts, { resets: 1, changes: 1 })
+  })
+
   it("report a deletion that was compacted before they read it", () => {
     const { model, nodes, remove, write } = cluster(20_000)
     const slow = new Client(model, "a", 0, { entries: "None", previous: false })
