@@ -52,6 +52,7 @@ export interface PlannedMigration {
 
 export class DatabaseFiles {
   readonly files: Files<unknown>
+  readonly directory: string
   /** The name of its state machine. */
   readonly machine: string
   /** Of the last commit; `undefined` for the initial state. */
@@ -60,7 +61,6 @@ export class DatabaseFiles {
   storeId: StoreId | undefined
   private readonly snapshots: SnapshotStore
   private readonly entries: StoredEntries
-  private readonly directory: string
   /** Held while the state changes or is committed, so that a commit is between two entries. */
   private readonly changing = Semaphore.makeUnsafe(1)
   /** Held while a mark is written or a snapshot is installed. */

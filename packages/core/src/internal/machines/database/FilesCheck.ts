@@ -18,9 +18,17 @@ export const checkMigrations = (
   disk: DatabaseFiles | undefined
 ) => {
   const section = (disk?.position?.meta ?? snapshot)?.machines?.find((each) => each.migrations !== undefined)
-  if (section === undefined || snapshot?.removed?.some(({ name }) => name === section.name)) return undefined
+  if (section?.migrations === undefined || snapshot?.removed?.some(({ name }) => name === section.name))
+    return undefined
   const list = machines.find(({ name }) => name === section.name)?.migrations?.list ?? []
-  return MigrationHistory.findChanged(section.name, section.migrations!, list)
+  return MigrationHistory.findChanged(section.name, section.migrations, list)
+}
+
+/** How many migrations an imported state of this machine is said to have had, if some have no hash yet. */
+const findUncheckedImport = (machine: string, section: Section | undefined) => {
+  if (section?.name !== machine || section.migrations === undefined) return undefined
+  const { hashes, imported = 0 } = section.migrations
+  return hashes.length < imported ? { count: imported, version: section.version } : undefined
 }
 
 /**
@@ -33,13 +41,14 @@ export const checkImported = Effect.fnUntraced(function* (
   machines: ReadonlyArray<Machine>,
   disk: DatabaseFiles
 ) {
-  const { migrations, name } = machines.find((each) => each.name === disk.machine)!
+  const name = disk.machine
+  const migrations = machines.find((each) => each.name === name)?.migrations
   if (migrations === undefined) return
-  const isInDoubt = (section: Section | undefined): section is Section =>
-    section?.name === name &&
-    section.migrations?.imported !== undefined &&
-    section.migrations.hashes.length < section.migrations.imported
-  if (disk.position === undefined && snapshot !== undefined && isInDoubt(snapshot.machines?.at(-1)))
+  if (
+    disk.position === undefined &&
+    snapshot !== undefined &&
+    findUncheckedImport(name, snapshot.machines?.at(-1)) !== undefined
+  )
     yield* DatabaseReplicas.restoreFromStore(
       DatabaseReplicas.make(machines, disk),
       disk,
@@ -47,30 +56,27 @@ export const checkImported = Effect.fnUntraced(function* (
       snapshot.lastIndex
     )
   const meta = disk.position?.meta
-  const section = meta?.machines?.[0]
-  if (!isInDoubt(section)) return
-  const count = section.migrations!.imported!
-  const differences = yield* SnapshotRestorer.attempt(meta!, () =>
+  const unchecked = findUncheckedImport(name, meta?.machines?.[0])
+  if (meta === undefined || unchecked === undefined) return
+  const { count, version } = unchecked
+  const differences = yield* SnapshotRestorer.attempt(meta, () =>
     count > migrations.list.length
       ? [`the machine has only ${migrations.list.length}`]
       : migrations.compareSchema(disk.files.state, count)
   )
   if (differences.length === 0) return
   const detail = differences.join("; ")
-  return yield* new IncompatibleSchema({
-    machine: name,
-    version: section.version,
-    detail,
-    importedMigrations: count
-  })
+  return yield* new IncompatibleSchema({ machine: name, version, detail, importedMigrations: count })
 })
 
 /**
  * The machines in memory reach the position of the files through the log, so it must have that very entry.
  */
-export const checkPosition = (store: Store, { lastIndex, lastTerm }: SnapshotMeta, snapshotIndex = 0) => {
+export const checkPosition = (store: Store, disk: DatabaseFiles, snapshotIndex = 0) => {
+  if (disk.position === undefined) return Effect.void
+  const { lastIndex, lastTerm } = disk.position.meta
   if (lastIndex <= snapshotIndex || hasEntry(store.recovered, { index: lastIndex, term: lastTerm }))
     return Effect.void
   const detail = `the state files end with the entry at index ${lastIndex} of term ${lastTerm}, which is not in the log`
-  return toDamageError(store.directory!, detail)
+  return toDamageError(disk.directory, detail)
 }
