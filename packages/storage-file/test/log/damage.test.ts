@@ -1,7 +1,7 @@
 /** Damage in acknowledged records is detected and changes nothing, in new and in reused segment files. */
 import { join } from "node:path"
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
-import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { sample } from "../../../../tools/vitest/Scale.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import * as Record from "../../src/internal/log/Record.ts"
@@ -9,7 +9,16 @@ import * as SectorFormat from "../../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import { bytesToTry, directory, segmentBytes, segmentOf, withStore } from "../support/Stores.ts"
+import {
+  bytesToTry,
+  directory,
+  endOf,
+  lastSegment,
+  openStore,
+  segmentBytes,
+  segmentOf,
+  withStore
+} from "../support/Stores.ts"
 import {
   type End,
   flipped,
@@ -19,6 +28,9 @@ import {
   without,
   withZeros
 } from "../support/WrittenLogs.ts"
+
+const toSectorEnd = (offset: number) =>
+  Math.ceil(offset / SectorFormat.sectorBytes) * SectorFormat.sectorBytes
 
 describe.each(segmentKinds)("damage $name", (kind) => {
   it.effect("of an earlier record is reported with file and offset, and the file is not changed", () =>
@@ -59,6 +71,15 @@ describe.each(segmentKinds)("damage $name", (kind) => {
     })
   )
 
+  it.effect("is not taken for a torn write if lost sectors hide the headers of all later records", () =>
+    Effect.gen(function* () {
+      const log = yield* kind.write("Killed")
+      const [from, to] = [toSectorEnd(log.boundaries[1]!), toSectorEnd(log.boundaries[3]!)]
+      const found = yield* openOn(log, without(log, from, to))
+      assert.isTrue(Result.isFailure(found) && found.failure.reason._tag === "DamagedStore")
+    })
+  )
+
   it.effect("includes a copy of an earlier record after the last one", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
@@ -79,6 +100,35 @@ describe.each(segmentKinds)("damage $name", (kind) => {
 })
 
 describe("damage", () => {
+  it.effect("is detected in a last record that ends exactly with its sector", () =>
+    Effect.gen(function* () {
+      const files = MemoryLogFileSystem.make()
+      const store = yield* openStore(files.layer)
+      const { bytes, name } = lastSegment(files)
+      const end = SectorFormat.endOf(2)
+      const payloadBytes = end - endOf(name, bytes) - Record.sizeOf(append(block(1, 1, 1, 0)))
+      yield* store.write(append(block(1, 1, 1, payloadBytes)))
+      files.kill()
+      const written = files.bytesOf(directory, name)
+      assert.strictEqual(endOf(name, written), end)
+      files.replace(directory, name, flipped(written, end - 100, 0))
+      assert.strictEqual((yield* Effect.flip(openStore(files.layer))).reason._tag, "DamagedStore")
+    })
+  )
+
+  it.effect("is detected if the start of a record is wiped, and the last record is in the same sector", () =>
+    Effect.gen(function* () {
+      const files = MemoryLogFileSystem.make()
+      const store = yield* openStore(files.layer)
+      const { bytes, name } = lastSegment(files)
+      const start = endOf(name, bytes)
+      yield* writeAll(store, [vote(1, "n1"), vote(2, "n2")])
+      files.kill()
+      files.replace(directory, name, withZeros(files.bytesOf(directory, name), start, start + 8))
+      assert.strictEqual((yield* Effect.flip(openStore(files.layer))).reason._tag, "DamagedStore")
+    })
+  )
+
   it.effect("is detected at any byte of a segment that is not the last one", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
