@@ -8,6 +8,7 @@ import { FileStorage } from "@effect-raft/storage-file"
 import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
 import { expect, it } from "@effect/vitest"
 import { Context, Deferred, Effect, Exit, Fiber, FileSystem, Layer, Schedule, Scope, Stream } from "effect"
+import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import * as Patient from "../../../../tools/vitest/Patient.ts"
 import * as Archive from "../../src/Archive.ts"
 import { makeOn } from "../../src/internal/archiver/Layer.ts"
@@ -142,6 +143,13 @@ test("a node that dies after it has written the marker does not lose its restore
     expect(yield* (yield* given.start("new", { restore: given.history })).chain.state()).toEqual(
       given.states[1]
     )
+  }))
+
+test("a staged restore is durable before its installation begins", (given) =>
+  Effect.gen(function* () {
+    const disk = yield* Fsyncs.watch(given.root, /^lost|store\.(lock|owner)/)
+    yield* makeRestorer(given).stage()
+    expect(disk.unsynced()).toMatchObject({ created: [], written: [] })
   }))
 
 test("a restore is discarded if its history has grown, or was restored by others, during the replay", (given) =>

@@ -8,6 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
+import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
 import { listAll } from "../support/Archiving.ts"
 import * as StoreContract from "../support/StoreContract.ts"
@@ -33,6 +34,23 @@ it.live("files are private, and those of failed and crashed writers are removed"
     yield* Effect.flip(store.put("b", Stream.fail("broken")))
     expect(Fs.readdirSync(`${directory}/.incomplete`)).toEqual(["running"])
   })
+)
+
+it.effect(
+  "a file is durable before it gets its name, and its whole path before it is reported as stored",
+  () =>
+    Effect.gen(function* () {
+      const { directory } = yield* openDirectory
+      const disk = yield* Fsyncs.watch(directory)
+      const store = yield* ObjectStore.open(`file:${directory}/archive`)
+      yield* store.put("a/b/c", Stream.make(new Uint8Array(10)))
+      expect(disk.takeHistory().flatMap(({ written }) => written)).not.toContain("archive/a/b/c")
+      expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+      for (const kind of ["File", "Directory"] as const) {
+        disk.failNext(kind)
+        expect(yield* Effect.flip(store.put(kind, Stream.empty))).toMatchObject({ reason: "Unavailable" })
+      }
+    })
 )
 
 it.effect("a file that would take the disk's reserve is removed, and is stored once there is room", () =>

@@ -7,7 +7,9 @@ import * as Stream from "effect/Stream"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
+import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
+import { scrubTable } from "../../src/internal/sql/ScrubTable.ts"
 import * as SqlBackup from "../../src/SqlBackup.ts"
 import { namesIn, schema, temporaryDirectory } from "../support/Files.ts"
 
@@ -43,6 +45,22 @@ describe("SqlBackup.toFile", () => {
       assert.isTrue(NodeFs.readFileSync(path).equals(image))
       assert.deepStrictEqual(namesIn(directory), ["shop.db"])
       if (process.platform !== "win32") assert.strictEqual(NodeFs.statSync(path).mode & 0o777, 0o600)
+    })
+  )
+
+  it.effect("makes the file durable, and then its name", () =>
+    Effect.gen(function* () {
+      const { convert, directory } = yield* setUp
+      const disk = yield* Fsyncs.watch(directory)
+      // The conversion drops this table, so it changes the file after it has written the image.
+      using scrubbed = new DatabaseSync(":memory:")
+      scrubbed.exec(`CREATE TABLE ${scrubTable} (id)`)
+      yield* convert(backupOf(Bytes.concat([sessions, ...CopyFormat.wrap(scrubbed.serialize())])))
+      assert.notInclude(
+        disk.takeHistory().flatMap(({ written }) => written),
+        "shop.db"
+      )
+      assert.deepStrictEqual(disk.unsynced(), Fsyncs.nothing)
     })
   )
 

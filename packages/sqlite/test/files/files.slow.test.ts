@@ -13,12 +13,13 @@ import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import { databasePort } from "../../src/internal/files/Files.ts"
 import { command } from "../support/Commands.ts"
 import {
+  afterCrash,
   bytesOf,
   commitRow,
   countRows,
   filesOf,
   namesIn,
-  schema,
+  snapshotOf,
   temporaryDirectory,
   withSchema
 } from "../support/Files.ts"
@@ -31,29 +32,6 @@ const withRows = Effect.fnUntraced(function* (count: number) {
   const files = yield* open(directory)
   for (let row = 0; row < count; row++) yield* commitRow(files)
   return { directory, files }
-})
-
-const snapshotOf = (rows: number) => {
-  const db = new DatabaseSync(":memory:")
-  db.exec(schema + "; INSERT INTO rows DEFAULT VALUES".repeat(rows))
-  return Bytes.concat(CopyFormat.wrap(db.serialize()))
-}
-
-/**
- * The files as a crash of the process would leave them. Another process copies them, so that ours keeps its
- * locks.
- */
-const afterCrash = Effect.fnUntraced(function* (directory: string) {
-  const copy = yield* temporaryDirectory
-  // Windows refuses to read the locked bytes of the WAL's index, which SQLite rebuilds after a crash anyway.
-  const copyFiles = `const [, from, to] = process.argv
-    for (const name of fs.readdirSync(from)) {
-      const source = path.join(from, name)
-      const isLocked = ${process.platform === "win32"} && name.endsWith("-shm")
-      fs.writeFileSync(path.join(to, name), isLocked ? Buffer.alloc(fs.statSync(source).size) : fs.readFileSync(source))
-    }`
-  NodeChildProcess.execFileSync(process.execPath, ["-e", copyFiles, directory, copy])
-  return copy
 })
 
 describe("the files", () => {

@@ -1,9 +1,13 @@
 import type { Copy, Files, DatabasePort } from "@effect-raft/core/unstable"
+import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
+import * as NodeChildProcess from "node:child_process"
 import * as NodeFs from "node:fs"
 import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
+import { DatabaseSync } from "node:sqlite"
+import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
 import type { Database } from "../../src/internal/sql/Database.ts"
 
 export const schema = "CREATE TABLE rows (id INTEGER PRIMARY KEY, value BLOB)"
@@ -57,3 +61,26 @@ export const bytesOf = (copy: Copy) =>
       ? Effect.undefined
       : Effect.map(copy.read(offset, 5000), (chunk) => [chunk, offset + chunk.byteLength] as const)
   )
+
+export const snapshotOf = (rows: number) => {
+  const db = new DatabaseSync(":memory:")
+  db.exec(schema + "; INSERT INTO rows DEFAULT VALUES".repeat(rows))
+  return Bytes.concat(CopyFormat.wrap(db.serialize()))
+}
+
+/**
+ * The files as a crash of the process would leave them. Another process copies them, so that ours keeps its
+ * locks.
+ */
+export const afterCrash = Effect.fnUntraced(function* (directory: string) {
+  const copy = yield* temporaryDirectory
+  // Windows refuses to read the locked bytes of the WAL's index, which SQLite rebuilds after a crash anyway.
+  const copyFiles = `const [, from, to] = process.argv
+    for (const name of fs.readdirSync(from)) {
+      const source = path.join(from, name)
+      const isLocked = ${process.platform === "win32"} && name.endsWith("-shm")
+      fs.writeFileSync(path.join(to, name), isLocked ? Buffer.alloc(fs.statSync(source).size) : fs.readFileSync(source))
+    }`
+  NodeChildProcess.execFileSync(process.execPath, ["-e", copyFiles, directory, copy])
+  return copy
+})

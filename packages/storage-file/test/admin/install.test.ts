@@ -5,19 +5,19 @@ import { newStore } from "@effect-raft/core/unstable"
 import { snapshotOf } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { expect, it } from "@effect/vitest"
 import { Effect, Exit, Stream } from "effect"
+import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import * as FileAdmin from "../../src/FileAdmin.ts"
 import * as Install from "../../src/internal/admin/Install.ts"
 import { LogFileSystem } from "../../src/internal/fs/LogFileSystem.ts"
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
 import { Directories } from "../../src/unstable.ts"
-import { owner, temporaryDirectory, withStore } from "../support/Stores.ts"
+import { lockFiles, owner, temporaryDirectory, withStore } from "../support/Stores.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const snapshot = snapshotOf(42, { sizeBytes: 1_300, term: 7 })
 const membership = ofVoters({ n1: "127.0.0.1:7001" })
 
-const setUp = Effect.fnUntraced(function* (hasCluster: boolean) {
-  const directory = yield* temporaryDirectory
+const setUp = Effect.fnUntraced(function* (directory: string, hasCluster: boolean) {
   const from = `${directory}/.restored`
   const cluster = hasCluster ? { id: ClusterId.make("c".repeat(32)), isCreated: false, membership } : null
   const identity = { ...(yield* newStore), cluster }
@@ -33,7 +33,7 @@ const setUp = Effect.fnUntraced(function* (hasCluster: boolean) {
       }),
     { directory }
   )
-  return { directory, from, open }
+  return { from, open }
 })
 
 /** Real files whose process ends before its nth removal or fsync of a directory. */
@@ -58,7 +58,8 @@ if (includesSlow)
       Effect.gen(function* () {
         const whole = { isEarlier: false, hasSnapshot: true }
         for (let step = 0; ; step++) {
-          const { directory, from, open } = yield* setUp(false)
+          const directory = yield* temporaryDirectory
+          const { from, open } = yield* setUp(directory, false)
           const install = Effect.provide(
             crashingAt(step)(Install.install(directory, from)),
             NodeLogFileSystem.layer
@@ -74,9 +75,29 @@ if (includesSlow)
       })
   )
 
+it.effect("a power failure at any step neither loses a restored file nor mixes the two stores", () =>
+  Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const disk = yield* Fsyncs.watch(directory, lockFiles)
+    const { from } = yield* setUp(directory, false)
+    expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+    disk.takeHistory()
+    yield* Directories.install(directory, from)
+    expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+    const additions = disk.takeHistory().filter(({ created }) => created.length > 0)
+    expect(additions.flatMap(({ created }) => created)).toContain("store.identity")
+    // While a new name can be lost, the old name of that file is still durable, and so are all earlier steps.
+    for (const { created, removed } of additions) {
+      expect(created).toHaveLength(1)
+      expect(removed).toEqual(created[0] === "store.restoring" ? [] : [`.restored/${created[0]}`])
+    }
+  })
+)
+
 it.effect("a store that has a cluster stays as it is", () =>
   Effect.gen(function* () {
-    const { directory, from, open } = yield* setUp(true)
+    const directory = yield* temporaryDirectory
+    const { from, open } = yield* setUp(directory, true)
     expect(yield* Directories.install(directory, from)).toBe(false)
     expect(yield* open).toEqual({ isEarlier: true, hasSnapshot: false })
   })

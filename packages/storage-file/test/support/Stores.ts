@@ -37,6 +37,9 @@ export const segmentBytes = 16 * 1024
 /** Where the tests on files in memory have their store. */
 export const directory = "/store"
 
+/** The files of the lock, which need not survive a power failure. */
+export const lockFiles = /store\.(lock|owner)/
+
 /** In memory if the system supports that, because these tests do not need durable fsyncs. */
 const temporaryRoot = (): string => {
   try {
