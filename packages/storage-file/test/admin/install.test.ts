@@ -1,4 +1,5 @@
 /** A restored store replaces that of a node without a cluster, completely or not at all. */
+import { existsSync, writeFileSync } from "node:fs"
 import { ClusterId } from "@effect-raft/core/Identity"
 import { ofVoters } from "@effect-raft/core/Membership"
 import { newStore } from "@effect-raft/core/unstable"
@@ -91,6 +92,17 @@ it.effect("a power failure at any step neither loses a restored file nor mixes t
       expect(created).toHaveLength(1)
       expect(removed).toEqual(created[0] === "store.restoring" ? [] : [`.restored/${created[0]}`])
     }
+  })
+)
+
+it.effect("the earlier store's database is removed, but files that don't belong to a store stay", () =>
+  Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const { from } = yield* setUp(directory, false)
+    const names = ["state.0.db", "notes.txt"]
+    for (const name of names) writeFileSync(`${directory}/${name}`, "")
+    yield* Directories.install(directory, from)
+    expect(names.filter((name) => existsSync(`${directory}/${name}`))).toEqual(["notes.txt"])
   })
 )
 

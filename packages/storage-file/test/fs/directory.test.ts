@@ -12,7 +12,7 @@ import {
 import { join } from "node:path"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"
 import * as ClusterIdentity from "@effect-raft/core/internal/raft/model/ClusterIdentity"
-import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
+import { ClusterName, GroupId, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as FileStore from "@effect-raft/storage-file/internal/FileStore"
@@ -282,7 +282,11 @@ describe("the directory", () => {
     })
   )
 
-  it.effect("of another node is refused and not changed", () =>
+  it.effect.each([
+    { nodeId: NodeId.make("n2") },
+    { groupId: GroupId.make("other") },
+    { clusterName: ClusterName.make("other") }
+  ])("is refused and not changed if it is opened with %o", (other) =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       yield* withStore(NodeLogFileSystem.layer, (store) => store.write(vote(1, "n1")), {
@@ -291,7 +295,7 @@ describe("the directory", () => {
       })
       writeFileSync(join(directory, "00000002.wal.new"), "unfinished")
       const before = filesOf(directory)
-      const foreign = { ...owner, nodeId: NodeId.make("n2") }
+      const foreign = { ...owner, ...other }
       const { reason } = yield* RaftStorage.use((storage) => Effect.scoped(storage.open(foreign))).pipe(
         Effect.provide(Layer.provide(FileStore.layer({ directory, segmentBytes }), NodeLogFileSystem.layer)),
         Effect.flip
@@ -331,6 +335,11 @@ describe("the directory", () => {
       assert.strictEqual(reason._tag, "DamagedStore")
       assert.match(message, /00000001\.wal .*the file is missing/)
       assert.deepStrictEqual(readdirSync(directory).toSorted(), ["store.lock", "store.owner"])
+      // The owner's file is not fsynced, so the identity may be the only trace of the log.
+      rmSync(join(directory, "store.owner"))
+      const identity = { formatVersion: 1, ...(yield* ClusterIdentity.newStore) }
+      writeFileSync(join(directory, "store.identity"), addChecksum(JSON.stringify(identity)))
+      assert.strictEqual((yield* Effect.flip(open)).reason.location, reason.location)
     })
   )
 

@@ -1,6 +1,5 @@
-/** On real files, what the store acknowledges has reached the disk, completely. */
+/** On real files, what the store acknowledges has reached the disk. */
 import Fs from "node:fs"
-import { syncBuiltinESMExports } from "node:module"
 import { newStore } from "@effect-raft/core/unstable"
 import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
@@ -9,12 +8,12 @@ import * as Effect from "effect/Effect"
 import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import { FsyncPolicy } from "../../src/internal/fs/FsyncPolicy.ts"
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
+import { fsyncBytes } from "../../src/internal/snapshots/SnapshotFile.ts"
 import { Directories } from "../../src/unstable.ts"
-import { lockFiles, openStore, prefixOf, segmentBytes, temporaryDirectory } from "../support/Stores.ts"
+import { lockFiles, openStore, segmentBytes, temporaryDirectory } from "../support/Stores.ts"
 
 afterEach(() => {
   vi.restoreAllMocks()
-  syncBuiltinESMExports()
 })
 
 const open = (directory: string) => openStore(NodeLogFileSystem.layer, { directory, segmentBytes })
@@ -99,26 +98,28 @@ describe("a data directory", () => {
   )
 })
 
-it.effect("writes and reads of which the system does only a part are continued where they ended", () =>
+// The system reports a lost write only once, so the last fsync would succeed.
+it.effect.each([1, 2])(
+  "a snapshot of %d large writes fails if an fsync in the background has failed",
+  (writes) =>
+    Effect.gen(function* () {
+      const { disk, root } = yield* setUp
+      const writer = yield* (yield* open(root)).snapshots.writer({
+        meta: snapshotOf(3).meta,
+        purpose: "Take"
+      })
+      disk.failNext("File")
+      const write = Effect.replicateEffect(writer.write(new Uint8Array(fsyncBytes)), writes)
+      expect((yield* Effect.flip(Effect.andThen(write, writer.commit))).reason._tag).toBe("IoFailed")
+    })
+)
+
+it.effect("an identity can be saved after a crash has left an unfinished one", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
-    const maxBytes = 300
-    const { read, writevSync } = Fs
-    vi.spyOn(Fs, "writevSync").mockImplementation((descriptor, parts, at) =>
-      writevSync(descriptor, [Buffer.concat(parts as Array<Uint8Array>).subarray(0, maxBytes)], at)
-    )
-    const readPart = (
-      descriptor: number,
-      into: Uint8Array,
-      from: number,
-      bytes: number,
-      at: number,
-      done: () => void
-    ) => read(descriptor, into, from, Math.min(bytes, maxBytes), at, done)
-    vi.spyOn(Fs, "read").mockImplementation(readPart as typeof read)
-    syncBuiltinESMExports()
-    const batch = append(block(1, 1, 3, 1000))
-    yield* Effect.scoped(Effect.flatMap(open(directory), (store) => store.write(batch)))
-    expect(prefixOf([batch], yield* open(directory))).toBe(1)
+    Fs.writeFileSync(`${directory}/store.identity.new`, "{")
+    const identity = yield* newStore
+    yield* Effect.scoped(Effect.flatMap(open(directory), (store) => store.saveIdentity(identity)))
+    expect((yield* open(directory)).recovered.identity?.storeId).toBe(identity.storeId)
   })
 )

@@ -146,7 +146,7 @@ export const verify = Effect.fnUntraced(function* (file: ReadableFile, location:
  * A snapshot is fsynced each time this many bytes were written, so that the log does not wait for an fsync of
  * all of it.
  */
-const fsyncBytes = 4 * 1024 * 1024
+export const fsyncBytes = 4 * 1024 * 1024
 
 /** An unfinished snapshot, in a `.part` file. */
 export interface SnapshotPart {
