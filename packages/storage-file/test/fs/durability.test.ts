@@ -76,6 +76,16 @@ describe("a data directory", () => {
     })
   )
 
+  it.effect("has durable names after a start, whatever the earlier process has left unsynced", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      yield* Effect.scoped(open(directory))
+      const disk = yield* Fsyncs.watch(directory, lockFiles)
+      yield* open(directory)
+      expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+    })
+  )
+
   it.effect("whose fsync fails is reported, at the start and later", () =>
     Effect.gen(function* () {
       const { disk, root } = yield* setUp

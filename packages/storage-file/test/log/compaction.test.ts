@@ -7,11 +7,18 @@ import {
   writeAll
 } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
-import { append, beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import {
+  append,
+  beginAfter,
+  block,
+  truncate,
+  vote
+} from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
+import { offsetOf } from "../../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { directory, withStore } from "../support/Stores.ts"
+import { directory, prefixOf, scanOf, withStore } from "../support/Stores.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const segmentBytes = 4096
@@ -47,6 +54,38 @@ describe("segments", () => {
     })
   )
 
+  it.effect.each([2, 6, 7])(
+    "are read if a truncation from index %d follows segments that have been removed",
+    (from) =>
+      Effect.gen(function* () {
+        const files = MemoryLogFileSystem.make()
+        const batches = [
+          ...thirty.slice(0, 7),
+          truncate(from, block(from, 2, 8)),
+          beginAfter(6, from > 6 ? 1 : 2)
+        ]
+        yield* withStore(files.layer, (store) => writeAll(store, batches), options)
+        assert.strictEqual(segmentsOf(files)[0], "00000003.wal")
+        assert.strictEqual(
+          prefixOf(batches, yield* withStore(files.layer, Effect.succeed, options)),
+          batches.length
+        )
+      })
+  )
+
+  it.effect("that have lost their last batch are reported, even if it did not change the log's length", () =>
+    Effect.gen(function* () {
+      const files = MemoryLogFileSystem.make()
+      const batches = [...thirty.slice(0, 2), truncate(2, block(2, 2, 1, 1000)), append(block(3, 2, 1, 1000))]
+      yield* withStore(files.layer, (store) => writeAll(store, batches), options)
+      const name = "00000001.wal"
+      const bytes = files.bytesOf(directory, name)
+      files.replace(directory, name, bytes.slice().fill(0, offsetOf(scanOf(name, bytes).records[2]!.at)))
+      const { reason } = yield* Effect.flip(withStore(files.layer, () => Effect.void, options))
+      assert.deepInclude(reason, { _tag: "DamagedStore", location: join(directory, name) })
+    })
+  )
+
   it.effect("that are still needed are reported if they are missing", () =>
     Effect.gen(function* () {
       const batches = [...thirty, beginAfter(14, 1), append(block(31, 1, 1, 1000))]
@@ -65,17 +104,19 @@ describe("segments", () => {
 
   it.effect("of different logs are detected, because a segment identifies the previous one", () =>
     Effect.gen(function* () {
-      const writtenBy = (candidate: string) =>
+      const writtenBy = (term: number, candidate: string) =>
         Effect.gen(function* () {
           const files = MemoryLogFileSystem.make()
-          const batches = [vote(1, candidate, block(1, 1, 1, 1000)), ...thirty.slice(1, 9)]
+          const batches = [vote(term, candidate, block(1, 1, 1, 1000)), ...thirty.slice(1, 9)]
           yield* withStore(files.layer, (store) => writeAll(store, batches), options)
           return files
         })
-      const [one, two] = [yield* writtenBy("n1"), yield* writtenBy("n2")]
-      one.replace(directory, "00000001.wal", two.bytesOf(directory, "00000001.wal"))
-      const { reason } = yield* Effect.flip(withStore(one.layer, () => Effect.void, options))
-      assert.deepInclude(reason, { _tag: "DamagedStore", location: join(directory, "00000002.wal") })
+      const one = yield* writtenBy(1, "n1")
+      for (const two of [yield* writtenBy(1, "n2"), yield* writtenBy(2, "n1")]) {
+        one.replace(directory, "00000001.wal", two.bytesOf(directory, "00000001.wal"))
+        const { reason } = yield* Effect.flip(withStore(one.layer, () => Effect.void, options))
+        assert.deepInclude(reason, { _tag: "DamagedStore", location: join(directory, "00000002.wal") })
+      }
     })
   )
 

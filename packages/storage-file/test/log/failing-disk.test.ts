@@ -1,14 +1,16 @@
 /** After an error of the disk the store accepts no more writes, and repeats no operation. */
 import { join } from "node:path"
-import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
-import { LogFileSystem } from "../../src/internal/fs/LogFileSystem.ts"
+import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import { append, beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { type LogFile, LogFileSystem } from "../../src/internal/fs/LogFileSystem.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
-import { directory, prefixOf, withStore } from "../support/Stores.ts"
+import * as TestClock from "effect/testing/TestClock"
+import { directory, openStore, prefixOf, segmentBytes, withStore } from "../support/Stores.ts"
 
 const batches = [vote(1, "n1"), append(block(1, 1)), append(block(2, 1))]
 
@@ -96,25 +98,55 @@ describe("a store on a failing disk", () => {
   )
 })
 
-/** The files of `files`, but an fsync waits for `gate`. */
-const withSlowFsync = (files: MemoryLogFileSystem.MemoryLogFileSystem, gate: Latch.Latch) =>
-  Layer.effect(
-    LogFileSystem,
-    Effect.map(LogFileSystem, ({ openReadOnly, openDirectory }) =>
-      LogFileSystem.of({
-        openReadOnly,
-        openDirectory: (path) =>
-          Effect.map(openDirectory(path), (opened) => ({
-            ...opened,
-            open: (name) =>
-              Effect.map(opened.open(name), (file) => ({
-                ...file,
-                sync: Effect.andThen(gate.await, file.sync)
-              }))
-          }))
-      })
-    )
-  ).pipe(Layer.provide(files.layer))
+/** The files of `files`, but the fsyncs of those whose names end with `ending` wait for `gate`. */
+const withSlowFsync = (
+  { files }: MemoryLogFileSystem.MemoryLogFileSystem,
+  gate: Latch.Latch,
+  ending = ".wal"
+) => {
+  const slowDown = (name: string) => (file: LogFile) =>
+    name.endsWith(ending) ? { ...file, sync: Effect.andThen(gate.await, file.sync) } : file
+  return Layer.succeed(LogFileSystem, {
+    ...files,
+    openDirectory: (path) =>
+      Effect.map(files.openDirectory(path), (opened) => ({
+        ...opened,
+        open: (name) => Effect.map(opened.open(name), slowDown(name)),
+        create: (name, bytes) => Effect.map(opened.create(name, bytes), slowDown(name))
+      }))
+  })
+}
+
+describe("a store on a slow disk", () => {
+  /** Each needs a segment of its own. */
+  const large = [1, 2, 3].map((index) => append(block(index, 1, 1, 0.75 * segmentBytes)))
+
+  it.effect("compacts its log while the next segment is still being created", () =>
+    Effect.gen(function* () {
+      const files = MemoryLogFileSystem.make()
+      const written = [large[0]!, beginAfter(1, 1)]
+      yield* withStore(withSlowFsync(files, Latch.makeUnsafe(false), "2.wal.new"), (store) =>
+        writeAll(store, written)
+      )
+      assert.strictEqual(prefixOf(written, yield* openStore(files.layer)), 2)
+    })
+  )
+
+  // A start repairs only the last missing seal, and compaction expects the segments to be closed in order.
+  it.effect("does not begin a third segment until the first one is sealed", () =>
+    Effect.gen(function* () {
+      const gate = Latch.makeUnsafe(true)
+      const store = yield* openStore(withSlowFsync(MemoryLogFileSystem.make(), gate, "1.wal"))
+      yield* store.write(large[0]!)
+      gate.closeUnsafe()
+      yield* store.write(large[1]!)
+      const writing = yield* Effect.forkChild(store.write(large[2]!), { startImmediately: true })
+      yield* TestClock.adjust("1 second")
+      assert.isUndefined(writing.pollUnsafe())
+      yield* Effect.andThen(gate.open, Fiber.join(writing))
+    })
+  )
+})
 
 describe("an interrupted write", () => {
   it.effect("ends the store, and its batch is either complete or missing", () =>

@@ -117,6 +117,17 @@ describe("the next segment", () => {
     })
   )
 
+  it.effect("keeps room for its seal if its first batch nearly fills it", () =>
+    Effect.gen(function* () {
+      for (let payloadBytes = 3200; payloadBytes < 3500; payloadBytes += 32) {
+        const files = MemoryLogFileSystem.make()
+        const batches = thirty.slice(0, 3).with(1, append(block(2, 1, 1, payloadBytes)))
+        yield* writeAndKill(files, batches)
+        assert.strictEqual((yield* found(files, batches)).prefix, 3, `${payloadBytes} bytes`)
+      }
+    })
+  )
+
   it.effect("is enlarged for a large batch", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()

@@ -156,6 +156,8 @@ describe("a segment that is no longer needed", () => {
         assert.strictEqual(reused, 0)
       }
       const files = yield* withRetired()
+      // Otherwise the file would be removed anyway, as one too many.
+      for (const retired of retiredIn(files)) files.remove(directory, retired)
       const name = files.namesOf(directory).find((one) => one.endsWith(".wal"))!
       files.replace(directory, `${name}.old`, files.bytesOf(directory, name))
       yield* withStore(files.layer, () => Effect.void, options)
