@@ -80,6 +80,14 @@ describe.each(segmentKinds)("damage $name", (kind) => {
     })
   )
 
+  it.effect("is detected if the file was cut short in its last record", () =>
+    Effect.gen(function* () {
+      const log = yield* kind.write("Killed")
+      const found = yield* openOn(log, log.bytes.slice(0, log.writtenEnd - SectorFormat.sectorBytes))
+      assert.isTrue(Result.isFailure(found) && found.failure.reason._tag === "DamagedStore")
+    })
+  )
+
   it.effect("includes a copy of an earlier record after the last one", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
