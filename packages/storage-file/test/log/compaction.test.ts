@@ -145,6 +145,21 @@ describe("segments", () => {
     })
   )
 
+  it.effect("that a start has removed do not come back after a power failure", () =>
+    Effect.gen(function* () {
+      const files = MemoryLogFileSystem.make()
+      yield* withStore(
+        files.layer,
+        (store) => writeAll(store, [...thirty.slice(0, 7), beginAfter(6, 1)]),
+        options
+      )
+      files.replace(directory, "00000001.wal", new Uint8Array(segmentBytes))
+      yield* withStore(files.layer, () => Effect.void, options)
+      files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
+      assert.notInclude(segmentsOf(files), "00000001.wal")
+    })
+  )
+
   it.effect("that cannot be removed are removed later, and the log accepts writes meanwhile", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
