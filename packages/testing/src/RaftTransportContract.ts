@@ -3,7 +3,7 @@
  *
  * A message arrives unchanged or not at all, messages on a working link arrive in order, messages from other
  * clusters do not arrive, and `send` never waits. The cases use only the port, and wait for events, never for
- * a fixed time.
+ * a fixed time. So if a message never arrives, the case ends with the timeout of your test runner.
  *
  * ```ts
  * for (const { name, run } of RaftTransportContract.cases(myNetwork)) it.live(name, () => run)

@@ -84,7 +84,7 @@ export interface TransportHandler {
   readonly onPeerLost: (peer: NodeId) => void
   /** A connection to this peer was established. Called at both ends, and possibly several times. */
   readonly onPeerFound?: (peer: NodeId) => void
-  /** The introduction that this node sends to `peer` at the beginning of each connection. Default: none. */
+  /** The introduction that this node sends to `peer` at the beginning of each connection. Default: "". */
   readonly introduce?: (peer: NodeId) => string
   /**
    * A peer has sent its introduction, at the beginning of a connection or later. If this returns a refusal,
@@ -126,7 +126,9 @@ export interface HandshakeRefusal {
 }
 
 /**
- * The identity of a node, its peers, and its handler.
+ * The identity of a node, its peers, and its handler. The transport's handshake must carry the three names
+ * and the attributes. It refuses a node of another cluster or group, and one that is not the peer that it
+ * dialled.
  *
  * @since 0.1.0
  * @category models
@@ -150,10 +152,10 @@ export interface EndpointOptions {
  */
 export interface Endpoint {
   /**
-   * Queues a message and returns immediately; `false` if the message was dropped, because the peer is unknown
-   * or the queue is full. It can also reply to a connected node that is not in `peers` but has this node as a
-   * peer. While a connection lasts, its messages and introductions arrive unchanged and in order. A message
-   * can have several MiB.
+   * Queues a message and returns immediately; `false` if the message was dropped, for example because the
+   * peer is unknown or not connected, or the queue is full. It can also reply to a connected node that is not
+   * in `peers` but has this node as a peer. While a connection lasts, its messages and introductions arrive
+   * unchanged and in order. A message can have several MiB.
    */
   readonly send: (to: NodeId, message: RaftMessage) => boolean
   /** Replaces the set of peers: connects to new ones, and disconnects from removed ones. */
@@ -176,8 +178,8 @@ export class RaftTransport extends Context.Service<
   RaftTransport,
   {
     /**
-     * Connects a node to the network until the Scope closes. After that `send` drops all messages, and the
-     * handler is no longer called.
+     * Connects a node to the network until the Scope closes, and keeps trying to reach each peer that is not
+     * connected. After that `send` drops all messages, and the handler is no longer called.
      */
     readonly open: (options: EndpointOptions) => Effect.Effect<Endpoint, TransportError, Scope.Scope>
   }
