@@ -174,8 +174,11 @@ describe.skipIf(obstacle !== undefined)("a power cut", () => {
     })
   )
 
-  Command.scenario("loses no small value of the store", () =>
-    survivesCuts({ machine: "store", valueBytes: 100, writes: 500 })
+  Command.scenario("loses no small value of the store, in its snapshots or in its log", () =>
+    survivesCuts(
+      { machine: "store", valueBytes: 100, writes: 500, config: { snapshotEveryEntries: 200 } },
+      hasTakenSnapshot
+    )
   )
 
   // There are no small values among them, because the fsync of one would also cover the large ones before it.
@@ -183,7 +186,7 @@ describe.skipIf(obstacle !== undefined)("a power cut", () => {
     survivesCuts({ machine: "store", valueBytes: 600_000, writes: 20 })
   )
 
-  Command.scenario("loses no row of a SQL machine whose log has been compacted", () => {
+  Command.scenario("loses no row of a SQL machine that takes snapshots", () => {
     const config = { snapshotEveryBytes: "1 MiB", snapshotTrailingEntries: 10 } as const
     return survivesCuts({ machine: "sql", valueBytes: 20_000, writes: 200, config }, hasTakenSnapshot)
   })
@@ -196,16 +199,17 @@ describe.skipIf(obstacle !== undefined)("a power cut", () => {
       const countSegments = () => listPublished(archive).filter((file) => file.endsWith(".segment")).length
       for (let cut = 0; cut < cuts; cut++) {
         const before = countSegments()
-        // The name of the newest segment may not be durable yet.
         yield* cluster.writeAndKill(Effect.sync(() => countSegments() >= before + 2))
         const written = new Map(listPublished(archive).map((file) => [file, NodeFs.readFileSync(file)]))
+        const published = countSegments()
         yield* Disks.cutPower([share, ...cluster.disks])
 
         const changed = listPublished(archive).filter(
           (file) => !written.get(file)?.equals(NodeFs.readFileSync(file))
         )
         expect(changed, "incomplete files").toEqual([])
-        expect(countSegments()).toBeGreaterThan(before)
+        // The name of the newest segment may not have been durable yet.
+        expect(countSegments()).toBeGreaterThanOrEqual(published - 1)
       }
       const backup = `${yield* Command.temporaryDirectory}/backup`
       const { code, stderr } = yield* Command.run([
