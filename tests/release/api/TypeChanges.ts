@@ -6,6 +6,7 @@
  * member that was removed, and refuses two identical copies of a class with a private member.
  */
 import type {
+  InterfaceDeclaration,
   MappedTypeNode,
   ParameterDeclaration,
   PropertyDeclaration,
@@ -68,6 +69,21 @@ const isRequiredParameter = (parameter: Symbol): boolean => {
   return node?.questionToken === undefined && node?.dotDotDotToken === undefined
 }
 
+const isRest = (parameter: Symbol): boolean =>
+  (declarationOf(parameter) as ParameterDeclaration | undefined)?.dotDotDotToken !== undefined
+
+const isConst = (parameter: Type): boolean =>
+  ((declarationOf(parameter.getSymbol()) as TypeParameterDeclaration).modifierFlags & ModifierFlags.Const) !==
+  0
+
+const typeParametersOf = ({ declarations }: Symbol): ReadonlyArray<TypeParameterDeclaration> =>
+  Array.from(
+    declarations.map((each) => (each.resolve() as InterfaceDeclaration).typeParameters).find(Boolean) ?? []
+  )
+
+/** A type that expands forever, such as `Omit<A<T[]>, "a">` within `A<T>`, makes ever longer paths. */
+const maxPathLength = 500
+
 /** The name of a member whose key is a symbol ends with a number that differs between the releases. */
 const byName = (symbols: ReadonlyArray<Symbol>) =>
   new Map(symbols.map((symbol) => [symbol.name.replace(/@\d+$/, ""), symbol]))
@@ -79,6 +95,7 @@ export const find = (
   modulesAfter: ReadonlyMap<string, Symbol>
 ): ReadonlyArray<string> => {
   const changes = new Map<string, string>()
+  const undefinedType = checker.getUndefinedType()
   const seen = new Set<string>()
   /** A queue, so that a change is reported by its shortest path. */
   const pending: Array<() => void> = []
@@ -101,6 +118,9 @@ export const find = (
     if (before === undefined || after === undefined) return reportType(place, before, after)
     // Types such as `string` are shared, so accepting their change in one place must not hide it in another.
     if (before.flags !== after.flags || before.isLiteralType()) return reportType(place, before, after)
+    // The `undefined` of `a?: 1` is another type than that of `a?: 1 | undefined`, but has the same text.
+    if (before === undefinedType && place.isInput) return report(place, "can no longer be undefined")
+    if (place.path.length > maxPathLength) throw new Error(`This type never ends: ${place.path}`)
     const key = `${before.id} ${after.id} ${place.isInput}`
     if (seen.has(key) && (!before.isUnionType() || before.getAliasSymbol() !== undefined)) return
     seen.add(key)
@@ -161,7 +181,10 @@ export const find = (
       return compareObjects(place, before, after)
     if (before.flags & TypeFlags.UniqueESSymbol) return
     if (show(before) !== show(after)) reportType(place, before, after)
-    else if (before.isTypeParameter()) compareAll(place, boundsOf(before), boundsOf(after))
+    else if (before.isTypeParameter()) {
+      if (isConst(before) && !isConst(after)) report(place, "is no longer const", before.getSymbol())
+      compareAll(place, boundsOf(before), boundsOf(after))
+    }
   }
 
   /** The order of a union's members means nothing, so they are matched by their tags or their texts first. */
@@ -195,8 +218,10 @@ export const find = (
       else if (isOurs(member) || member.declarations.length === 0 || !isCallable(typeOf(member)!))
         compare(here, typeOf(member), typeOf(successor))
     }
+    // The place of a type argument doesn't say how the generic type uses it, so options are known by name.
+    const isOptions = (after.getAliasSymbol() ?? after.getSymbol())?.name.endsWith("Options") === true
     for (const [name, member] of successors)
-      if (!members.has(name) && !isOptional(member) && isSuppliedByUsers(member, place))
+      if (!members.has(name) && !isOptional(member) && (isOptions || isSuppliedByUsers(member, place)))
         report(within(place, `.${name}`), "is new and required", member)
 
     const indexesOf = (type: Type) =>
@@ -221,6 +246,12 @@ export const find = (
       // A user's callback may ignore a new parameter.
       if (!wasRequired && isRequiredParameter(successor) && !place.isInput)
         report(placeOf(successor), "is now required", successor)
+      else if (parameter !== undefined && isRest(parameter) !== isRest(successor))
+        report(
+          placeOf(successor),
+          `is ${isRest(successor) ? "now" : "no longer"} a rest parameter`,
+          successor
+        )
       else if (parameter !== undefined) compare(placeOf(parameter), typeOf(parameter), typeOf(successor))
     }
     const resultOf = (signature: Signature) => [
@@ -235,6 +266,15 @@ export const find = (
     symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol
   const publicModules = new Set(modulesBefore.values())
 
+  const compareTypeParameters = (place: Place, before: Symbol, after: Symbol) => {
+    const [parameters, successors] = [typeParametersOf(before), typeParametersOf(after)]
+    for (const [at, { name }] of parameters.entries())
+      if (successors[at]?.name.text !== name.text)
+        report(within(place, `<${name.text}>`), "was moved or removed")
+    for (const { defaultType, name } of successors.slice(parameters.length))
+      if (defaultType === undefined) report(within(place, `<${name.text}>`), "is new and required")
+  }
+
   /** The type of a module has its values, and this adds its types. */
   const compareExports = (place: Place, before: Symbol, after: Symbol) => {
     const successors = byName(checker.getExportsOfModule(after))
@@ -246,8 +286,10 @@ export const find = (
       }
       const [one, other] = [resolve(exported), resolve(successor)]
       if (one.flags & SymbolFlags.Module && !publicModules.has(one)) compareExports(here, one, other)
-      if (one.flags & SymbolFlags.Type)
+      if (one.flags & SymbolFlags.Type) {
+        compareTypeParameters(here, one, other)
         compare(here, checker.getDeclaredTypeOfSymbol(one), checker.getDeclaredTypeOfSymbol(other))
+      }
     }
   }
 

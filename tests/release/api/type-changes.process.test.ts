@@ -21,6 +21,14 @@ const cases: ReadonlyArray<readonly [string, string?]> = [
   ["export function f(): 1; «export function f(a: 1): 2|»", ".f has lost a signature"],
   ["export type A = { _tag: 'a' } | { _tag: 'b' }«| | { _tag: 'c' }»", '.A can now also be "c"'],
   ["export type A<T> = { [K in keyof T]: T[K] extends 1 ? { «a|b»: 1 } : never }", ".A.a was removed"],
+  ["export const f: (o: { a?: 1 | «undefined|never» }) => void", ".f(o).a can no longer be undefined"],
+  ["type M<O> = (o: O) => 1; interface Options { «|b: 1» }; export const f: M<Options>", ".f.b is new"],
+  ["export const f: <«const|» T>(a: T) => T", "is no longer const"],
+  ["export const f: («|...»a: string[]) => void", ".f(a) is now a rest parameter"],
+  ["export interface A<T«|, U»> { a: T«|; b: U» }", ".A<U> is new and required"],
+  ["export type A<«|U = 1,» T = 1> = { a: T }", ".A<T> was moved or removed"],
+  ["export interface A<T«|, U = 1»> { a: T }"],
+  ["export const f: (o: { a?: 1 | «never|undefined» }) => void"],
   ["export const f: (o: { a: 1«|; b?: 1» }«|, more?: 1») => void"],
   ["export const f: () => { a: 1«|; b: 1» }"],
   ["export const f: (handler: (meta: { a: 1«|; log(): void» }«|, more: 1») => void) => void"],
@@ -53,7 +61,8 @@ afterAll(() => NodeFs.rmSync(directory, { recursive: true }))
 for (const [at, [code, expected]] of cases.entries())
   it(`${expected === undefined ? "passes" : "reports"} ${code}`, () => {
     const found = changes.filter((line) => line.startsWith(`test/M${at}.`))
-    expect(found).toEqual(expected === undefined ? [] : [expect.stringContaining(expected)])
+    expect(found).toHaveLength(expected === undefined ? 0 : 1)
+    expect(found.join()).toContain(expected ?? "")
   })
 
 it("reports a removed module, unless it is unstable", () => {
