@@ -63,8 +63,10 @@ Command.scenario(
         { concurrency: 16, discard: true }
       )
 
-    // The shop's stand-ins for payment and mail print each order.
-    const log = (node.stdout() + node.stderr()).replaceAll(/^.* (charges|mails) order .*\n/gm, "")
+    // The shop's handlers log each order, and so do its stand-ins for payment and mail.
+    const log = (node.stdout() + node.stderr())
+      .replaceAll(/^.* (charges|mails) order .*\n/gm, "")
+      .replaceAll(/^.* INFO .*: order \w+ {\n( {2}[^\n]*\n)+}\n/gm, "")
     yield* Console.log(`statuses: ${JSON.stringify(statuses)}; ${log.length} characters of log`)
     expect(faults, log.slice(0, 5000)).toEqual([])
     expect(log).not.toMatch(/ERROR|FATAL|Warning: |\n +at /)
