@@ -3,9 +3,11 @@
  */
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { FrameReader } from "../../src/internal/frames/FrameReader.ts"
+import * as Checksum from "../../src/internal/frames/Checksum.ts"
+import * as FrameWriter from "../../src/internal/frames/FrameWriter.ts"
 import * as MessageFrame from "../../src/internal/frames/MessageFrame.ts"
 import type { Connection } from "../../src/internal/net/Connection.ts"
-import { ping } from "../../src/internal/peers/HandshakeFrames.ts"
+import { type About, ping } from "../../src/internal/peers/HandshakeFrames.ts"
 import * as LinkConnection from "../../src/internal/peers/LinkConnection.ts"
 import { notRequired } from "../../src/internal/tls/Credentials.ts"
 import { ConnectionLost } from "../../src/internal/tls/PeerError.ts"
@@ -31,8 +33,9 @@ const makePipe = Effect.map(Queue.unbounded<Uint8Array>(), (unread) => ({
 
 type Pipe = Effect.Success<typeof makePipe>
 
-const connectionOver = (incoming: Pipe, outgoing: Pipe): Connection => {
+const connectionOver = (incoming: Pipe, outgoing: Pipe, hasChecksums = false): Connection => {
   const reader = new FrameReader(1024)
+  reader.hasChecksums = hasChecksums
   const activity = { hasReceived: false, hasWritten: false }
   const closed = Deferred.makeUnsafe<never, ConnectionLost>()
   const write = (bytes: Uint8Array) =>
@@ -70,22 +73,22 @@ const defaults = {
 const openEnd = Effect.fnUntraced(function* (
   incoming: Pipe,
   outgoing: Pipe,
-  settings: Partial<LinkConnection.Settings> = {}
+  settings: Partial<LinkConnection.Settings> & { readonly hasChecksums?: boolean } = {}
 ) {
-  const received: Array<RaftMessage> = []
-  const connection = yield* LinkConnection.make(connectionOver(incoming, outgoing), {
+  const received: Array<RaftMessage | About> = []
+  const connection = yield* LinkConnection.make(connectionOver(incoming, outgoing, settings.hasChecksums), {
     ...defaults,
     ...settings
   })
   const fiber = yield* connection
     .run({
       onMessage: (message) => received.push(message),
-      onIntroduced: () => undefined
+      onIntroduced: (about) => received.push(about)
     })
     .pipe(Effect.forkScoped({ startImmediately: true }))
   const send = (round: number, byteLength = MessageFrame.encodedBytes(message(round))) =>
     connection.send({ message: message(round), byteLength })
-  return { send, fiber, received }
+  return { send, introduce: connection.introduce, fiber, received }
 })
 
 const framesOf = (...rounds: ReadonlyArray<number>) =>
@@ -202,6 +205,56 @@ describe("Connection", () => {
       assert.include(lost.message, "unknown type 99")
       assert.deepStrictEqual(received, [message(1)])
       assert.isFalse(send(2))
+    })
+  )
+})
+
+describe("a connection with checksums", () => {
+  const about = { attributes: { http: "h" }, introduction: "i" }
+
+  const receive = Effect.fnUntraced(function* (bytes: Uint8Array, hasChecksums = true) {
+    const incoming = yield* makePipe
+    yield* Queue.offer(incoming.unread, bytes)
+    return yield* openEnd(incoming, yield* makePipe, { hasChecksums })
+  })
+
+  const encode = Effect.fnUntraced(function* (sent: RaftMessage | About, hasChecksums = true) {
+    const outgoing = yield* makePipe
+    const end = yield* openEnd(yield* makePipe, outgoing, { hasChecksums })
+    if ("_tag" in sent) end.send(1)
+    else end.introduce(sent)
+    return yield* Queue.take(outgoing.unread)
+  })
+
+  it("keeps the format of its frames, which other releases read", () => {
+    const checked = Checksum.addTo(68, FrameWriter.frame(68, Buffer.from("abc")))
+    assert.strictEqual(Buffer.from(checked).toString("hex"), "0700000044000700de64b742616263")
+  })
+
+  // The clock stands still, so a flipped length that made the reader wait would hang this test.
+  it.effect.each([message(1), about])(
+    "ends at once and delivers nothing, whichever bit is flipped (%#)",
+    (sent) =>
+      Effect.gen(function* () {
+        const frame = yield* encode(sent)
+        assert.deepStrictEqual((yield* receive(frame)).received, [sent])
+        for (let bit = 0; bit < frame.byteLength * 8; bit++) {
+          const { fiber, received } = yield* receive(
+            frame.map((byte, at) => (at === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte))
+          )
+          assert.include((yield* Effect.flip(Fiber.join(fiber))).message, "a bad checksum")
+          assert.isEmpty(received)
+        }
+      })
+  )
+
+  it.effect.each([message(1), about])("ends if only one end uses them (%#)", (sent) =>
+    Effect.gen(function* () {
+      for (const isSentChecked of [false, true]) {
+        const { fiber, received } = yield* receive(yield* encode(sent, isSentChecked), !isSentChecked)
+        assert.isTrue((yield* Effect.flip(Fiber.join(fiber))).isMalformed)
+        assert.isEmpty(received)
+      }
     })
   )
 })

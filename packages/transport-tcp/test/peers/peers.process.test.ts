@@ -43,7 +43,7 @@ describe("peers that misbehave", () => {
         assert.strictEqual(yield* Queue.take(node.lost), b)
         yield* logged(
           lines,
-          /Lost the connection with b: it sent a frame of 134217729 bytes; at most 134217728/
+          /Closed the connection with b: it sent a frame of 134217729 bytes; at most 134217728/
         )
       }).pipe(Effect.provide(layer))
     })
@@ -335,7 +335,7 @@ describe("two connections with one peer", () => {
       while (node.attributesOf(b)["spare"] === undefined) yield* Effect.yieldNow
 
       node.send(b, message(1))
-      const beforeBytes = hello().byteLength
+      const beforeBytes = hello({ checksums: true }).byteLength
       while (first.socket.bytesRead === beforeBytes) yield* Effect.yieldNow
       first.socket.destroy()
       assert.strictEqual(yield* Queue.take(node.lost), b)

@@ -13,6 +13,7 @@
  *   end is processed after the frame was read.
  */
 import * as Schema from "effect/Schema"
+import * as Checksum from "./Checksum.ts"
 import { frameHeaderBytes } from "./FrameWriter.ts"
 
 /** Bytes from another process are not a frame, or a frame is not a valid message. */
@@ -23,6 +24,13 @@ export class MalformedFrame extends Schema.TaggedError<MalformedFrame>()("Malfor
     return this.detail
   }
 }
+
+const badChecksum = () =>
+  new MalformedFrame({
+    detail:
+      "a frame with a bad checksum, which was discarded. " +
+      "If this happens again, check the network cards, proxies and memory between the two nodes"
+  })
 
 /** Text from another process, shortened and without control characters, for a log. */
 export const printable = (text: string): string => text.slice(0, 500).replace(/[^\x20-\x7e]/g, "?")
@@ -46,6 +54,8 @@ const noBytes = new Uint8Array(0)
 export class FrameReader {
   /** Type of the current frame. */
   type = 0
+  /** Set by a handshake that has agreed on checksums. Every later frame with a body must have them. */
+  hasChecksums = false
   private slab: Uint8Array = new Uint8Array(0)
   /** Kept views use the slab up to here; it must not be overwritten. */
   private slabKeptBytes = 0
@@ -103,17 +113,21 @@ export class FrameReader {
     }
     if (this.end - this.frameEnd < frameHeaderBytes) return false
     const bodyBytes = this.view.getUint32(this.frameEnd, true)
+    const header = this.view.getUint32(this.frameEnd + 4, true)
+    if (this.hasChecksums && header >>> 16 !== Checksum.ofLength(bodyBytes)) throw badChecksum()
     if (bodyBytes > this.maxBodyBytes) {
       throw new MalformedFrame({
         detail: `a frame of ${bodyBytes} bytes; at most ${this.maxBodyBytes} are accepted`
       })
     }
     if (this.end - this.frameEnd < frameHeaderBytes + bodyBytes) return false
-    const header = this.view.getUint32(this.frameEnd + 4, true)
     this.type = header & 0xffff
-    if (header >>> 16 !== 0) throw new MalformedFrame({ detail: "a frame whose reserved bytes are not zero" })
+    if (!this.hasChecksums && header >>> 16 !== 0)
+      throw new MalformedFrame({ detail: "a frame whose reserved bytes are not zero" })
     this.at = this.frameEnd + frameHeaderBytes
     this.frameEnd = this.at + bodyBytes
+    if (this.hasChecksums && bodyBytes > 0 && this.uint32() !== Checksum.ofContent(this.type, this.rest()))
+      throw badChecksum()
     return true
   }
 

@@ -8,7 +8,7 @@
  * | 0      | 4     | length of the body in bytes, little-endian, as are all numbers |
  * | 4      | 1     | type                                                           |
  * | 5      | 1     | zero                                                           |
- * | 6      | 2     | reserved; zero                                                 |
+ * | 6      | 2     | reserved; zero unless the frame is checked (`Checksum.ts`)     |
  * | 8      | …     | body                                                           |
  */
 
@@ -44,11 +44,11 @@ export class FrameWriter {
     this.maxKeptBytes = maxKeptBytes
   }
 
-  begin(type: number, bodyBytes: number): void {
+  begin(type: number, bodyBytes: number, reserved = 0): void {
     this.reserve(frameHeaderBytes + bodyBytes)
     this.uint32(bodyBytes)
     this.uint16(type)
-    this.uint16(0)
+    this.uint16(reserved)
   }
 
   byte(value: number): void {

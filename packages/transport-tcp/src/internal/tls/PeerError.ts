@@ -50,7 +50,9 @@ export class CertificateRejected extends Schema.TaggedError<CertificateRejected>
 export class ConnectionLost extends Schema.TaggedError<ConnectionLost>()("ConnectionLost", {
   detail: Schema.String,
   /** One end has closed the connection without a complaint. */
-  isOrdinary: Schema.optionalKey(Schema.Boolean)
+  isOrdinary: Schema.optionalKey(Schema.Boolean),
+  /** This end has closed the connection because of a damaged or invalid frame. */
+  isMalformed: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {
     return this.detail
