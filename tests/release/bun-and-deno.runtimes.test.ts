@@ -24,6 +24,8 @@ describe.each([
   { name: "Bun", version: "1.5.0", print: ["--print"], run: ["run"] },
   { name: "Deno", version: "2.9.6", print: ["eval", "--print"], run: ["run", "--allow-all", "--no-lock"] }
 ])("on $name $version", ({ name, print, run, version }) => {
+  const hasTls = name !== "Deno"
+
   /** Returns a function that starts the binary itself, because a signal to `npx` would not reach it. */
   const install = Effect.promise(async () => {
     const args = ["--yes", `${name.toLowerCase()}@${version}`, ...print, "process.execPath"]
@@ -33,7 +35,7 @@ describe.each([
   })
 
   Command.scenario(
-    "three nodes with files and TLS apply each write once, despite kill -9 of each node and then of all",
+    `three nodes with files${hasTls ? " and TLS" : ""} apply each write once, despite kill -9 of each node and then of all`,
     () =>
       Effect.gen(function* () {
         const start = yield* install
@@ -52,7 +54,7 @@ describe.each([
             members,
             directory,
             clients: `127.0.0.1:${clientsPort}`,
-            tls,
+            ...(hasTls && { tls }),
             config
           })
           expect((yield* node.waitForOutput(/^total (\d+)\n/m))[1]).toBe(`${total}`)
@@ -65,7 +67,7 @@ describe.each([
         const clientOptions = {
           ...Patient.client,
           endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
-          tls: authority.issue(certificates, { name: "app", role: "writer" })
+          ...(hasTls && { tls: authority.issue(certificates, { name: "app", role: "writer" }) })
         }
         const counter = Context.get(yield* Layer.build(NodeRaft.layerClient(Counter, clientOptions)), Counter)
         const totals: Array<number> = []
@@ -85,6 +87,20 @@ describe.each([
         expect([yield* client.ended, client.stdout()]).toEqual([0, "total 600\n"])
       })
   )
+
+  if (!hasTls)
+    Command.scenario("a node and a client with TLS refuse to start", () =>
+      Effect.gen(function* () {
+        const start = yield* install
+        const [{ n1 }, directory] = [yield* Command.addresses, yield* Command.temporaryDirectory]
+        const tls = new Authority().issue(yield* Command.temporaryDirectory, { name: "n1", role: "node" })
+        const node = yield* start("node", { nodeId: "n1", members: { n1 }, directory, tls })
+        for (const child of [node, yield* start("client", { endpoints: [n1], tls })]) {
+          expect(yield* child.ended).not.toBe(0)
+          expect(child.stdout() + child.stderr()).toContain("tls is not supported on Deno")
+        }
+      })
+    )
 
   Command.scenario("a SQL machine refuses to start", () =>
     Effect.gen(function* () {

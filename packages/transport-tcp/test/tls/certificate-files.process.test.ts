@@ -45,6 +45,15 @@ describe("certificate files", () => {
     })
   )
 
+  it.live("on Deno even valid files prevent the start, and the error says why", () =>
+    Effect.gen(function* () {
+      const { tls } = yield* good
+      process.versions["deno"] = "2.9.6"
+      yield* Effect.addFinalizer(() => Effect.sync(() => delete process.versions["deno"]))
+      assert.match(yield* rejection(tls), /Deno, which accepts forged .* Node or Bun/)
+    })
+  )
+
   it.live("a certificate for another node prevents the start, and the error names both nodes", () =>
     Effect.gen(function* () {
       const { tls } = yield* good
