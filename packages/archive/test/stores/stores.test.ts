@@ -41,6 +41,8 @@ it.effect(
   () =>
     Effect.gen(function* () {
       const { directory } = yield* openDirectory
+      // As left by a writer that crashed before its fsync.
+      Fs.mkdirSync(`${directory}/archive`)
       const disk = yield* Fsyncs.watch(directory)
       const store = yield* ObjectStore.open(`file:${directory}/archive`)
       yield* store.put("a/b/c", Stream.make(new Uint8Array(10)))
@@ -51,6 +53,26 @@ it.effect(
         expect(yield* Effect.flip(store.put(kind, Stream.empty))).toMatchObject({ reason: "Unavailable" })
       }
     })
+)
+
+it.effect("a file is stored although the process may not read the archive's parent", () =>
+  Effect.gen(function* () {
+    const { directory, store } = yield* openDirectory
+    const { open } = Fs.promises
+    const denied = Object.assign(new Error("permission denied"), { code: "EACCES" })
+    const spy = vi
+      .spyOn(Fs.promises, "open")
+      .mockImplementation((path, ...rest) =>
+        path === tmpdir() ? Promise.reject(denied) : open(path, ...rest)
+      )
+    syncBuiltinESMExports()
+    onTestFinished(() => {
+      spy.mockRestore()
+      syncBuiltinESMExports()
+    })
+    yield* store.put("a", Stream.empty)
+    expect(Fs.readdirSync(directory)).toContain("a")
+  })
 )
 
 it.effect("a file that would take the disk's reserve is removed, and is stored once there is room", () =>
