@@ -119,7 +119,8 @@ export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
         "Leave the running nodes as they are, and keep a copy of this node's directory",
         `Give this node, and any other that is down, the binary and version of Node.js of ${this.others.join(" or ")}${onProcessor(this)}`,
         `${ifOthersHaveLeader}, rebuild this node on an empty directory (docs/guides/operate/repair.md). If they can't form a majority, restore a backup as a new cluster`,
-        "As a last resort, if no other node and no backup is left, recover from this directory and start once with acceptHistory, which changes what clients were told"
+        "As a last resort, if no other node and no backup is left, recover from this directory and start once with acceptHistory, which changes what clients were told",
+        'If the nodes named above are not a majority, this node may be the one that is right: see "Other cases" in docs/guides/machines/rolling-upgrade.md'
       )
     if (this.isOutvoted)
       return withSteps(`${finding} on ${others} (a majority): ${cause}`, ...majoritySteps(this))
