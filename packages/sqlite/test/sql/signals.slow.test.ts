@@ -184,17 +184,25 @@ describe.each([
     expect(logged("The logger threw")).toHaveLength(1)
   })
 
-  test("a span that throws does not stop the node", function* ({ billing, leader, total }) {
-    const attribute = vi.spyOn(Tracer.NativeSpan.prototype, "attribute").mockImplementation((key) => {
-      if (key === "raft.queue_ms") throw new Error("the tracer has a bug")
+  for (const method of ["attribute", "end"] as const)
+    test(`a span whose ${method} throws stops no node, and fails no timer or job`, function* ({
+      billing,
+      cluster,
+      logged,
+      total
+    }) {
+      yield* billing.Plan({ text: "later", after: 1000 })
+      const spy = vi.spyOn(Tracer.NativeSpan.prototype, method).mockImplementation(() => {
+        throw new Error("the tracer has a bug")
+      })
+      yield* Effect.ensuring(
+        cluster.advance("5 seconds"),
+        Effect.sync(() => spy.mockRestore())
+      )
+      expect(total("raft_commands_total", "Issue", "success")).toBe(1)
+      expect(total("raft_job_attempts_total", "success")).toBe(1)
+      expect(logged("The tracer threw")).toHaveLength(2)
     })
-    yield* Effect.ensuring(
-      Effect.exit(billing.Issue({ text: "a" })),
-      Effect.sync(() => attribute.mockRestore())
-    )
-    yield* billing.Issue({ text: "b" })
-    expect(total("raft_commands_total", leader, "success")).toBe(2)
-  })
 
   test("a command that a deposed leader could not commit is reported once, by the next", function* ({
     billing,
