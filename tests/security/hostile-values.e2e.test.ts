@@ -3,11 +3,8 @@
  * their ports.
  */
 import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
-import {
-  type ClientAnswer,
-  type ClientRequest,
-  RaftClientTransport
-} from "@effect-raft/core/RaftClientTransport"
+import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import type { ClientAnswer, ClientRequest } from "@effect-raft/core/unstable"
 import { request as streamRequest } from "@effect-raft/core/internal/machines/live/RemoteStreams"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"

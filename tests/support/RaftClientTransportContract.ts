@@ -10,19 +10,19 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
-import type {
-  AcceptedConnection,
-  ClientAnswer,
-  ClientRequest,
-  ConnectFailed,
-  ConnectOptions,
-  RaftClientService,
-  RaftClientTransport,
-  ServerHandshake
-} from "@effect-raft/core/RaftClientTransport"
+import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import { NotLeader, OutcomeUnknown, Overloaded } from "@effect-raft/core/RaftError"
 import { ClusterId, ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
-import { defaultGroup } from "@effect-raft/core/unstable"
+import {
+  type AcceptedConnection,
+  type ClientAnswer,
+  type ClientRequest,
+  type ConnectFailed,
+  type ConnectOptions,
+  type RaftClientService,
+  type ServerHandshake,
+  defaultGroup
+} from "@effect-raft/core/unstable"
 import { type Case, ContractViolation } from "@effect-raft/testing/Contract"
 
 /** A transport, and a listener that it reaches. */

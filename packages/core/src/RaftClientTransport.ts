@@ -1,26 +1,11 @@
 /**
  * The transport between remote clients and nodes. `layerMemory` and `layerMemoryServer` connect clients and
- * nodes within one process; the package `@effect-raft/transport-tcp` uses TCP.
+ * nodes within one process; the package `@effect-raft/transport-tcp` uses TCP. Choose one of these: the
+ * interface for writing another transport is not public.
  *
  * @since 0.1.0
  */
-export {
-  type AcceptedConnection,
-  type AcceptOptions,
-  type ClientAnswer,
-  type ClientConnection,
-  type ClientListener,
-  type ClientRequest,
-  ConnectFailed,
-  type ConnectionHandler,
-  type ConnectOptions,
-  RaftClientListener,
-  RaftClientService,
-  RaftClientTransport,
-  checkHello,
-  type Capacity,
-  type ServerHandshake
-} from "./internal/service/ports/RaftClientTransport.ts"
+export { RaftClientTransport } from "./internal/service/ports/RaftClientTransport.ts"
 export {
   layer as layerMemory,
   layerServer as layerMemoryServer,

@@ -1,5 +1,6 @@
 /** A native client whose endpoints lead to a machine that is off or to another cluster. */
-import { ConnectFailed, type RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import { ConnectFailed } from "@effect-raft/core/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"

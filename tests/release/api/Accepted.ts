@@ -4,5 +4,30 @@
  * under the previous one.
  */
 export const accepted: Readonly<Record<string, ReadonlyArray<string>>> = {
-  "35e2fd85b": []
+  "35e2fd85b": [
+    "core/RaftClientTransport.AcceptOptions was removed",
+    "core/RaftClientTransport.AcceptedConnection was removed",
+    "core/RaftClientTransport.Capacity was removed",
+    "core/RaftClientTransport.ClientAnswer was removed",
+    "core/RaftClientTransport.ClientConnection was removed",
+    "core/RaftClientTransport.ClientListener was removed",
+    "core/RaftClientTransport.ClientRequest was removed",
+    "core/RaftClientTransport.ConnectFailed was removed",
+    "core/RaftClientTransport.ConnectOptions was removed",
+    "core/RaftClientTransport.ConnectionHandler was removed",
+    "core/RaftClientTransport.MemoryClients.Service.listen was removed",
+    "core/RaftClientTransport.MemoryClients.Service.transport was removed",
+    "core/RaftClientTransport.RaftClientListener was removed",
+    "core/RaftClientTransport.RaftClientService was removed",
+    "core/RaftClientTransport.RaftClientTransport.Service.connect was removed",
+    "core/RaftClientTransport.RaftClientTransport.Service.validateAddress was removed",
+    "core/RaftClientTransport.ServerHandshake was removed",
+    "core/RaftClientTransport.checkHello was removed",
+    "core/RaftNode.RaftNode.Service.clientService was removed",
+    "transport-tcp/TcpClientServer.TcpClientServer was removed",
+    "transport-tcp/TcpClientServer.make was removed",
+    "transport-tcp/TcpClientTransport.layer() has changed from InvalidOptions to CredentialsInvalid | InvalidOptions",
+    "transport-tcp/TcpClientTransport.layerTls was removed",
+    "transport-tcp/TcpClientTransport.make was removed"
+  ]
 }

@@ -2,7 +2,7 @@
 import * as RemoteQuerySet from "@effect-raft/core/internal/machines/live/RemoteQuerySet"
 import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"
 import type { SetChange } from "@effect-raft/core/internal/machines/model/QuerySet"
-import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
+import type { ClientAnswer, ClientRequest } from "@effect-raft/core/unstable"
 import { AccessDenied, CommandFailed, NoLeader, NotLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
 import { ClusterId } from "@effect-raft/core/internal/raft/model/ClusterIdentity"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"

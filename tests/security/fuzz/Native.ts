@@ -9,12 +9,8 @@ import * as ClientFrame from "@effect-raft/transport-tcp/internal/clients/Client
 import { Hello, identity as helloFields } from "@effect-raft/transport-tcp/internal/clients/ClientHandshake"
 import { frame, frameHeaderBytes, FrameWriter } from "@effect-raft/transport-tcp/internal/frames/FrameWriter"
 import * as Preamble from "@effect-raft/transport-tcp/internal/frames/Preamble"
-import {
-  type ClientAnswer,
-  type ClientRequest,
-  RaftClientTransport
-} from "@effect-raft/core/RaftClientTransport"
-import { isStreamRequest } from "@effect-raft/core/unstable"
+import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import { type ClientAnswer, type ClientRequest, isStreamRequest } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Result from "effect/Result"

@@ -142,7 +142,7 @@ export const sendNative = (port: number, tls: Files, requests: ReadonlyArray<Cli
     for (const request of [...requests, last]) send(request)
     yield* ended.await
     return answers
-  }).pipe(Effect.scoped, Effect.provide(TcpClientTransport.layerTls({ tls })))
+  }).pipe(Effect.scoped, Effect.provide(TcpClientTransport.layer({ tls })))
 
 const toRequest = (kind: number, bytes: Uint8Array): ReadonlyArray<ClientRequest> => {
   try {

@@ -30,7 +30,7 @@ const start = Effect.fnUntraced(function* (seed: string) {
   )
   const networks: Array<MemoryClientTransport.MemoryClientTransport> = []
   const connect = (network: MemoryClientTransport.MemoryClientTransport, nodeId: NodeId) =>
-    network.listen(nodeId, cluster.node(nodeId).clientService)
+    network.listen(nodeId, cluster.node(nodeId)["~clientService"])
 
   /** The stores in a process that reaches the state machine in this way. */
   const servicesOf = (access: Layer.Layer<ClusterMachine, unknown>) =>

@@ -8,7 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
-import type { ClientAnswer, ClientRequest } from "../../src/RaftClientTransport.ts"
+import type { ClientAnswer, ClientRequest } from "../../src/internal/service/ports/RaftClientTransport.ts"
 import * as BinaryCodec from "../../src/BinaryCodec.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import * as RemoteStreams from "../../src/internal/machines/live/RemoteStreams.ts"
@@ -81,7 +81,7 @@ const atOnce = <E>(call: (slow: Slow["Service"], id: number) => Effect.Effect<un
 const remotely = (request: (id: number) => ClientRequest) =>
   Effect.gen(function* () {
     const answers: Array<ClientAnswer> = []
-    const { clientService } = yield* RaftNode
+    const clientService = (yield* RaftNode)["~clientService"]
     clientService
       .accept({ machineName: Slow.key, answer: (answer) => void answers.push(answer) })
       .take(ids.map(request))
@@ -132,7 +132,7 @@ it.live(
         query: withNegative(queryOf(0))
       })
       const answers: Array<ClientAnswer> = []
-      const { clientService } = yield* RaftNode
+      const clientService = (yield* RaftNode)["~clientService"]
       const connection = clientService.accept({
         machineName: Slow.key,
         answer: (answer) => void answers.push(answer)

@@ -27,7 +27,7 @@ export const make = Effect.fnUntraced(function* (
   const listen = Effect.fnUntraced(function* (nodeId: NodeId) {
     const listener = yield* Scope.fork(scope)
     listeners.set(nodeId, listener)
-    yield* Scope.provide(clients.listen(nodeId, cluster.node(nodeId).clientService), listener)
+    yield* Scope.provide(clients.listen(nodeId, cluster.node(nodeId)["~clientService"]), listener)
   })
   const close = (nodeId: NodeId) => Scope.close(listeners.get(nodeId)!, Exit.void)
 

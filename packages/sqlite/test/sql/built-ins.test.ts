@@ -1,10 +1,9 @@
 /** Who can reach the methods behind `effect-raft sql`. */
 import * as Caller from "@effect-raft/core/Caller"
 import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"
-import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
 import { AccessDenied, specificOf } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import { JsonCall } from "@effect-raft/core/unstable"
+import { type ClientAnswer, type ClientRequest, JsonCall } from "@effect-raft/core/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { clusterTestOf } from "../../../../tests/support/ClusterTest.ts"
@@ -52,7 +51,7 @@ clusterTestOf(Open)("a native client needs the role operator, and the log names 
     for (const role of ["reader", "writer", "operator"] as const) {
       const answers: Array<string> = []
       cluster
-        .node(leader)
+        .local(leader)
         .clientService.accept({
           machineName: Open.key,
           role,

@@ -1,5 +1,5 @@
 /** Encoding and decoding of requests and answers, and the detection of damaged frames. */
-import type { ClientAnswer, ClientRequest } from "@effect-raft/core/RaftClientTransport"
+import type { ClientAnswer, ClientRequest } from "@effect-raft/core/unstable"
 import { SpecificReason } from "@effect-raft/core/RaftError"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { TraceParent } from "@effect-raft/core/internal/raft/model/Spans"

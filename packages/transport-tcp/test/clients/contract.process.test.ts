@@ -1,10 +1,10 @@
 /** The contract of a client transport, over real sockets. */
-import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as References from "effect/References"
 import { listen } from "../support/SilentNode.ts"
 import * as RaftClientTransportContract from "../../../../tests/support/RaftClientTransportContract.ts"
+import { makePlainTransport } from "../support/ClientLayers.ts"
 
 /** Refusals are logged as warnings, which some cases cause. */
 const quietly = Effect.provideService(References.MinimumLogLevel, "Error")
@@ -13,7 +13,7 @@ const quietly = Effect.provideService(References.MinimumLogLevel, "Error")
 const idleTimeout = 60_000
 
 const site: RaftClientTransportContract.Site = {
-  transport: Effect.runSync(TcpClientTransport.make({ idleTimeout })),
+  transport: Effect.runSync(makePlainTransport({ idleTimeout })),
   listen: (clientService) => Effect.orDie(listen({ idleTimeout }, clientService)),
   nowhere: "127.0.0.1:1"
 }

@@ -22,7 +22,7 @@ const dial = (port: number) =>
 
 const layerTls = Layer.unwrap(
   Effect.map(temporaryDirectory, (directory) =>
-    TcpClientTransport.layerTls({ tls: new Authority().issue(directory, { name: "a" }) })
+    TcpClientTransport.layer({ tls: new Authority().issue(directory, { name: "a" }) })
   )
 )
 

@@ -2,13 +2,14 @@
 import * as Net from "node:net"
 import { ClusterId } from "@effect-raft/core/Identity"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
-import type { ClientRequest, RaftClientService } from "@effect-raft/core/RaftClientTransport"
+import type { ClientRequest, RaftClientService } from "@effect-raft/core/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as TcpClientTransport from "../../src/TcpClientTransport.ts"
 import { dialRaw, portOf, quietly } from "../support/Peers.ts"
 import { listen, machineName, welcome } from "../support/SilentNode.ts"
+import { makePlainTransport } from "../support/ClientLayers.ts"
 
 const empty = new Uint8Array()
 
@@ -32,7 +33,7 @@ const start = Effect.fnUntraced(function* (maxConnections: number) {
   const lost = yield* Queue.unbounded<readonly [name: string, isEvicted: boolean | undefined]>()
   /** Connects, and waits until the node has taken the request. */
   const connect = Effect.fnUntraced(function* (name: string, request: ClientRequest) {
-    const { send } = yield* (yield* TcpClientTransport.make()).connect({
+    const { send } = yield* (yield* makePlainTransport()).connect({
       ...welcome,
       machineName,
       endpoint: address,

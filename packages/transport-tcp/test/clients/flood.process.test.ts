@@ -1,14 +1,13 @@
 /** However many requests arrive at once, the event loop still runs, and none of them is forgotten. */
-import type { RaftClientService } from "@effect-raft/core/RaftClientTransport"
+import type { RaftClientService } from "@effect-raft/core/unstable"
 import { sliceMillis } from "@effect-raft/core/internal/util/TimeSlice"
-import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
-import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
 import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
+import { makePlainTransport, makeServer } from "../support/ClientLayers.ts"
 
 const [clients, requestsEach] = [4, 2000]
 
@@ -33,7 +32,7 @@ it.live("a burst of requests from several clients is passed on in time slices, i
     }
     const endpoint = yield* listen({}, slowNode)
     const handler = { onAnswers: () => undefined, onLost: () => undefined }
-    const connect = Effect.runSync(TcpClientTransport.make()).connect({
+    const connect = Effect.runSync(makePlainTransport()).connect({
       ...welcome,
       machineName,
       endpoint,
@@ -58,7 +57,7 @@ it.live("a burst of requests from several clients is passed on in time slices, i
 /** Closes a group as soon as requests have reached it. Returns how many answers the client gets. */
 const answersBeforeClose = Effect.fnUntraced(function* (isAnswering: boolean) {
   const [hasArrived, lost] = [yield* Deferred.make<void>(), yield* Deferred.make<void>()]
-  const { address, listener } = yield* TcpClientServer.make({ listen: "127.0.0.1:0" })
+  const { address, listener } = yield* makeServer({ listen: "127.0.0.1:0" })
   const scope = yield* Scope.fork(yield* Effect.scope)
   const group: RaftClientService["Service"] = {
     ...clientService,
@@ -75,7 +74,7 @@ const answersBeforeClose = Effect.fnUntraced(function* (isAnswering: boolean) {
   }
   yield* Scope.provide(listener.serve(group), scope)
   let answered = 0
-  const { send } = yield* (yield* TcpClientTransport.make()).connect({
+  const { send } = yield* (yield* makePlainTransport()).connect({
     ...welcome,
     machineName,
     endpoint: address,

@@ -1,8 +1,6 @@
 /** Which group a port for clients serves, and when. */
-import type { ConnectFailed, RaftClientService } from "@effect-raft/core/RaftClientTransport"
+import type { ConnectFailed, RaftClientService } from "@effect-raft/core/unstable"
 import { GroupId } from "@effect-raft/core/internal/raft/model/NodeId"
-import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
-import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -10,6 +8,7 @@ import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import { captureLog } from "../support/Peers.ts"
 import { clientService, machineName, welcome } from "../support/SilentNode.ts"
+import { makePlainTransport, makeServer } from "../support/ClientLayers.ts"
 
 const [a, b] = [GroupId.make("a"), GroupId.make("b")]
 
@@ -20,7 +19,7 @@ const serviceOf = (groupId: GroupId): RaftClientService["Service"] => ({
 
 const connect = Effect.fnUntraced(function* (endpoint: string, groupId: GroupId) {
   const lost = yield* Queue.unbounded<string>()
-  const { handshake } = yield* (yield* Effect.orDie(TcpClientTransport.make())).connect({
+  const { handshake } = yield* (yield* Effect.orDie(makePlainTransport())).connect({
     endpoint,
     clusterName: welcome.clusterName,
     clusterId: null,
@@ -37,10 +36,7 @@ const refusal = (endpoint: string, groupId: GroupId): Effect.Effect<ConnectFaile
 it.live("a client of another group is refused, and learns the node's group", () =>
   Effect.gen(function* () {
     const { layer } = yield* captureLog
-    const { address, listener } = yield* Effect.provide(
-      TcpClientServer.make({ listen: "127.0.0.1:0" }),
-      layer
-    )
+    const { address, listener } = yield* Effect.provide(makeServer({ listen: "127.0.0.1:0" }), layer)
     yield* listener.serve(serviceOf(a))
     const error = yield* refusal(address, b)
     assert.isTrue(error.isRefusal)
@@ -51,10 +47,7 @@ it.live("a client of another group is refused, and learns the node's group", () 
 it.live("a client that comes before the node is open, or after it has stopped, may try again", () =>
   Effect.gen(function* () {
     const { layer } = yield* captureLog
-    const { address, listener } = yield* Effect.provide(
-      TcpClientServer.make({ listen: "127.0.0.1:0" }),
-      layer
-    )
+    const { address, listener } = yield* Effect.provide(makeServer({ listen: "127.0.0.1:0" }), layer)
     assert.isFalse((yield* refusal(address, a)).isRefusal)
     const scope = yield* Scope.make()
     yield* Scope.provide(listener.serve(serviceOf(a)), scope)

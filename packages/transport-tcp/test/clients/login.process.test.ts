@@ -1,15 +1,14 @@
 /** A client that has credentials logs in during the handshake. */
 import type { Caller } from "@effect-raft/core/Caller"
-import type { ClientListener, RaftClientService } from "@effect-raft/core/RaftClientTransport"
+import type { ClientListener, RaftClientService } from "@effect-raft/core/unstable"
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Redacted from "effect/Redacted"
-import * as TcpClientServer from "../../src/TcpClientServer.ts"
-import * as TcpClientTransport from "../../src/TcpClientTransport.ts"
 import { quietly } from "../support/Peers.ts"
 import { machineName, welcome } from "../support/SilentNode.ts"
+import { makePlainTransport, makeServer } from "../support/ClientLayers.ts"
 
 const empty = new Uint8Array()
 const reason = new AccessDenied({ kind: "Unauthenticated", detail: "who are you?" })
@@ -35,11 +34,11 @@ const connect = Effect.fnUntraced(function* (
       }
     }
   }
-  const { address, listener } = yield* TcpClientServer.make({ listen: "127.0.0.1:0" })
+  const { address, listener } = yield* makeServer({ listen: "127.0.0.1:0" })
   yield* listener.serve(group)
   if (authenticate !== undefined) listener.authenticateWith!(authenticate)
   const events = yield* Queue.unbounded<string>()
-  const { send } = yield* (yield* TcpClientTransport.make({
+  const { send } = yield* (yield* makePlainTransport({
     authorization: Redacted.make("secret")
   })).connect({
     ...welcome,

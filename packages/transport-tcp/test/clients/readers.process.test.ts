@@ -1,6 +1,6 @@
 /** Clients that send requests but do not read: how much the node buffers for them, and for how long. */
 import * as Net from "node:net"
-import type { AcceptOptions, Capacity } from "@effect-raft/core/RaftClientTransport"
+import type { AcceptOptions, Capacity } from "@effect-raft/core/unstable"
 import { defaultGroup } from "@effect-raft/core/internal/raft/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"

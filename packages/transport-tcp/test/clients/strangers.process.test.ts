@@ -4,7 +4,7 @@
  */
 import * as Net from "node:net"
 import { ClusterName, defaultGroup } from "@effect-raft/core/internal/raft/model/NodeId"
-import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
+import type * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { frameTypes } from "../../src/internal/clients/ClientFrame.ts"
 import * as ClientHandshake from "../../src/internal/clients/ClientHandshake.ts"
 import { frame, FrameWriter } from "../../src/internal/frames/FrameWriter.ts"
@@ -18,6 +18,7 @@ import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import { dialRaw } from "../support/Peers.ts"
 import { clientService, listen as serve, machineName, welcome } from "../support/SilentNode.ts"
+import { makePlainTransport } from "../support/ClientLayers.ts"
 
 const portOf = (address: string): number => Number(address.slice(address.lastIndexOf(":") + 1))
 
@@ -248,10 +249,10 @@ const listenRaw = (onSocket: (socket: Net.Socket) => void) =>
       })
   )
 
-const connect = (address: string, options: TcpClientTransport.Options = {}) =>
+const connect = (address: string, options: Omit<TcpClientTransport.Options, "tls"> = {}) =>
   Effect.gen(function* () {
     const lost = yield* Queue.unbounded<string>()
-    const connection = yield* (yield* Effect.orDie(TcpClientTransport.make(options))).connect({
+    const connection = yield* (yield* Effect.orDie(makePlainTransport(options))).connect({
       endpoint: address,
       clusterName: welcome.clusterName,
       clusterId: null,

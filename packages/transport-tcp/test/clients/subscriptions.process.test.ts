@@ -1,7 +1,7 @@
 /** Subscriptions over real sockets: killed nodes, clients that do not read, and clients that only receive. */
 import * as Net from "node:net"
 import * as LocalNode from "@effect-raft/core/internal/service/layers/LocalNode"
-import type { AcceptOptions, ClientAnswer, RaftClientService } from "@effect-raft/core/RaftClientTransport"
+import type { AcceptOptions, ClientAnswer, RaftClientService } from "@effect-raft/core/unstable"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/raft/memory/MemoryTransport"
@@ -24,6 +24,7 @@ import * as ClientHandshake from "../../src/internal/clients/ClientHandshake.ts"
 import { FrameWriter } from "../../src/internal/frames/FrameWriter.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
 import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
+import { makePlainTransport } from "../support/ClientLayers.ts"
 
 interface Node {
   readonly nodeId: string
@@ -160,7 +161,7 @@ describe("subscriptions over TCP", () => {
         }
       )
       const received = yield* Queue.unbounded<ClientAnswer | string>()
-      yield* (yield* TcpClientTransport.make()).connect({
+      yield* (yield* makePlainTransport()).connect({
         endpoint,
         clusterName: welcome.clusterName,
         clusterId: null,

@@ -1,10 +1,10 @@
 /** Valid and invalid addresses, and the errors for the invalid ones. */
 import { assert, describe, it } from "@effect/vitest"
-import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import { a, b, message, portOf, openNode, anyPort } from "../support/Peers.ts"
+import { makeServer } from "../support/ClientLayers.ts"
 
 describe("addresses", () => {
   it.live("a port in use is reported with an explanation", () =>
@@ -38,8 +38,8 @@ describe("addresses", () => {
         assert.include(node.validateAddress(address), "is a wildcard address")
       assert.isUndefined(node.validateAddress("127.0.0.1:7001"))
       const listen = { listen: "0.0.0.0:0", insecure: true }
-      assert.isNull((yield* TcpClientServer.make(listen)).listener.address)
-      const named = yield* TcpClientServer.make({ ...listen, address: "db-1:7201" })
+      assert.isNull((yield* makeServer(listen)).listener.address)
+      const named = yield* makeServer({ ...listen, address: "db-1:7201" })
       assert.strictEqual(named.listener.address, "db-1:7201")
     })
   )

@@ -1,8 +1,9 @@
 /** A node that accepts every client and never answers, and listeners for the clients of such nodes. */
-import type { RaftClientService, ServerHandshake } from "@effect-raft/core/RaftClientTransport"
+import type { RaftClientService, ServerHandshake } from "@effect-raft/core/unstable"
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
-import * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
+import type * as TcpClientServer from "@effect-raft/transport-tcp/TcpClientServer"
 import * as Effect from "effect/Effect"
+import { makeServer } from "./ClientLayers.ts"
 
 export const machineName = "test/Silent"
 
@@ -28,7 +29,7 @@ export const listen = (
   group: RaftClientService["Service"] = clientService
 ) =>
   Effect.gen(function* () {
-    const { address, listener } = yield* TcpClientServer.make({ listen: "127.0.0.1:0", ...options })
+    const { address, listener } = yield* makeServer({ listen: "127.0.0.1:0", ...options })
     yield* listener.serve(group)
     return address
   })

@@ -9,6 +9,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { captureLog, logged } from "../support/Peers.ts"
 import { listen, machineName, welcome } from "../support/SilentNode.ts"
+import { makePlainTransport } from "../support/ClientLayers.ts"
 
 const authority = new Authority()
 const otherAuthority = new Authority("another authority")
@@ -23,7 +24,7 @@ const serve = Effect.fnUntraced(function* (tls: TlsFiles | undefined) {
   return { address, lines }
 })
 
-const connect = (address: string, tls: TlsFiles | undefined) =>
+const connect = (address: string, tls: TlsFiles | undefined, insecure?: boolean) =>
   RaftClientTransport.use((transport) =>
     transport.connect({
       endpoint: address,
@@ -33,9 +34,7 @@ const connect = (address: string, tls: TlsFiles | undefined) =>
       machineName,
       handler: { onAnswers: () => undefined, onLost: () => undefined }
     })
-  ).pipe(
-    Effect.provide(tls === undefined ? TcpClientTransport.layer() : TcpClientTransport.layerTls({ tls }))
-  )
+  ).pipe(Effect.provide(TcpClientTransport.layer({ tls, insecure })))
 
 describe("clients with certificates", () => {
   it.live("are accepted with a certificate of the right authority", () =>
@@ -55,6 +54,15 @@ describe("clients with certificates", () => {
       const error = yield* Effect.flip(connect(address, { ...theirs, authorityFile: mine.authorityFile }))
       assert.match(error.message, /refuses this client: .*authority that this node does not trust/)
       yield* logged(lines, /Closed a client's connection.*authority that this node does not trust/)
+    })
+  )
+
+  it.live("do not fall back to plain text if `insecure` is set too", () =>
+    Effect.gen(function* () {
+      const files = yield* filesOf("me")
+      yield* connect((yield* serve(yield* filesOf("n1"))).address, files, true)
+      const error = yield* Effect.flip(connect((yield* serve(undefined)).address, files, true))
+      assert.strictEqual(error._tag, "ConnectFailed")
     })
   )
 
@@ -112,12 +120,10 @@ describe("clients with certificates", () => {
 
   it("unencrypted connections to other machines must be allowed explicitly", () => {
     assert.match(
-      Effect.runSync(TcpClientTransport.make()).validateAddress("db-1:7201") ?? "",
+      Effect.runSync(makePlainTransport()).validateAddress("db-1:7201") ?? "",
       /outside this machine/
     )
-    assert.isUndefined(
-      Effect.runSync(TcpClientTransport.make({ insecure: true })).validateAddress("db-1:7201")
-    )
-    assert.isUndefined(Effect.runSync(TcpClientTransport.make()).validateAddress("127.0.0.1:7201"))
+    assert.isUndefined(Effect.runSync(makePlainTransport({ insecure: true })).validateAddress("db-1:7201"))
+    assert.isUndefined(Effect.runSync(makePlainTransport()).validateAddress("127.0.0.1:7201"))
   })
 })

@@ -7,7 +7,7 @@ import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../../src/Caller.ts"
-import type { ClientAnswer, ClientRequest } from "../../../src/RaftClientTransport.ts"
+import type { ClientAnswer, ClientRequest } from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import { type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as Envelope from "../../../src/internal/machines/model/Envelope.ts"
 import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
@@ -88,7 +88,7 @@ it.effect("a caller who may not do everything can use single methods, but not th
 
 clusterTestOf(Notes)("a session serves only the caller that has opened it", { size: 1 }, (cluster) =>
   Effect.gen(function* () {
-    const { clientService } = cluster.node(yield* cluster.awaitLeader())
+    const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
     const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
       const answered = yield* Deferred.make<ClientAnswer>()
       clientService
@@ -150,7 +150,7 @@ clusterTestOf(Switch)(
       const answers: Array<string> = []
       for (const role of ["writer", "operator", undefined] as const)
         cluster
-          .node(leader)
+          .local(leader)
           .clientService.accept({
             machineName: Switch.key,
             caller: { kind: "client", id: null, role },
@@ -250,7 +250,7 @@ clusterTestOf(Switch)(
   { size: 1 },
   (cluster) =>
     Effect.gen(function* () {
-      const { clientService } = cluster.node(yield* cluster.awaitLeader())
+      const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
       const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
         const answered = yield* Deferred.make<ClientAnswer>()
         const answer = (given: ClientAnswer) => Deferred.doneUnsafe(answered, Effect.succeed(given))
@@ -306,7 +306,7 @@ const post = Wall.internals.machine.command.encode(Object.assign({ _tag: "Post" 
 for (const [title, intruder, owner] of sessionOwners)
   clusterTestOf(Wall)(title, { size: 1 }, (cluster) =>
     Effect.gen(function* () {
-      const { clientService } = cluster.node(yield* cluster.awaitLeader())
+      const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
       const send = Effect.fnUntraced(function* (caller: Caller.Caller, request: ClientRequest) {
         const answered = yield* Deferred.make<ClientAnswer>()
         const answer = (given: ClientAnswer) => Deferred.doneUnsafe(answered, Effect.succeed(given))

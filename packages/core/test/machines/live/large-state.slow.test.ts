@@ -72,7 +72,7 @@ const inSmallTurns = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect
 /** The channel of a remote client of the only node. */
 const remoteChannel = Effect.gen(function* () {
   const { listen, transport } = yield* MemoryClientTransport.make
-  yield* listen("n1", (yield* RaftNode).clientService)
+  yield* listen("n1", (yield* RaftNode)["~clientService"])
   return yield* Effect.provideService(
     RemoteChannel.make(Big.key, { endpoints: ["n1"] }),
     RaftClientTransport,

@@ -100,7 +100,7 @@ it.effect("a query, live query or allow that throws for a client is logged, five
   return Effect.gen(function* () {
     const cluster = yield* RaftTest.make([Till, Guarded], { size: 1 })
     yield* cluster.client(Till).state()
-    const { clientService } = cluster.node(cluster.nodeIds[0]!)
+    const clientService = cluster.node(cluster.nodeIds[0]!)["~clientService"]
     const query = Till.internals.machine.query.encode({ _tag: "Price", ...hostile })
     const request = RemoteStreams.request.encode({ _tag: "Answers", query })
     const command = Guarded.internals.machine.command.encode({ _tag: "Touch" })
@@ -137,7 +137,7 @@ it.effect("a client's request that cannot be decoded is logged without a stack t
   return Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Till)
     yield* cluster.client(Till).state()
-    const { clientService } = cluster.node(cluster.nodeIds[0]!)
+    const clientService = cluster.node(cluster.nodeIds[0]!)["~clientService"]
     const query = Uint8Array.of(1, 2)
     const request = RemoteStreams.request.encode({ _tag: "Answers", query })
     clientService.accept({ machineName: Till.key, answer: () => {} }).take([

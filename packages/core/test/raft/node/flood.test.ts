@@ -38,7 +38,7 @@ clusterTest(
       yield* cluster.advance("1 second")
       full.clear()
       const command = encodeText("x")
-      const { clientService } = cluster.node(leader)
+      const clientService = cluster.node(leader)["~clientService"]
       const answers: Array<string> = []
       // In one step, so that the actor cannot run in between.
       for (let sent = 0; sent < config.maxQueuedRequests; sent += config.maxClientRequests) {

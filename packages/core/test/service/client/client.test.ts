@@ -161,7 +161,7 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       const [follower] = others(cluster, leader)
       yield* remote.close(leader)
-      yield* remote.clientNetwork.listen("published", cluster.node(leader).clientService)
+      yield* remote.clientNetwork.listen("published", cluster.node(leader)["~clientService"])
       const client = yield* remote.client({ endpoints: [addressOf(follower), "published"] })
       assert.strictEqual(yield* cluster.drive(client.Append({ text: "x" })), 1)
     })
@@ -199,7 +199,7 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       const nodeId = yield* cluster.awaitLeader()
-      const { clientService } = cluster.node(nodeId)
+      const clientService = cluster.node(nodeId)["~clientService"]
       const client = yield* remote.client()
       yield* cluster.drive(client.Append({ text: "x" }))
       yield* remote.close(nodeId)
@@ -221,7 +221,7 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       const nodeId = yield* cluster.awaitLeader()
-      const { clientService } = cluster.node(nodeId)
+      const clientService = cluster.node(nodeId)["~clientService"]
       yield* remote.close(nodeId)
       yield* remote.clientNetwork.listen(addressOf(nodeId), {
         ...clientService,

@@ -7,7 +7,10 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
-import { ConnectFailed, RaftClientTransport } from "../../../src/RaftClientTransport.ts"
+import {
+  ConnectFailed,
+  RaftClientTransport
+} from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import type { RaftError } from "../../../src/RaftError.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
@@ -98,7 +101,7 @@ for (const [state, outcome] of [
     (cluster, remote) =>
       Effect.gen(function* () {
         const leader = yield* cluster.awaitLeader()
-        const { clientService } = cluster.node(leader)
+        const clientService = cluster.node(leader)["~clientService"]
         const silent = { take: () => undefined, resume: () => undefined, end: () => undefined }
         if (outcome === "unknown")
           yield* remote.clientNetwork.listen("other", { ...clientService, accept: () => silent })

@@ -7,7 +7,10 @@ import * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
-import { ConnectFailed, RaftClientTransport } from "../../../src/RaftClientTransport.ts"
+import {
+  ConnectFailed,
+  RaftClientTransport
+} from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import type { ClientOptions } from "../../../src/RaftConfig.ts"
 import { NotLeader } from "../../../src/RaftError.ts"
 import {

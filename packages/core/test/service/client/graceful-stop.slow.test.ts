@@ -3,7 +3,10 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
-import { RaftClientListener, RaftClientTransport } from "../../../src/RaftClientTransport.ts"
+import {
+  RaftClientListener,
+  RaftClientTransport
+} from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import { clientAttribute } from "../../../src/internal/service/server/ClientService.ts"
 import * as MemoryClientTransport from "../../../src/internal/service/ports/MemoryClientTransport.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"

@@ -5,7 +5,7 @@
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
-import type { ClientAnswer, ClientRequest } from "../../../src/RaftClientTransport.ts"
+import type { ClientAnswer, ClientRequest } from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
 import { addressOf, clientTest, type TallyCluster } from "../../support/ClientTest.ts"
@@ -23,7 +23,7 @@ const query: ClientRequest = {
 /** Sends requests to a node, and collects the answers. */
 const sendTo = (cluster: TallyCluster, nodeId: NodeId, requests: ReadonlyArray<ClientRequest>) => {
   const answers: Array<ClientAnswer> = []
-  const connection = cluster.node(nodeId).clientService.accept({
+  const connection = cluster.node(nodeId)["~clientService"].accept({
     machineName: cluster.hosted(nodeId).machine.name,
     answer: (answer) => void answers.push(answer)
   })

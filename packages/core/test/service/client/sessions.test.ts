@@ -94,7 +94,7 @@ clientTest(
         maxSessions: 1e9
       })
       const refusals: Array<string> = []
-      const connection = cluster.node(only).clientService.accept({
+      const connection = cluster.node(only)["~clientService"].accept({
         machineName: cluster.hosted(only).machine.name,
         answer: (answer) => refusals.push(answer._tag === "Failed" ? answer.reason._tag : answer._tag)
       })

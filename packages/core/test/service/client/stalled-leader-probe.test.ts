@@ -7,14 +7,14 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
-import type { ServerHandshake } from "../../../src/RaftClientTransport.ts"
+import type { ServerHandshake } from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import { NotLeader } from "../../../src/RaftError.ts"
 import { addressOf, clientTest, type TallyCluster } from "../../support/ClientTest.ts"
 
 /** A node of the cluster that accepts all clients, and then sends nothing. */
 const frozenIn = (cluster: TallyCluster) => ({
   handshake: (): ServerHandshake => ({
-    ...cluster.node(cluster.nodeIds[0]!).clientService.handshake(),
+    ...cluster.node(cluster.nodeIds[0]!)["~clientService"].handshake(),
     nodeId: "n0",
     leaderAt: null
   }),
@@ -41,7 +41,7 @@ clientTest(
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
-      const { clientService } = cluster.node(yield* cluster.awaitLeader())
+      const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
       let admitted = 0
       yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
       yield* remote.clientNetwork.listen("leader", {
@@ -132,7 +132,7 @@ clientTest("a query goes to another node if its node closes the connection", { s
 
 clientTest("a live query leaves a silent node only if that has answered it", { size: 1 }, (cluster, remote) =>
   Effect.gen(function* () {
-    const { clientService } = cluster.node(yield* cluster.awaitLeader())
+    const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
     let isFrozen = false
     yield* remote.clientNetwork.listen("node", {
       ...clientService,
@@ -157,7 +157,7 @@ clientTest("a client reconnects if its connection to the leader breaks", { size:
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
-    yield* remote.clientNetwork.listen("leader", cluster.node(leader).clientService)
+    yield* remote.clientNetwork.listen("leader", cluster.node(leader)["~clientService"])
     const client = yield* remote.client({ endpoints: ["frozen", "leader", addressOf(leader)] })
     yield* Effect.forkScoped(client.Append({ text: "lost" }))
     yield* cluster.advance("400 millis")

@@ -3,7 +3,10 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as TestClock from "effect/testing/TestClock"
-import { ConnectFailed, RaftClientTransport } from "../../../src/RaftClientTransport.ts"
+import {
+  ConnectFailed,
+  RaftClientTransport
+} from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import { StateDiverged } from "../../../src/RaftError.ts"
 import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import { addressOf, clientTest, makeClient } from "../../support/ClientTest.ts"
@@ -44,7 +47,7 @@ clientTest(
   { size: 1 },
   (cluster, remote) =>
     Effect.gen(function* () {
-      const { clientService } = cluster.node(yield* cluster.awaitLeader())
+      const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
       const reason = new StateDiverged({ machine: "Counter", index: LogIndex.make(1), others: [] })
       yield* remote.clientNetwork.listen("diverged", {
         ...clientService,
@@ -64,7 +67,7 @@ clientTest(
 
 clientTest("a call after a refusal by all nodes tries all nodes again", { size: 1 }, (cluster, remote) =>
   Effect.gen(function* () {
-    const { clientService } = cluster.node(yield* cluster.awaitLeader())
+    const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
     const strange = {
       ...clientService,
       handshake: () => ({ ...clientService.handshake(), machineNames: ["test/Other"] })

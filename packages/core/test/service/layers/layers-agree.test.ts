@@ -43,7 +43,7 @@ const clientTransport = Layer.effect(
   RaftClientTransport,
   Effect.gen(function* () {
     const network = yield* MemoryClientTransport.make
-    yield* network.listen("n1", (yield* RaftNode).clientService)
+    yield* network.listen("n1", (yield* RaftNode)["~clientService"])
     return network.transport
   })
 )

@@ -16,6 +16,7 @@ import {
   StateMachine
 } from "../../../src/index.ts"
 import { specificOf } from "../../../src/RaftError.ts"
+import { RaftClientListener } from "../../../src/internal/service/ports/RaftClientTransport.ts"
 
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
@@ -193,7 +194,7 @@ if (includesSlow)
       }))
 
     /** Like one with sockets, it takes a while to close. Meanwhile its node still gets messages. */
-    const slowListener = Layer.succeed(RaftClientTransport.RaftClientListener, {
+    const slowListener = Layer.succeed(RaftClientListener, {
       address: null,
       serve: () => Effect.addFinalizer(() => Effect.replicateEffect(Effect.yieldNow, 3))
     })

@@ -3,7 +3,11 @@ import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import type { ClientAnswer, ClientRequest, Capacity } from "../../../src/RaftClientTransport.ts"
+import type {
+  ClientAnswer,
+  ClientRequest,
+  Capacity
+} from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import { Overloaded, specificOf } from "../../../src/RaftError.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { clientAttribute } from "../../../src/internal/service/server/ClientService.ts"
@@ -220,8 +224,8 @@ clientTest(
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       const leaderAt = cluster.node(follower).attributesOf(leader)[clientAttribute]
       assert.isDefined(leaderAt)
-      assert.strictEqual(cluster.node(follower).clientService.handshake().leaderAt, leaderAt)
-      assert.isNull(cluster.node(leader).clientService.handshake().leaderAt)
+      assert.strictEqual(cluster.node(follower)["~clientService"].handshake().leaderAt, leaderAt)
+      assert.isNull(cluster.node(leader)["~clientService"].handshake().leaderAt)
       const { answers, take } = connect(cluster, follower)
       take([propose(1)])
       yield* cluster.until("it is answered", () => answers.length === 1)
@@ -307,7 +311,7 @@ clientTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const { clientService } = cluster.node(follower)
+      const clientService = cluster.node(follower)["~clientService"]
       assert.strictEqual(clientService.handshake().leaderAt, addressOf(leader))
       yield* cluster.disk.failNextWrite(cluster.ownerOf(follower))
       yield* cluster.at(leader).Append({ text: "x" })

@@ -20,7 +20,7 @@ type FeedCluster = TestCluster.ClusterOf<typeof Feed.Feed>
 /** A connection to the only node. Returns what was answered, and the connection. */
 const connect = (cluster: FeedCluster, options: Partial<AcceptOptions> = {}) => {
   const answers: Array<ClientAnswer> = []
-  const { clientService } = cluster.node(cluster.nodeIds[0]!)
+  const clientService = cluster.node(cluster.nodeIds[0]!)["~clientService"]
   const connection = clientService.accept({
     machineName: clientService.handshake().machineNames[0]!,
     answer: (answer) => void answers.push(answer),

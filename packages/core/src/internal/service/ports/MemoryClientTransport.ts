@@ -27,8 +27,9 @@ import {
 
 /** A network of clients and nodes in one process. */
 export interface MemoryClientTransport {
+  /** @internal */
   readonly transport: RaftClientTransport["Service"]
-  /** Makes a node available to clients at `address`, until the Scope closes. */
+  /** @internal Makes a node available to clients at `address`, until the Scope closes. */
   readonly listen: (
     address: string,
     clientService: RaftClientService["Service"]
