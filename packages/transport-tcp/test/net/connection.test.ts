@@ -7,7 +7,7 @@ import * as Checksum from "../../src/internal/frames/Checksum.ts"
 import * as FrameWriter from "../../src/internal/frames/FrameWriter.ts"
 import * as MessageFrame from "../../src/internal/frames/MessageFrame.ts"
 import type { Connection } from "../../src/internal/net/Connection.ts"
-import { type About, ping } from "../../src/internal/peers/HandshakeFrames.ts"
+import { type About, ping, withChecksum } from "../../src/internal/peers/HandshakeFrames.ts"
 import * as LinkConnection from "../../src/internal/peers/LinkConnection.ts"
 import { notRequired } from "../../src/internal/tls/Credentials.ts"
 import { ConnectionLost } from "../../src/internal/tls/PeerError.ts"
@@ -227,6 +227,7 @@ describe("a connection with checksums", () => {
   })
 
   it("keeps the format of its frames, which other releases read", () => {
+    assert.propertyVal(withChecksum(about), "checksum", 2072683400)
     const checked = Checksum.addTo(68, FrameWriter.frame(68, Buffer.from("abc")))
     assert.strictEqual(Buffer.from(checked).toString("hex"), "0700000044000700de64b742616263")
   })

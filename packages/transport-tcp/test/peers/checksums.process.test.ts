@@ -55,6 +55,25 @@ it.live.each(["dialler", "listener"])("a damaged message of the %s is discarded 
   )
 )
 
+it.live.each(["dialler", "listener"])("a damaged handshake of the %s is refused with a warning", (role) =>
+  Effect.flatMap(Peers.captureLog, ({ layer, lines }) =>
+    Effect.gen(function* () {
+      const about = (own: string) => ({ attributes: { text: own === role ? "pays 100" : "" } })
+      const port = yield* TcpTransport.make(Peers.anyPort)
+      const listener = yield* Peers.openNode(port, b, {}, about("listener"))
+      const peers = { b: yield* faultyProxy(port.address) }
+      const dialler = yield* Peers.openNode(
+        yield* TcpTransport.make(Peers.anyPort),
+        a,
+        peers,
+        about("dialler")
+      )
+      yield* Peers.logged(lines, /^Warn: .*a bad checksum/)
+      assert.isEmpty(role === "dialler" ? listener.attributesOf(a) : dialler.attributesOf(b))
+    }).pipe(Effect.provide(layer))
+  )
+)
+
 it.live("an older node is understood without checksums, whichever end dials", () =>
   Effect.gen(function* () {
     const older = yield* Peers.serveRaw(({ socket }) =>

@@ -335,8 +335,8 @@ describe("two connections with one peer", () => {
       while (node.attributesOf(b)["spare"] === undefined) yield* Effect.yieldNow
 
       node.send(b, message(1))
-      const beforeBytes = hello({ checksums: true }).byteLength
-      while (first.socket.bytesRead === beforeBytes) yield* Effect.yieldNow
+      const sentBytes = hello().byteLength + frameOf(message(1)).byteLength
+      while (first.socket.bytesRead < sentBytes) yield* Effect.yieldNow
       first.socket.destroy()
       assert.strictEqual(yield* Queue.take(node.lost), b)
       node.send(b, message(2))

@@ -25,7 +25,7 @@ export class MalformedFrame extends Schema.TaggedError<MalformedFrame>()("Malfor
   }
 }
 
-const badChecksum = () =>
+export const badChecksum = () =>
   new MalformedFrame({
     detail:
       "a frame with a bad checksum, which was discarded. " +
