@@ -92,7 +92,7 @@ describe("a cluster with certificates", () => {
         const refused = yield* InProcess.run(stranger)
         expect(refused.code).toBe(2)
         expect(errors(refused)).toMatch(
-          /CN=stranger.* authority that this node does not trust: CN=another auth/
+          /CN=stranger.* authority that this end does not trust: CN=another auth/
         )
         const log = errors({ errorLines: yield* node.errorLines })
         expect(log).toMatch(/No TLS connection with 127\.0\.0\.1: it uses http: on/)

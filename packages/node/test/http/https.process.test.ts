@@ -102,7 +102,7 @@ describe("an HTTPS server", () => {
       name: "a certificate of another authority",
       wanted: { name: "stranger" },
       signer: new Authority("another authority"),
-      reason: /CN=stranger.* signed by an authority that this node does not trust: CN=another authority/
+      reason: /CN=stranger.* signed by an authority that this end does not trust: CN=another authority/
     }
   ]
   for (const { name, reason, signer, wanted } of refused) {

@@ -52,8 +52,8 @@ describe("clients with certificates", () => {
       const theirs = yield* filesOf("me", otherAuthority)
       // The client's own certificate is from another authority, but it trusts the right one.
       const error = yield* Effect.flip(connect(address, { ...theirs, authorityFile: mine.authorityFile }))
-      assert.match(error.message, /refuses this client: .*authority that this node does not trust/)
-      yield* logged(lines, /Closed a client's connection.*authority that this node does not trust/)
+      assert.match(error.message, /refuses this client: .*authority that this end does not trust/)
+      yield* logged(lines, /Closed a client's connection.*authority that this end does not trust/)
     })
   )
 
@@ -70,7 +70,7 @@ describe("clients with certificates", () => {
     Effect.gen(function* () {
       const { address } = yield* serve(yield* filesOf("n1", otherAuthority))
       const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
-      assert.match(error.message, /authority that this node does not trust/)
+      assert.match(error.message, /authority that this end does not trust/)
     })
   )
 

@@ -98,7 +98,7 @@ describe("a caller", () => {
         NodeFs.appendFileSync(files.authorityFile, authority.pem)
         return files
       },
-      reason: /CN=b.* is signed by an authority that this node does not trust: CN=another authority/
+      reason: /CN=b.* is signed by an authority that this end does not trust: CN=another authority/
     }
   ]
   for (const { issue, name, reason } of callers) {
@@ -207,7 +207,7 @@ describe("a node that answers", () => {
         tls: otherAuthority.issue(directory, { name: "b" }),
         peers: { a: one.address }
       })
-      const reason = /is signed by an authority that this node does not trust: CN=test authority/
+      const reason = /is signed by an authority that this end does not trust: CN=test authority/
       assert.match(
         yield* logged(other.lines, /^Warn: The node that answers for a at .* is not trusted/),
         reason
