@@ -212,13 +212,13 @@ describe("Connection", () => {
 describe("a connection with checksums", () => {
   const about = { attributes: { http: "h" }, introduction: "i" }
 
-  const receive = Effect.fnUntraced(function* (bytes: Uint8Array, hasChecksums = true) {
+  const receive = Effect.fnUntraced(function* (bytes: Uint8Array, hasChecksums: boolean = true) {
     const incoming = yield* makePipe
     yield* Queue.offer(incoming.unread, bytes)
     return yield* openEnd(incoming, yield* makePipe, { hasChecksums })
   })
 
-  const encode = Effect.fnUntraced(function* (sent: RaftMessage | About, hasChecksums = true) {
+  const encode = Effect.fnUntraced(function* (sent: RaftMessage | About, hasChecksums: boolean = true) {
     const outgoing = yield* makePipe
     const end = yield* openEnd(yield* makePipe, outgoing, { hasChecksums })
     if ("_tag" in sent) end.send(1)

@@ -9,7 +9,7 @@
 import * as Zlib from "node:zlib"
 import { frameHeaderBytes, FrameWriter } from "./FrameWriter.ts"
 
-export const bytes = 4
+const bytes = 4
 
 export const ofLength = (bodyBytes: number): number => (bodyBytes ^ (bodyBytes >>> 16)) & 0xffff
 
