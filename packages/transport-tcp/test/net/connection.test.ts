@@ -76,6 +76,7 @@ const openEnd = Effect.fnUntraced(function* (
   settings: Partial<LinkConnection.Settings> & { readonly hasChecksums?: boolean } = {}
 ) {
   const received: Array<RaftMessage | About> = []
+  const reports = { count: 0 }
   const connection = yield* LinkConnection.make(connectionOver(incoming, outgoing, settings.hasChecksums), {
     ...defaults,
     ...settings
@@ -83,18 +84,35 @@ const openEnd = Effect.fnUntraced(function* (
   const fiber = yield* connection
     .run({
       onMessage: (message) => received.push(message),
+      onReceiving: () => (reports.count += 1),
       onIntroduced: (about) => received.push(about)
     })
     .pipe(Effect.forkScoped({ startImmediately: true }))
   const send = (round: number, byteLength = MessageFrame.encodedBytes(message(round))) =>
     connection.send({ message: message(round), byteLength })
-  return { send, introduce: connection.introduce, fiber, received }
+  return { send, introduce: connection.introduce, fiber, received, reports }
 })
 
 const framesOf = (...rounds: ReadonlyArray<number>) =>
   Uint8Array.from(Buffer.concat(rounds.map((round) => frameOf(message(round)))))
 
 describe("Connection", () => {
+  it.effect("reports each 32 KiB of a long message, and nothing for short ones", () =>
+    Effect.gen(function* () {
+      const incoming = yield* makePipe
+      const { received, reports } = yield* openEnd(incoming, yield* makePipe)
+      const { term } = message(1)
+      const frames = [100_000, 30_000, 30_000, 70_000].map((size) =>
+        frameOf({ _tag: "ApplicationMessage", term, payload: new Uint8Array(size) })
+      )
+      const bytes = Buffer.concat(frames)
+      for (let at = 0; at < bytes.byteLength; at += 1400)
+        yield* Queue.offer(incoming.unread, bytes.subarray(at, at + 1400))
+      yield* Effect.repeat(Effect.yieldNow, { until: () => received.length === frames.length })
+      assert.strictEqual(reports.count, 3 + 2)
+    })
+  )
+
   it.effect("stays open while idle, as long as both ends run", () =>
     Effect.gen(function* () {
       const [there, back] = [yield* makePipe, yield* makePipe]

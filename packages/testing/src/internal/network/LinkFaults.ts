@@ -32,7 +32,7 @@ export interface LinkSettings {
   readonly inOrder: boolean
   /**
    * Bandwidth in bytes per second. A message arrives when it has been transmitted completely, after the
-   * messages before it. Default: unlimited.
+   * messages before it. Meanwhile its receiver is told of each 32 KiB, as over TCP. Default: unlimited.
    */
   readonly bytesPerSecond?: number
 }

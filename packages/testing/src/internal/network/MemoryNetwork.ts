@@ -27,7 +27,7 @@ import {
   type Transmission,
   reliable
 } from "./LinkFaults.ts"
-import { type Traffic, TrafficCount, type TrafficFilter } from "./TrafficCount.ts"
+import { raftMessageSize, type Traffic, TrafficCount, type TrafficFilter } from "./TrafficCount.ts"
 
 /** An event of a message. `number` counts the messages of its link from 0. */
 export interface NetworkEvent {
@@ -264,6 +264,21 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       return dueMillis
     }
 
+    /** Reports the parts of a long message to its receiver, at the times at which they arrive. */
+    const reportParts = ({ link, message }: Transmission, dueMillis: number): void => {
+      const { bytesPerSecond } = link.settings
+      if (bytesPerSecond === undefined) return
+      const { contactBytes } = RaftMessage
+      const onPart = () => {
+        const receiver = link.group.nodes.get(link.to)
+        if (!link.cut && receiver !== undefined && !held.has(link.to) && isConnected(link, receiver))
+          receiver.handler.onReceiving?.(link.from)
+      }
+      const waitMillis = dueMillis - clock.currentTimeMillisUnsafe()
+      for (let left = raftMessageSize(message) - contactBytes; left > 0; left -= contactBytes)
+        setTimer(Math.ceil(waitMillis - (1000 * left) / bytesPerSecond), onPart)
+    }
+
     const dispatch = (link: Link, message: RaftMessage.RaftMessage) => {
       const number = link.sent++
       const transmission = { link, number, message }
@@ -278,7 +293,10 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       const dueMillis = link.cut || delayMillis === lost ? undefined : dueMillisOf(transmission, delayMillis)
       report("Sent", transmission, dueMillis)
       if (dueMillis === undefined) report("Lost", transmission)
-      else deliverAt(dueMillis, transmission)
+      else {
+        reportParts(transmission, dueMillis)
+        deliverAt(dueMillis, transmission)
+      }
       if (!link.cut && duplicateDelayMillis !== lost)
         deliverAt(dueMillisOf(transmission, duplicateDelayMillis), transmission)
     }

@@ -45,11 +45,11 @@ const confirmedMillis = (state: NodeState, role: Leader): number =>
 
 /**
  * Records the start of a round. Every heartbeat starts a round, which renews the lease, and shows whether a
- * learner is keeping up (see Reconfiguration).
+ * learner is keeping up (see Reconfiguration) and what has crossed a link (see SlowLink).
  */
 export const onRoundBegun = (state: NodeState, context: Readings): NodeState => {
   const { role, config } = state
-  if (role._tag !== "Leader" || (!config.leaseReads && state.membership.learners.length === 0)) return state
+  if (role._tag !== "Leader") return state
   const since = context.nowMillis - config.electionTimeoutMillis
   // Older rounds can no longer extend the lease.
   const recent = role.roundStarts.filter(({ startMillis }) => startMillis > since)

@@ -6,6 +6,7 @@ import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import { countsAsVoter, type NodeState, type Readings, type Voters } from "./NodeState.ts"
+import type { Progress } from "./Progress.ts"
 import * as RaftLog from "./RaftLog.ts"
 
 /** The voters of one set that count (see `countsAsVoter`), and how many make a majority of the whole set. */
@@ -100,14 +101,20 @@ export const followLeaderCommit = (
   return known > state.commitIndex && known <= state.log.lastIndex ? { ...state, commitIndex: known } : state
 }
 
-/** When a quorum was last in contact with this leader, which counts itself as always in contact. */
-export const quorumContactMillis = (state: NodeState, context: Pick<Readings, "nowMillis">): number => {
+/**
+ * When a quorum was last in contact with this leader, which counts itself as always in contact. By default
+ * only replies count.
+ */
+export const quorumContactMillis = (
+  state: NodeState,
+  context: Pick<Readings, "nowMillis">,
+  contactOf = (progress: Progress) => progress.contactMillis
+): number => {
   const { role } = state
-  return role._tag !== "Leader"
-    ? Number.NEGATIVE_INFINITY
-    : reachedByMajority(state, (voter) =>
-        voter === state.self
-          ? context.nowMillis
-          : (role.progress.get(voter)?.contactMillis ?? Number.NEGATIVE_INFINITY)
-      )
+  if (role._tag !== "Leader") return Number.NEGATIVE_INFINITY
+  return reachedByMajority(state, (voter) => {
+    if (voter === state.self) return context.nowMillis
+    const progress = role.progress.get(voter)
+    return progress === undefined ? Number.NEGATIVE_INFINITY : contactOf(progress)
+  })
 }

@@ -16,6 +16,7 @@ import {
   type Readings,
   type StepContext
 } from "./NodeState.ts"
+import { heardMillis } from "./Progress.ts"
 import { quorumContactMillis } from "./Quorum.ts"
 import * as SlowDisk from "./SlowDisk.ts"
 
@@ -23,7 +24,7 @@ import * as SlowDisk from "./SlowDisk.ts"
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Leader") return state
-  const silentMillis = context.nowMillis - quorumContactMillis(state, context)
+  const silentMillis = context.nowMillis - quorumContactMillis(state, context, heardMillis)
   if (state.config.checkQuorum && silentMillis >= state.config.electionTimeoutMillis) {
     return Election.stepDown(state, { _tag: "NoQuorum", forMillis: silentMillis }, context)
   }

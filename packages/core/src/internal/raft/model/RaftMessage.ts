@@ -245,7 +245,10 @@ export const ForwardAbandoned = Schema.TaggedStruct("ForwardAbandoned", {
 })
 export type ForwardAbandoned = typeof ForwardAbandoned.Type
 
-/** This forwarded command, the oldest from its sender, is still queued on the leader. */
+/**
+ * The leader has this forwarded command. Sent when a large one arrives, and repeatedly while the oldest is
+ * queued.
+ */
 export const ForwardQueued = Schema.TaggedStruct("ForwardQueued", { term: Term, requestId: Schema.Natural })
 export type ForwardQueued = typeof ForwardQueued.Type
 
@@ -314,3 +317,9 @@ export const isReply = (tag: RaftMessage["_tag"]): boolean =>
 /** Whether a message is for the rules. The others forward commands, or belong to the application. */
 export const concernsRules = ({ _tag }: RaftMessage): boolean =>
   !_tag.startsWith("Forward") && _tag !== "Note" && _tag !== "ApplicationMessage"
+
+/**
+ * This many bytes of a long message count as contact with its sender. If every byte did, a leader whose own
+ * links only trickle would never be replaced.
+ */
+export const contactBytes = 32 * 1024
