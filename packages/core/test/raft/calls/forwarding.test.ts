@@ -11,6 +11,8 @@ import {
   ShuttingDown,
   StorageFailure
 } from "../../../src/RaftError.ts"
+import { follower } from "../../support/consensus/Harness.ts"
+import * as ForwardAdmission from "../../../src/internal/raft/calls/ForwardAdmission.ts"
 import { ForwardDedup } from "../../../src/internal/raft/calls/ForwardDedup.ts"
 import * as Forwarder from "../../../src/internal/raft/calls/Forwarding.ts"
 import type { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
@@ -19,6 +21,7 @@ import type { ForwardProposal, RaftMessage } from "../../../src/internal/raft/mo
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
 import { decodeReason, encodeReason } from "../../../src/internal/machines/errors/Forwarded.ts"
 
+const { state } = follower({ term: 2 })
 const [sender, term] = [NodeId.make("n4"), 2 as Term]
 
 const request = (requestId: number): ForwardProposal => ({
@@ -45,6 +48,11 @@ const makeLeader = (
   send: (message: RaftMessage) => boolean = (message) => sent.push(message) > 0
 ) => {
   const forwarder = Forwarder.make({
+    admission: ForwardAdmission.make(
+      () => state,
+      nowMillis,
+      () => {}
+    ),
     nowMillis,
     timeoutMillis: 3000,
     firstRequestId: 1,

@@ -38,12 +38,17 @@ export class ConcurrencyLimit {
   allows(calls: number): boolean {
     if (calls < this.minCalls) return true
     const nowMillis = this.nowMillis()
-    const periods = (nowMillis - this.measuredMillis) / periodMillis
-    const kept = Math.exp(-periods)
-    // The new answers are assumed to be spread evenly over the time since the last measurement.
-    this.answers = kept * this.answers + (periods > 0 ? (1 - kept) / periods : 1) * this.newAnswers
+    this.answers = decay(this.answers, this.newAnswers, (nowMillis - this.measuredMillis) / periodMillis)
     this.measuredMillis = nowMillis
     this.newAnswers = 0
     return calls < this.minCalls + this.answers
   }
+}
+
+/**
+ * An exponentially decaying `sum` after some `periods`, over which `added` is assumed to be spread evenly.
+ */
+export const decay = (sum: number, added: number, periods: number): number => {
+  const kept = Math.exp(-periods)
+  return kept * sum + (periods > 0 ? (1 - kept) / periods : 1) * added
 }

@@ -25,8 +25,10 @@ import type {
 } from "../model/RaftMessage.ts"
 import * as Spans from "../model/Spans.ts"
 import type { Term } from "../model/Term.ts"
+import type { ForwardAdmission } from "./ForwardAdmission.ts"
 import type { ForwardDedup } from "./ForwardDedup.ts"
 import { PendingCalls } from "./PendingCalls.ts"
+import { largeCommandBytes } from "./ProposalQueue.ts"
 import type { Applied, ExplainWait, ForwardingNode, Proposal } from "./Proposals.ts"
 
 /** What an application needs to provide so that commands can be forwarded. */
@@ -99,6 +101,7 @@ export const make = (options: {
   readonly nowMillis: () => number
   readonly timeoutMillis: number
   readonly firstRequestId: number
+  readonly admission: ForwardAdmission
   readonly dedup: ForwardDedup
   readonly currentTerm: () => Term
   readonly isLeader: () => boolean
@@ -128,20 +131,21 @@ export const make = (options: {
    * already be the leader in `term`: a candidate would refuse the command, but could accept a duplicate of
    * the message after winning.
    */
-  const forward: ForwardingNode["forward"] = Effect.fnUntraced(function* (
-    leader,
-    term,
-    { kind, machine, payload }
-  ) {
+  const forward: ForwardingNode["forward"] = Effect.fnUntraced(function* (leader, term, proposal) {
+    const { kind, machine, payload } = proposal
+    const mayWait = payload.byteLength >= largeCommandBytes && !hasStopped
+    const transfer = mayWait ? yield* options.admission.awaitRoom(proposal) : undefined
     const outcome = yield* Deferred.make<Applied<Uint8Array>, Reason>()
     // The node may have stopped since the caller last checked, and then nothing would ever complete this
     // call.
     if (hasStopped) return yield* notAccepted
     // Registered first, because with an in-memory transport the reply may arrive before `send` returns.
     const requestId = waiting.add({ leader, sentMillis: options.nowMillis(), outcome })
+    if (transfer !== undefined) transfer.requestId = requestId
     const message: ForwardProposal = { _tag: "ForwardProposal", term, requestId, kind, machine, payload }
     const traceParent = Spans.toTraceParent(Spans.current())
     const isSent = options.send(leader, traceParent === undefined ? message : { ...message, traceParent })
+    if (!isSent) options.admission.reset()
     // A message that was dropped before it was sent definitely had no effect.
     return yield* Effect.ensuring(
       isSent ? Deferred.await(outcome) : Effect.fail(notAccepted),
@@ -192,6 +196,8 @@ export const make = (options: {
     // A refused command must stay refused. The sender may have become a member by the time a duplicate
     // arrives, so membership is checked after the command has been recorded.
     if (decision === "Refuse" || !options.isMember(from)) return resolve(failed(notAccepted))
+    if (payload.byteLength >= largeCommandBytes)
+      options.send(from, { _tag: "ForwardQueued", term, requestId })
     return options.runFork(
       Effect.match(
         application.propose(
@@ -233,9 +239,10 @@ export const make = (options: {
       return oldest && Math.max(oldest.sentMillis, progressMillis)
     },
     onMessage: (from: NodeId, message: ForwardingMessage, application: ForwardingApplication) => {
-      if (message._tag === "ForwardProposal") onRequest(from, message, application)
-      else if (message._tag === "ForwardAbandoned") onAbandoned(from, message.requestId)
-      else if (message._tag === "ForwardReply") onReply(from, message, application)
+      if (message._tag === "ForwardProposal") return onRequest(from, message, application)
+      if (message._tag === "ForwardAbandoned") return onAbandoned(from, message.requestId)
+      options.admission.onArrived(message.requestId)
+      if (message._tag === "ForwardReply") onReply(from, message, application)
       // The reported command's caller may have left by now. If we are waiting for an older command, a message
       // was lost.
       else if (waiting.oldest()?.leader === from && message.requestId <= waiting.oldestId)
@@ -256,6 +263,7 @@ export const make = (options: {
     },
     /** The connection to a peer broke: the outcome of all commands that were forwarded to it is unknown. */
     onPeerLost: (peer: NodeId) => {
+      options.admission.onPeerLost(peer)
       waiting.takeWhere(({ leader }) => leader === peer).forEach(failUnknown)
       // The peer does the same, so it is no longer waiting for any of its commands.
       for (const requestId of Array.from(queued.get(peer)?.keys() ?? [])) onAbandoned(peer, requestId)
@@ -268,6 +276,7 @@ export const make = (options: {
     /** Called when the node stops: fails all calls, and stops forwarding. */
     failAll: () => {
       hasStopped = true
+      options.admission.reset()
       waiting.takeWhile(() => true).forEach(failUnknown)
     },
     /** The number of commands awaiting a reply. */
