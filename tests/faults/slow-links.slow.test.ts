@@ -53,8 +53,10 @@ const linksOf = (roundTripMillis: number): LinkFaults.LinkSettings => {
 const config = { electionTimeoutMillis: 500, heartbeatIntervalMillis: 100, requestTimeoutMillis: 3000 }
 const options = { size: 3, seed: "slow", trace: false, config, network: { ...linksOf(20), bytesPerSecond } }
 
-const test = <E>(name: string, body: () => Generator<Effect.Effect<unknown, E, Scope.Scope>, void, never>) =>
-  it.effect(name, () => TestStopwatch.provide(virtually(name, Effect.gen(body))))
+const test = (
+  name: string,
+  body: () => Generator<Effect.Effect<unknown, unknown, Scope.Scope>, void, never>
+) => it.effect(name, () => TestStopwatch.provide(virtually(name, Effect.gen(body))))
 
 /** Waits for the first leader. */
 const settle = Effect.fnUntraced(function* (cluster: AnyNodes<unknown>) {
@@ -274,6 +276,16 @@ test("a follower does not look up to date while a long message arrives", functio
   const { health } = yield* cluster.raftNode(follower).status
   expect(health.state).not.toBe("Healthy")
   expect(health.lagMillis).toBeGreaterThan(6000)
+})
+
+test("the refusals of a former leader don't keep its follower from an election", function* () {
+  const { cluster, drive, follower, leader, other, put } = yield* start({ network: linksOf(20) })
+  yield* cluster.kill(other)
+  cluster.network.cut({ from: follower, to: leader })
+  yield* cluster.until("the leader has stepped down", () => cluster.leaders().length === 0)
+  cluster.network.heal()
+  yield* drive(Effect.replicateEffect(put(follower, 1), 500, together))
+  expect(cluster.leaders()).toHaveLength(1)
 })
 
 test("a leader whose own links carry 10 KB/s is replaced", function* () {

@@ -50,8 +50,8 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "renewals wait behind the ordinary commands",
     claim: "a rush costs nobody a lease (docs/concepts/overload.md)",
     file: "raft/calls/ProposalQueue.ts",
-    find: "cost.hasOwnQueue ? cost : undefined",
-    replace: "undefined",
+    find: "cost.hasOwnQueue ? cost : ",
+    replace: "",
     aim: Aims.overloaded("a rush at the leader")
   },
   {

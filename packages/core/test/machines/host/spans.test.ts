@@ -4,6 +4,8 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Tracer from "effect/Tracer"
 import type { ForwardProposal, RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"
+import * as Harness from "../../support/consensus/Harness.ts"
+import * as ForwardAdmission from "../../../src/internal/raft/calls/ForwardAdmission.ts"
 import { ForwardDedup } from "../../../src/internal/raft/calls/ForwardDedup.ts"
 import * as Forwarding from "../../../src/internal/raft/calls/Forwarding.ts"
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
@@ -85,6 +87,11 @@ describe("the spans of a state machine", () => {
       nowMillis: () => 0,
       timeoutMillis: 3000,
       firstRequestId: 1,
+      admission: ForwardAdmission.make(
+        () => Harness.follower({ term: 1 }).state,
+        () => 0,
+        () => {}
+      ),
       dedup: new ForwardDedup(1 as Term),
       currentTerm: () => 1 as Term,
       isLeader: () => false,
