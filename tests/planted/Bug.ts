@@ -19,7 +19,15 @@ export interface Bug {
    * The state machine that is simulated, if it is not `Shelf`. Only `Shelf`, `Alarms` and `Chain` take an
    * `aim`.
    */
-  readonly machine?: "Leases" | "Alarms" | "Chain" | "Agenda" | "Journals" | "SqlJournals" | "Autopilot"
+  readonly machine?:
+    | "Leases"
+    | "Alarms"
+    | "Chain"
+    | "Agenda"
+    | "Journals"
+    | "SqlJournals"
+    | "Autopilot"
+    | "SlowLinks"
   /** Whether the nodes keep their state in simulated files. */
   readonly withDatabase?: true
   /**

@@ -19,6 +19,7 @@ import { repairBugs } from "./RepairBugs.ts"
 import { replayBugs } from "./ReplayBugs.ts"
 import { ruleBugs } from "./RuleBugs.ts"
 import { sessionBugs } from "./SessionBugs.ts"
+import { slowLinkBugs } from "./SlowLinkBugs.ts"
 import { snapshotBugs } from "./SnapshotBugs.ts"
 import { storageBugs } from "./StorageBugs.ts"
 
@@ -42,6 +43,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...liveQueryBugs,
   ...pageBugs,
   ...overloadBugs,
+  ...slowLinkBugs,
   ...replayBugs,
   ...archiveBugs
 ]

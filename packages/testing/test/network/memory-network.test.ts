@@ -38,9 +38,19 @@ const reply = (term: number): RaftMessage => ({
   granted: true
 })
 
-/** Opens a node. `seen` has the received messages, as `sender:term`, and `lost` the lost peers. */
+const messageOfSize = (kibibytes: number): RaftMessage => ({
+  _tag: "ApplicationMessage",
+  term: Term.make(1),
+  payload: new Uint8Array(kibibytes * 1024)
+})
+
+/**
+ * Opens a node. `seen` has the received messages, as `sender:term`, `parts` the sender of each reported part
+ * of a message, and `lost` the lost peers.
+ */
 const open = Effect.fnUntraced(function* (transport: RaftTransport["Service"], nodeId: NodeId) {
   const seen: Array<string> = []
+  const parts: Array<NodeId> = []
   const lost: Array<NodeId> = []
   const endpoint = yield* transport.open({
     clusterName: ClusterName.make("test"),
@@ -49,10 +59,11 @@ const open = Effect.fnUntraced(function* (transport: RaftTransport["Service"], n
     peers: new Map(allNodes.map((peer) => [peer, ""])),
     handler: {
       onMessage: (from, message) => seen.push(`${from}:${message.term}`),
+      onReceiving: (from) => parts.push(from),
       onPeerLost: (peer) => lost.push(peer)
     }
   })
-  return { ...endpoint, seen, lost }
+  return { ...endpoint, seen, parts, lost }
 })
 
 const openAll = (transport: RaftTransport["Service"]) =>
@@ -179,6 +190,41 @@ describe("MemoryNetwork", () => {
       assert.strictEqual(b.seen.length, 3)
       yield* TestClock.adjust(1)
       assert.deepStrictEqual(b.seen, ["n1:1", "n1:2", "n1:3", "n1:5"])
+    })
+  )
+
+  it.effect("reports each 32 KiB of a long message as it arrives, and nothing on an unlimited link", () =>
+    Effect.gen(function* () {
+      const network = yield* MemoryNetwork.make({ seed: "parts" })
+      const [a, b, c] = yield* openAll(network.transport)
+      // A kibibyte takes a millisecond, so the long message begins to arrive after 60 ms.
+      network.configureLink({ from: n1, to: n2 }, { bytesPerSecond: 1_024_000, inOrder: true })
+      for (const kibibytes of [30, 30, 110]) a.send(n2, messageOfSize(kibibytes))
+      a.send(n3, messageOfSize(110))
+      yield* TestClock.adjust(62)
+      for (const count of [0, 1, 2]) {
+        yield* TestClock.adjust(29)
+        assert.lengthOf(b.parts, count)
+        yield* TestClock.adjust(3)
+        assert.deepStrictEqual([b.parts.length, b.seen.length], [count + 1, 2])
+      }
+      yield* TestClock.adjust(100)
+      assert.deepStrictEqual([b.parts, b.seen.length], [[n1, n1, n1], 3])
+      assert.deepStrictEqual([c.parts, c.seen.length], [[], 1])
+    })
+  )
+
+  it.effect.each(["cut", "pause"] as const)("reports no more parts of a message after a %s", (fault) =>
+    Effect.gen(function* () {
+      const network = yield* MemoryNetwork.make({ seed: "parts" })
+      const [a, b] = yield* openAll(network.transport)
+      network.configureLink({ from: n1, to: n2 }, { bytesPerSecond: 1_024_000 })
+      a.send(n2, messageOfSize(110))
+      yield* TestClock.adjust(40)
+      if (fault === "cut") network.cut({ from: n1, to: n2 })
+      else network.pause(n2)
+      yield* TestClock.adjust(100)
+      assert.deepStrictEqual(b.parts, [n1])
     })
   )
 

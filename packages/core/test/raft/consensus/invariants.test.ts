@@ -107,6 +107,7 @@ describe("members that send plausible but contradictory messages", () => {
       { _tag: "ElectionDue" },
       { _tag: "HeartbeatDue" },
       { _tag: "PeerLost", peer: "n2" },
+      { _tag: "Receiving", peer: rng.oneOf(["n2", "n3", "n9"]) },
       { _tag: "Proposed", entries: [Build.command("a")] },
       { _tag: "SnapshotReceived", from: "n2", snapshot: Build.snapshot(forged) },
       { _tag: "SnapshotTaken", snapshot: Build.snapshot(own) }

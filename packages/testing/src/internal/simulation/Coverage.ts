@@ -84,6 +84,9 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   slowHandlers: number
   /** Acknowledgements in which a follower asked for no more entries. */
   fullFollowers: number
+  /** Parts of long messages that a leader, or a follower, counted as contact with their sender. */
+  partsAtLeaders: number
+  partsAtFollowers: number
   /**
    * Calls in a load spike that were answered in time and whose callers gave up, and the renewals of holders.
    */
@@ -141,6 +144,8 @@ export const zero = (): Counters => ({
   slowDisks: 0,
   slowHandlers: 0,
   fullFollowers: 0,
+  partsAtLeaders: 0,
+  partsAtFollowers: 0,
   rushCallsAnswered: 0,
   rushCallsAbandoned: 0,
   renewals: 0,
@@ -197,6 +202,8 @@ export const makeTracer =
         for (const event of events) {
           if (event._tag === "SnapshotTaken") counters.snapshotsTaken += 1
           if (event._tag === "PageRead") counters.pagesRead += 1
+          if (event._tag === "Receiving" && after.role !== before.role)
+            counters[role === "Leader" ? "partsAtLeaders" : "partsAtFollowers"] += 1
         }
         if (after.role._tag === "Leader") counters.committed += after.commitIndex - before.commitIndex
         for (const action of actions) count(counters, action, before)

@@ -186,7 +186,9 @@ export const Plan = Schema.Struct({
     duplication: Schema.Finite,
     heldRequests: Schema.Finite,
     heldReplies: Schema.Finite,
-    inOrder: Schema.Boolean
+    inOrder: Schema.Boolean,
+    /** Default: unlimited. */
+    bytesPerSecond: Schema.optionalKey(Schema.Int)
   }),
   /** Settings of every node, as in `RaftConfig`. */
   config: Schema.Struct({

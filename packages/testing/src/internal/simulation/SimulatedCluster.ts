@@ -142,7 +142,8 @@ const linkSettings = ({ network }: Plan): LinkFaults.LinkSettings => ({
   duplication: network.duplication,
   heldRequests: network.heldRequests,
   heldReplies: network.heldReplies,
-  inOrder: network.inOrder
+  inOrder: network.inOrder,
+  ...(network.bytesPerSecond !== undefined && { bytesPerSecond: network.bytesPerSecond })
 })
 
 /** The value for a node in a list that begins with n1's. */
