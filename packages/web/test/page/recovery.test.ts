@@ -105,6 +105,20 @@ it("a command whose upload takes a minute is sent once", async () => {
   assert.equal(await result, 1)
 })
 
+it("small commands whose upload holds up the pings for 15 seconds are sent once", async () => {
+  const { addPlainly } = await openPage()
+  socket().isFrozen = true
+  const results = Array.from({ length: 5 }, (_, at) => addPlainly(String(at).repeat(1_000)))
+  await advance()
+  for (const { id } of socket().requests("Add")) {
+    await advance(3_000)
+    await socket().deliver({ _tag: "Exit", requestId: id, exit: { _tag: "Success", value: { count: 1 } } })
+    await socket().state({}, { includes: true })
+  }
+  assert.lengthOf(ScriptedSocket.all, 1)
+  assert.deepEqual(await Promise.all(results), [1, 1, 1, 1, 1])
+})
+
 it("a command that a proxy holds back for a minute is sent once, and after its reply a frozen server is left", async () => {
   const result = (await openPage()).add(large)
   socket().isFrozen = true
