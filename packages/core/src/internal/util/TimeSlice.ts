@@ -27,8 +27,8 @@ export const sliceMillis = 5
 export const subscriberSliceMillis = 1
 
 /** Begins a slice. The returned function says whether it is over. */
-export const begin = (nowMillis: () => number): (() => boolean) => {
-  const endMillis = nowMillis() + sliceMillis
+export const begin = (nowMillis: () => number, lengthMillis = sliceMillis): (() => boolean) => {
+  const endMillis = nowMillis() + lengthMillis
   return () => nowMillis() >= endMillis
 }
 

@@ -1,6 +1,7 @@
 /** The limits of an evaluated command. Only the leader checks them, so they need not be deterministic. */
 import type { MachineConfig } from "../model/MachineConfig.ts"
 import { readCpuMillis } from "../model/Starvation.ts"
+import { sliceMillis } from "../../util/TimeSlice.ts"
 
 const mebibyte = 1024 * 1024
 
@@ -19,6 +20,13 @@ export const maxMillis = (config: MachineConfig, isOnlyVoter: boolean): number =
   isOnlyVoter ? config.requestTimeoutMillis : config.electionTimeoutMillis / 2
 
 /**
+ * For how long a batch takes more commands. Only one batch is in flight, so the longer a commit takes, the
+ * more work each must carry. But a batch blocks the event loop, so heartbeats and queries wait for it.
+ */
+export const batchMillis = (config: MachineConfig, commitMillis: number): number =>
+  Math.max(sliceMillis, Math.min(commitMillis / 3, config.heartbeatIntervalMillis / 4, 25))
+
+/**
  * A command fails only if it has computed for this share of its time limit. Otherwise its process was paused
  * or starved.
  */
@@ -34,7 +42,7 @@ export interface TimeLimit {
 
 export const startTimeLimit = (millis: number, nowMillis: () => number): TimeLimit => {
   const cpuMillis = () => readCpuMillis() ?? nowMillis()
-  // Read once for the batch, because it takes a system call. Earlier commands add at most a time slice.
+  // Read once for the batch, because it takes a system call. Earlier commands add at most `batchMillis`.
   const beganCpuMillis = cpuMillis()
   const hasComputed = () => cpuMillis() - beganCpuMillis > minCpuShare * millis
   return {
