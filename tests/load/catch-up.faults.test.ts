@@ -8,18 +8,16 @@
  * More than an eighth of the temporary directory's volume must be free, or the nodes retain nothing.
  */
 import { globSync, rmSync, statSync } from "node:fs"
-import { connect, createServer } from "node:net"
 import { loadavg } from "node:os"
 import { join } from "node:path"
-import { pipeline } from "node:stream"
-import { setTimeout as sleep } from "node:timers/promises"
 import type { Status } from "@effect-raft/node/Admin"
 import { assert, expect } from "@effect/vitest"
-import { Console, Duration, Effect, Function } from "effect"
+import { Console, Duration, Effect } from "effect"
 import { scaled } from "../../tools/vitest/Scale.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
+import { portOf, startProxy } from "../support/ThrottlingProxy.ts"
 import type { Options, Order } from "./catch-up-node.ts"
 
 const stateMebibytes = scaled(64, 64)
@@ -31,37 +29,6 @@ const writesPerMebibyte = 16
 
 const nodeIds = ["n1", "n2", "n3"] as const
 type NodeId = (typeof nodeIds)[number]
-
-const portOf = (address: string) => Number(address.split(":")[1])
-
-/** Forwards connections, and limits the speed of each direction while the link is slow. */
-const startProxy = (address: string, target: string, link: { readonly isSlow: boolean }) => {
-  async function* throttle(chunks: AsyncIterable<Buffer>) {
-    let dueMillis = 0
-    for await (const chunk of chunks) {
-      const millis = link.isSlow ? (1000 * chunk.byteLength) / 2 ** 20 / linkMebibytesPerSecond : 0
-      // The allowance makes up for timers that fire late.
-      dueMillis = Math.max(dueMillis, performance.now() - 20) + millis
-      const waitMillis = dueMillis - performance.now()
-      if (waitMillis > 0) await sleep(waitMillis)
-      yield chunk
-    }
-  }
-  const server = createServer({ noDelay: true }, (near) => {
-    const far = connect({ host: "127.0.0.1", port: portOf(target), noDelay: true })
-    for (const [from, to] of [
-      [near, far],
-      [far, near]
-    ] as const) {
-      pipeline(from, throttle, to, Function.constVoid)
-      from.on("close", () => to.destroy())
-    }
-  })
-  return Effect.acquireRelease(
-    Effect.sync(() => server.listen(portOf(address), "127.0.0.1")),
-    () => Effect.sync(() => server.close())
-  )
-}
 
 /** The rest of each line that begins with `word`. */
 const valuesOf = (output: string, word: "buffers" | "chunk" | "failed" | "memory" | "wrote") =>
@@ -79,7 +46,7 @@ const makeCluster = Effect.fnUntraced(function* (kind: Options["kind"], config?:
   const root = yield* Command.temporaryDirectory
   const [members, proxies] = [yield* Command.addresses, yield* Command.addresses]
   const [http, orders] = [yield* Command.addresses, yield* Command.addresses]
-  const link = { isSlow: false }
+  const link = { bytesPerSecond: Infinity }
   for (const id of nodeIds) yield* startProxy(proxies[id], members[id], link)
 
   const processes: Array<Command.Running & { readonly nodeId: NodeId }> = []
@@ -185,7 +152,7 @@ for (const kind of ["LevelDB", "SQL"] as const)
 
       yield* cluster.kill("n3")
       yield* cluster.empty("n3")
-      cluster.link.isSlow = true
+      cluster.link.bytesPerSecond = linkMebibytesPerSecond * 2 ** 20
       const output = yield* catchUp("emptied", 1)
       const transfer = output.slice(output.indexOf("\nchunk "), output.lastIndexOf("\nchunk "))
       const writtenMebibytes = Math.round(valuesOf(transfer, "wrote").length / writesPerMebibyte)
