@@ -165,7 +165,7 @@ describe("an import", () => {
   test("of many small commands through the only follower causes no election", function* () {
     const { cluster, drive, expectNoElection, follower, other, put } = yield* start()
     yield* cluster.kill(other)
-    yield* drive(Effect.replicateEffect(put(follower, 5000), 250, together))
+    yield* drive(Effect.replicateEffect(put(follower, 7000), 800, together))
     expectNoElection()
   })
 

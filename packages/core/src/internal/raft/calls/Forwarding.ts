@@ -28,7 +28,6 @@ import type { Term } from "../model/Term.ts"
 import type { ForwardAdmission } from "./ForwardAdmission.ts"
 import type { ForwardDedup } from "./ForwardDedup.ts"
 import { PendingCalls } from "./PendingCalls.ts"
-import { largeCommandBytes } from "./ProposalQueue.ts"
 import type { Applied, ExplainWait, ForwardingNode, Proposal } from "./Proposals.ts"
 
 /** What an application needs to provide so that commands can be forwarded. */
@@ -91,6 +90,9 @@ export type ForwardingMessage = ForwardProposal | ForwardAbandoned | ForwardQueu
 export const isForwardingMessage = (message: RaftMessage): message is ForwardingMessage =>
   message._tag.startsWith("Forward")
 
+/** How often a leader tells a follower which commands have arrived (see `ForwardAdmission`). */
+const reportEveryBytes = 32 * 1024
+
 interface ForwardedCommand {
   readonly leader: NodeId
   readonly sentMillis: number
@@ -117,6 +119,7 @@ export const make = (options: {
    * On the leader: each peer's commands that had to wait for admission, with the functions that drop them.
    */
   const queued = new Map<NodeId, Map<number, () => void>>()
+  const unreportedBytes = new Map<NodeId, number>()
   /**
    * When the leader last answered the oldest command, or reported that it is still queued. Timeouts start no
    * earlier than this: a leader that is working through its queue is slow, not dead, and will itself refuse
@@ -133,19 +136,21 @@ export const make = (options: {
    */
   const forward: ForwardingNode["forward"] = Effect.fnUntraced(function* (leader, term, proposal) {
     const { kind, machine, payload } = proposal
-    const mayWait = payload.byteLength >= largeCommandBytes && !hasStopped
-    const transfer = mayWait ? yield* options.admission.awaitRoom(proposal) : undefined
+    const transfer = options.admission.tryBegin(payload) ?? (yield* options.admission.awaitRoom(proposal))
     const outcome = yield* Deferred.make<Applied<Uint8Array>, Reason>()
     // The node may have stopped since the caller last checked, and then nothing would ever complete this
     // call.
-    if (hasStopped) return yield* notAccepted
+    if (hasStopped) {
+      options.admission.reset()
+      return yield* notAccepted
+    }
     // Registered first, because with an in-memory transport the reply may arrive before `send` returns.
     const requestId = waiting.add({ leader, sentMillis: options.nowMillis(), outcome })
-    if (transfer !== undefined) transfer.requestId = requestId
+    transfer.requestId = requestId
     const message: ForwardProposal = { _tag: "ForwardProposal", term, requestId, kind, machine, payload }
     const traceParent = Spans.toTraceParent(Spans.current())
     const isSent = options.send(leader, traceParent === undefined ? message : { ...message, traceParent })
-    if (!isSent) options.admission.reset()
+    if (!isSent) options.admission.forget(transfer)
     // A message that was dropped before it was sent definitely had no effect.
     return yield* Effect.ensuring(
       isSent ? Deferred.await(outcome) : Effect.fail(notAccepted),
@@ -196,8 +201,9 @@ export const make = (options: {
     // A refused command must stay refused. The sender may have become a member by the time a duplicate
     // arrives, so membership is checked after the command has been recorded.
     if (decision === "Refuse" || !options.isMember(from)) return resolve(failed(notAccepted))
-    if (payload.byteLength >= largeCommandBytes)
-      options.send(from, { _tag: "ForwardQueued", term, requestId })
+    const bytes = (unreportedBytes.get(from) ?? 0) + payload.byteLength
+    unreportedBytes.set(from, bytes % reportEveryBytes)
+    if (bytes >= reportEveryBytes) options.send(from, { _tag: "ForwardQueued", term, requestId })
     return options.runFork(
       Effect.match(
         application.propose(

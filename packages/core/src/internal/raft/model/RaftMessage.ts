@@ -246,7 +246,7 @@ export const ForwardAbandoned = Schema.TaggedStruct("ForwardAbandoned", {
 export type ForwardAbandoned = typeof ForwardAbandoned.Type
 
 /**
- * The leader has this forwarded command. Sent when a large one arrives, and repeatedly while the oldest is
+ * The leader has this forwarded command. Sent for each 32 KiB of commands, and repeatedly while the oldest is
  * queued.
  */
 export const ForwardQueued = Schema.TaggedStruct("ForwardQueued", { term: Term, requestId: Schema.Natural })
