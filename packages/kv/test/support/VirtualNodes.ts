@@ -1,5 +1,6 @@
 /** A cluster of the key-value machine in virtual time, with remote clients. */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
+import type { ClientOptions } from "@effect-raft/core/RaftConfig"
 import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -16,10 +17,11 @@ import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 export const make = Effect.fnUntraced(function* (
   seed: string,
   historyBytes?: number,
-  config: TestCluster.Options["config"] = {}
+  config: TestCluster.Options["config"] = {},
+  more: Partial<TestCluster.Options> = {}
 ) {
   const machine = historyBytes === undefined ? KvMachine : KvMachine.withHistory(historyBytes)
-  const cluster = yield* TestCluster.make(machine, { size: 3, seed, config })
+  const cluster = yield* TestCluster.make(machine, { size: 3, seed, config, ...more })
   const clients = yield* MemoryClientTransport.make
   const scope = yield* Effect.scope
   const listeners = new Map<NodeId, Scope.Closeable>()
@@ -32,7 +34,7 @@ export const make = Effect.fnUntraced(function* (
   const close = (nodeId: NodeId) => Scope.close(listeners.get(nodeId)!, Exit.void)
 
   const kvFor = (
-    options: { readonly clusterId?: string; readonly endpoints?: ReadonlyArray<string> },
+    options: Partial<ClientOptions>,
     mapTransport = (transport: RaftClientTransport["Service"]) => transport
   ) =>
     Layer.build(

@@ -7,7 +7,13 @@ import * as Fiber from "effect/Fiber"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../../src/Caller.ts"
-import type { ClientAnswer, ClientRequest } from "../../../src/internal/service/ports/RaftClientTransport.ts"
+import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
+import { afterRedirect } from "../../../../../tests/support/ForwardingFollower.ts"
+import type {
+  ClientAnswer,
+  ClientRequest,
+  RaftClientService
+} from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import { type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as Envelope from "../../../src/internal/machines/model/Envelope.ts"
 import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
@@ -86,9 +92,24 @@ it.effect("a caller who may not do everything can use single methods, but not th
   })
 )
 
-clusterTestOf(Notes)("a session serves only the caller that has opened it", { size: 1 }, (cluster) =>
+/** Runs a test at the leader, and through a follower that forwards. */
+const accessTest = <Self, Name extends string, State, Command, Methods, E>(
+  machine: StateMachine.Class<Self, Name, State, Command, Methods>,
+  title: string,
+  body: (cluster: Nodes, clientService: RaftClientService["Service"]) => Effect.Effect<void, E>
+) => {
+  for (const size of [1, 2])
+    clusterTestOf(machine)(size === 1 ? title : `${title}, through a follower`, { size }, (cluster) =>
+      Effect.flatMap(cluster.awaitLeader(), (leader) => {
+        const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)
+        const { clientService } = cluster.local(follower ?? leader)
+        return body(cluster, follower === undefined ? clientService : afterRedirect(clientService))
+      })
+    )
+}
+
+accessTest(Notes, "a session serves only the caller that has opened it", (cluster, clientService) =>
   Effect.gen(function* () {
-    const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
     const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
       const answered = yield* Deferred.make<ClientAnswer>()
       clientService
@@ -140,18 +161,17 @@ class Switch extends StateMachine.Service<Switch>()("test/Switch", {
   commands: { Flip: { role: "operator", apply: (isOn) => ({ state: !isOn }) } }
 }) {}
 
-clusterTestOf(Switch)(
+accessTest(
+  Switch,
   "without allow, roles are checked, and a client with neither name nor role is not in the log",
-  { size: 1 },
-  (cluster) =>
+  (cluster, clientService) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const command = Switch.internals.machine.command.encode({ _tag: "Flip" })
       const answers: Array<string> = []
       for (const role of ["writer", "operator", undefined] as const)
-        cluster
-          .local(leader)
-          .clientService.accept({
+        clientService
+          .accept({
             machineName: Switch.key,
             caller: { kind: "client", id: null, role },
             answer: ({ _tag }) => answers.push(`${role} ${_tag}`)
@@ -245,12 +265,11 @@ it.effect("before the switch, a caller of a new or changed method gets VersionNo
   })
 )
 
-clusterTestOf(Switch)(
+accessTest(
+  Switch,
   "an anonymous client cannot close a session by naming its owner",
-  { size: 1 },
-  (cluster) =>
+  (cluster, clientService) =>
     Effect.gen(function* () {
-      const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
       const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
         const answered = yield* Deferred.make<ClientAnswer>()
         const answer = (given: ClientAnswer) => Deferred.doneUnsafe(answered, Effect.succeed(given))
@@ -304,9 +323,8 @@ class Wall extends StateMachine.Service<Wall>()("test/Wall", {
 const post = Wall.internals.machine.command.encode(Object.assign({ _tag: "Post" }, { text: "hello" }))
 
 for (const [title, intruder, owner] of sessionOwners)
-  clusterTestOf(Wall)(title, { size: 1 }, (cluster) =>
+  accessTest(Wall, title, (cluster, clientService) =>
     Effect.gen(function* () {
-      const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
       const send = Effect.fnUntraced(function* (caller: Caller.Caller, request: ClientRequest) {
         const answered = yield* Deferred.make<ClientAnswer>()
         const answer = (given: ClientAnswer) => Deferred.doneUnsafe(answered, Effect.succeed(given))

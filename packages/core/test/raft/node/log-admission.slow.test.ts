@@ -21,7 +21,9 @@ const withSession = {
 const withoutSession = {
   "the leader, without a session": ({ cluster, leader }) => Effect.succeed(cluster.methods(leader)),
   "a follower, without a session": ({ cluster, follower }) => Effect.succeed(cluster.methods(follower)),
-  "a remote client, without a session": ({ remote }) => remote.client()
+  "a remote client, without a session": ({ remote }) => remote.client(),
+  "a follower that forwards for a remote client": ({ leader, remote }) =>
+    Effect.andThen(remote.close(leader), remote.client())
 } satisfies Record<string, Door>
 
 const doors = Object.entries<Door>({ ...withSession, ...withoutSession })

@@ -136,7 +136,7 @@ clientTest(
 )
 
 clientTest(
-  "an error names the leader's address if only the followers can be reached",
+  "commands work, also with failFast and with a key, if only a follower can be reached",
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
@@ -144,12 +144,9 @@ clientTest(
       const [follower] = others(cluster, leader)
       yield* remote.close(leader)
       const client = yield* remote.client({ endpoints: [addressOf(follower)], timeout: 1000 })
-      const outcome = yield* settle(cluster, client.Append({ text: "x" }))
-      assert.isTrue(Result.isFailure(outcome))
-      assert.include(
-        Result.isFailure(outcome) ? outcome.failure.message : "",
-        `Cannot connect to ${addressOf(leader)}: `
-      )
+      assert.strictEqual(yield* client.Append({ text: "x" }, { failFast: true, idempotencyKey: "k" }), 1)
+      assert.strictEqual(yield* client.Append({ text: "x" }, { idempotencyKey: "k" }), 1)
+      assert.strictEqual(yield* client.Append({ text: "x" }), 2)
     })
 )
 

@@ -293,7 +293,8 @@ clientTest(
       yield* cluster.advance(500)
       delays.handshakeMillis = 0
       yield* cluster.advance(4000)
-      assert.isBelow(sent.length, 100)
+      // A node that names itself is asked twice in each visit, because it might forward.
+      assert.isBelow(sent.length, 150)
     })
 )
 

@@ -64,7 +64,7 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
     Queue.offerUnsafe(refused, {
       term,
       voter,
-      proposal: { ...proposal, payload: Uint8Array.from(proposal.payload) }
+      proposal: { ...proposal, onWait: undefined, payload: Uint8Array.from(proposal.payload) }
     })
     return voter === undefined ? checked : new NotLeader({ leader: voter, isTransferring: true })
   }

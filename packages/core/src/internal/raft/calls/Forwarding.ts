@@ -134,7 +134,7 @@ export const make = (options: {
    * already be the leader in `term`: a candidate would refuse the command, but could accept a duplicate of
    * the message after winning.
    */
-  const forward: ForwardingNode["forward"] = Effect.fnUntraced(function* (leader, term, proposal) {
+  const forward: ForwardingNode["forward"] = Effect.fnUntraced(function* (leader, term, proposal, caller) {
     const { kind, machine, payload } = proposal
     const transfer = options.admission.tryBegin(payload) ?? (yield* options.admission.awaitRoom(proposal))
     const outcome = yield* Deferred.make<Applied<Uint8Array>, Reason>()
@@ -148,16 +148,23 @@ export const make = (options: {
     const requestId = waiting.add({ leader, sentMillis: options.nowMillis(), outcome })
     transfer.requestId = requestId
     const message: ForwardProposal = { _tag: "ForwardProposal", term, requestId, kind, machine, payload }
-    const traceParent = Spans.toTraceParent(Spans.current())
+    const traceParent = Spans.toTraceParent(caller ?? Spans.current())
     const isSent = options.send(leader, traceParent === undefined ? message : { ...message, traceParent })
     if (!isSent) options.admission.forget(transfer)
+    let mayAbandon = isSent
+    const abandon = (): void => {
+      if (!mayAbandon || Deferred.isDoneUnsafe(outcome)) return
+      mayAbandon = false
+      options.send(leader, { _tag: "ForwardAbandoned", term, requestId })
+    }
+    // A remote caller that gives up still gets the leader's answer, because only that tells the outcome.
+    proposal.onWait?.(abandon)
     // A message that was dropped before it was sent definitely had no effect.
     return yield* Effect.ensuring(
       isSent ? Deferred.await(outcome) : Effect.fail(notAccepted),
       Effect.sync(() => {
         waiting.take(requestId)
-        if (isSent && !Deferred.isDoneUnsafe(outcome))
-          options.send(leader, { _tag: "ForwardAbandoned", term, requestId })
+        abandon()
       })
     )
   })

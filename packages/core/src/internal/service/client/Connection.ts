@@ -17,6 +17,7 @@ import {
   CommandTooLarge,
   fromReason,
   InvalidQuery,
+  type NotLeader,
   OutcomeUnknown,
   QueryStalled,
   type SpecificReason,
@@ -25,8 +26,8 @@ import {
 import { isNodeFault } from "../../machines/errors/Reasons.ts"
 import { PendingCalls } from "../../raft/calls/PendingCalls.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
-import type { Departure } from "./Endpoints.ts"
-import type { Spare } from "./Spares.ts"
+import type { Departure, Endpoints } from "./Endpoints.ts"
+import type { History, Spare } from "./Spares.ts"
 import { Kind } from "../../machines/model/EntryKinds.ts"
 
 export interface Call {
@@ -94,6 +95,15 @@ export class Connection implements ConnectionHandler {
   hasServed = false
   /** What the node has said about itself. */
   readonly handshake: ServerHandshake
+  readonly history: History
+  /** Open once the node has named another leader. */
+  readonly isRedirected: Latch.Latch
+  /**
+   * Set when the client stays after a redirect: its last call before that, and whether a later command has
+   * succeeded.
+   */
+  private stay: { readonly afterId: number; hasForwarded: boolean } | undefined
+  private readonly endpoints: Endpoints
   private isReusable = true
   /** Includes calls whose caller has left, because they count for the node's `maxClientRequests`. */
   private readonly pending = new PendingCalls<Call>()
@@ -105,7 +115,10 @@ export class Connection implements ConnectionHandler {
    */
   private readonly takesAnyNode: boolean
 
-  constructor(wire: Spare, takesAnyNode = false) {
+  constructor(wire: Spare, endpoints: Endpoints, takesAnyNode = false) {
+    this.endpoints = endpoints
+    this.history = wire.history
+    this.isRedirected = Latch.makeUnsafe(wire.history.redirect !== undefined)
     this.takesAnyNode = takesAnyNode
     this.endpoint = wire.endpoint
     this.wire = wire
@@ -159,11 +172,16 @@ export class Connection implements ConnectionHandler {
       // Streams have connections of their own.
       if (answer._tag === "Item" || answer._tag === "End") continue
       // The last id with these lower 32 bits.
-      const call = this.pending.take(this.lastId - ((this.lastId - answer.id) >>> 0))
+      const id = this.lastId - ((this.lastId - answer.id) >>> 0)
+      const call = this.pending.take(id)
       if (call === undefined) continue
       call.isSent = false
-      if (answer._tag === "Done") this.hasServed = true
+      if (answer._tag === "Done") {
+        this.hasServed = true
+        if (this.stay !== undefined && !call.isQuery) this.stay.hasForwarded = true
+      }
       // Before the caller continues, because it may send its next call at once.
+      else if (answer.reason._tag === "NotLeader") this.onNotLeader(id, answer.reason, answer)
       else if (isNodeFault(answer.reason) || (this.takesAnyNode && answer.reason._tag === "ApiMismatch"))
         this.retire(retirementOf(answer))
       const outcome = answer._tag === "Done" ? Effect.succeed(answer.bytes) : Effect.fail(answer.reason)
@@ -172,6 +190,31 @@ export class Connection implements ConnectionHandler {
     this.hasAnswered.openUnsafe()
     this.hasCapacity.openUnsafe()
     this.checkIdle()
+  }
+
+  /**
+   * Follows a redirect if that can work. Otherwise the client stays, and the node forwards the calls that are
+   * sent again. A node that refuses those too has a new leader, or is too old to forward.
+   */
+  private onNotLeader(id: number, { isTransferring, leader }: NotLeader, answer: FailedAnswer): void {
+    const { endpoints, history, stay } = this
+    if (leader !== null) history.redirect = { leader, leaderAt: answer.leaderAt }
+    if (Deferred.isDoneUnsafe(this.retired) || (stay !== undefined && id <= stay.afterId)) return
+    if (leader === null || stay?.hasForwarded === false) {
+      history.deadEnds += 1
+      if (leader !== null) endpoints.isLeaderHidden = false
+    } else if (
+      !this.takesAnyNode &&
+      isTransferring !== true &&
+      !endpoints.leaveFor(answer.leaderAt, this.endpoint)
+    ) {
+      this.stay = { afterId: this.lastId, hasForwarded: false }
+      this.isRedirected.openUnsafe()
+      return
+    }
+    // Behind a load balancer, only a new connection can lead to another node. With more endpoints that is
+    // less likely, and dialling again costs the nodes time during an election.
+    this.retire({ ...retirementOf(answer), isReusable: history.deadEnds < endpoints.configured.length })
   }
 
   onLost(detail: string, options?: Parameters<ConnectionHandler["onLost"]>[1]): void {
@@ -214,6 +257,5 @@ const retirementOf = ({ leaderAt, reason }: FailedAnswer): Retirement => ({
   // It may become the detail of a later `OutcomeUnknown`, which must not repeat this one.
   problem: reason._tag === "OutcomeUnknown" ? reason.detail : fromReason(reason).message,
   state: reason._tag === "NotLeader" && reason.leader === null ? "Leaderless" : "Declined",
-  leaderAt,
-  isReusable: reason._tag === "NotLeader"
+  leaderAt
 })

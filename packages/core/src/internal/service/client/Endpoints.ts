@@ -22,7 +22,12 @@ export interface Departure {
 }
 
 export class Endpoints {
-  private readonly configured: ReadonlyArray<string>
+  /**
+   * The client could not reach the last leader, so its calls don't wait for dials to the next ones either. A
+   * follower forwards them, until `LeaderSearch` gets through.
+   */
+  isLeaderHidden = false
+  readonly configured: ReadonlyArray<string>
   private at = 0
   private hint: string | undefined
   /** How often a node was down. Used instead of a clock. */
@@ -74,6 +79,12 @@ export class Endpoints {
     return rounds > 0 && Number.isInteger(rounds) ? Math.min(maxMillis, firstMillis * 2 ** (rounds - 1)) : 0
   }
 
+  /** Where to look for a leader that advertises `leaderAt`, the likeliest address first. */
+  findLeaderAddresses(leaderAt: string | null): ReadonlyArray<string> {
+    if (leaderAt === null) return this.configured
+    return this.configured.includes(leaderAt) ? [leaderAt] : [leaderAt, ...this.configured]
+  }
+
   forgetFailures(): void {
     this.failures = 0
   }
@@ -82,6 +93,7 @@ export class Endpoints {
   follow(endpoint: string): boolean {
     this.leaderless = undefined
     this.leaderAt = endpoint
+    if (this.isLeaderHidden) return false
     const ignoredUntil = this.ignoredUntil.get(endpoint) ?? 0
     if (ignoredUntil > this.outages) {
       // Only a redirect leads to an address that was not configured. So it must be tried again even if no
@@ -93,11 +105,26 @@ export class Endpoints {
     return true
   }
 
+  /**
+   * The node at `current` has named another leader. Returns whether the client has somewhere better to go. A
+   * leader without an address may be at any endpoint that was not tried yet.
+   */
+  leaveFor(leaderAt: string | null, current: string): boolean {
+    this.isLeaderHidden ||=
+      leaderAt === null
+        ? this.failures + 1 >= this.configured.length
+        : leaderAt === current || !this.follow(leaderAt)
+    if (this.isLeaderHidden) this.leaderless = undefined
+    return !this.isLeaderHidden
+  }
+
   /** Returns whether all nodes have refused this client, so that waiting does not help. */
   cannotConnect({ endpoint, isRefusal, message }: ConnectFailed): boolean {
     if (isRefusal) this.refusal = message
     const refusals = isRefusal ? this.refusals + 1 : 0
     this.left(endpoint, { problem: message, state: "Down" }, false)
+    // The node that has sent the client there can forward, so the round must not end before its second turn.
+    if (!this.configured.includes(endpoint)) this.failures = Math.max(0, this.failures - 2)
     if (endpoint === this.leaderAt) this.leaderProblem = message
     // The next call asks all of them again.
     this.refusals = refusals % this.configured.length

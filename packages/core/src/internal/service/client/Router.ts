@@ -28,6 +28,7 @@ import * as Spans from "../../raft/model/Spans.ts"
 import type { Deadline } from "../../machines/sessions/Deadline.ts"
 import { type Call, Connection } from "./Connection.ts"
 import * as Dialer from "./Dialer.ts"
+import * as LeaderSearch from "./LeaderSearch.ts"
 import * as StalledLeaderProbe from "./StalledLeaderProbe.ts"
 
 interface RoutedCall extends Call {
@@ -76,7 +77,7 @@ const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader:
   const connect = Effect.gen(function* () {
     yield* router.hasBacklog.await
     if (dialer.mustPause()) router.onRoundFailed()
-    const connection = new Connection(yield* dialer.connect, !seeksLeader)
+    const connection = new Connection(yield* dialer.connect, dialer.endpoints, !seeksLeader)
     const { endpoint, handshake } = connection
     if (follow(handshake.leaderAt))
       connection.retire({ problem: `${endpoint} is not the leader`, state: "Declined", isReusable: true })
@@ -94,7 +95,8 @@ const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader:
     const retirement = yield* Effect.raceAllFirst([
       Deferred.await(connection.retired),
       router.sendBacklog(connection),
-      seeksLeader ? StalledLeaderProbe.watch(connection, dialer, settings.stallTimeoutMillis) : Effect.never
+      seeksLeader ? StalledLeaderProbe.watch(connection, dialer, settings.stallTimeoutMillis) : Effect.never,
+      seeksLeader ? LeaderSearch.run(connection, dialer) : Effect.never
     ])
     router.current = undefined
     dialer.endpoints.left(connection.endpoint, retirement, connection.hasServed)

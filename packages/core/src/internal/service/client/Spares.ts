@@ -11,14 +11,29 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
+import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { ClientConnection, ConnectFailed, ConnectionHandler } from "../ports/RaftClientTransport.ts"
 
 /** How long an unused connection stays open. It costs its node a file and pings. */
 const maxIdleMillis = 5000
 
+/**
+ * What a node has answered on a connection. It outlives the connection's users, because the node remembers
+ * too.
+ */
+export interface History {
+  /**
+   * The leader that the node last named when it refused a call. Since then, it may be forwarding commands.
+   */
+  redirect: { readonly leader: NodeId; readonly leaderAt: string | null } | undefined
+  /** How often a user has left because the node could neither name a leader nor forward to it. */
+  deadEnds: number
+}
+
 /** An open connection. It remains a spare until it is claimed. */
 export interface Spare extends ClientConnection {
   readonly endpoint: string
+  readonly history: History
   readonly claim: (handler: ConnectionHandler) => void
   /** Makes it a spare again. No request may be pending, because its next user counts ids from the start. */
   readonly release: () => void
@@ -77,8 +92,9 @@ export const make = (
     })
     const claim = (user: ConnectionHandler) => moveTo(slot, user)
     const release = () => moveTo(slot, findSpare(endpoint) === undefined ? "Released" : "Closed")
+    const history = { redirect: undefined, deadEnds: 0 }
     moveTo(slot, "New")
-    yield* Deferred.succeed(slot.opened, { endpoint, handshake, send, claim, release, close })
+    yield* Deferred.succeed(slot.opened, { endpoint, handshake, history, send, claim, release, close })
     while (slot.state !== "Closed") {
       changed.closeUnsafe()
       yield* isIdle(slot) ? Effect.timeoutOption(changed.await, maxIdleMillis) : changed.await

@@ -55,10 +55,11 @@ const awaitStall = Effect.fnUntraced(function* ({ hasAnswered, isBusy }: Connect
 const ask = (endpoint: string, stalled: Connection, dialer: Dialer) =>
   Effect.flatMap(dialer.awaitHandshake(endpoint), (spare) =>
     Effect.acquireUseRelease(
-      Effect.sync(() => new Connection(spare)),
+      Effect.sync(() => new Connection(spare, dialer.endpoints)),
       Effect.fnUntraced(function* (other) {
+        const otherThan = stalled.history.redirect?.leader ?? stalled.handshake.nodeId
         const query: Call = {
-          request: (id) => ({ _tag: "AwaitLeader", id, otherThan: stalled.handshake.nodeId }),
+          request: (id) => ({ _tag: "AwaitLeader", id, otherThan }),
           isQuery: true,
           answer: Deferred.makeUnsafe(),
           isSent: false
@@ -68,7 +69,10 @@ const ask = (endpoint: string, stalled: Connection, dialer: Dialer) =>
         const leaderAt = new TextDecoder().decode(yield* Deferred.await(query.answer)) || endpoint
         const problem = `${stalled.endpoint} has stalled and is no longer the leader`
         other.retire({ problem, state: "Declined", isReusable: true })
-        stalled.retire({ problem, state: stalled.isBusy.isOpen() ? "Down" : "Declined", leaderAt })
+        // The node that used to forward has become the leader itself.
+        if (leaderAt === stalled.endpoint && otherThan !== stalled.handshake.nodeId)
+          stalled.history.redirect = undefined
+        else stalled.retire({ problem, state: stalled.isBusy.isOpen() ? "Down" : "Declined", leaderAt })
       }),
       (other) => Effect.sync(() => other.close("the probe has ended"))
     )

@@ -1,0 +1,41 @@
+/**
+ * Looks for the leader while a follower forwards a client's commands, which costs a hop. One slow dial must
+ * not leave a client there for good. But behind a tunnel the search never succeeds, so it runs beside the
+ * calls, and less and less often.
+ */
+import * as Effect from "effect/Effect"
+import * as Random from "effect/Random"
+import type { Connection } from "./Connection.ts"
+import type { Dialer } from "./Dialer.ts"
+
+/** The pause before a dial doubles from the first of these to the second. */
+const firstPauseMillis = 1000
+const maxPauseMillis = 60_000
+
+/** Retires `current` when another connection has reached its leader. Runs until it is interrupted. */
+export const run = Effect.fnUntraced(function* (current: Connection, dialer: Dialer) {
+  const { endpoints } = dialer
+  const { history } = current
+  yield* current.isRedirected.await
+  for (let attempt = 0; ; attempt++) {
+    const pauseMillis = Math.min(maxPauseMillis, firstPauseMillis * 2 ** attempt)
+    yield* Effect.sleep(yield* Random.nextBetween(pauseMillis / 2, pauseMillis))
+    yield* current.isBusy.await
+    const { redirect } = history
+    if (redirect === undefined) continue
+    // The leader may also be behind one of the endpoints, such as a published port or a load balancer.
+    const candidates = endpoints.findLeaderAddresses(redirect.leaderAt)
+    const endpoint = candidates[attempt % candidates.length]!
+    // A failure changes nothing: the follower keeps forwarding.
+    const spare = yield* Effect.orElseSucceed(dialer.awaitHandshake(endpoint), () => undefined)
+    if (spare?.handshake.nodeId !== redirect.leader) spare?.close()
+    else {
+      endpoints.isLeaderHidden = false
+      current.retire({
+        problem: `${current.endpoint} is not the leader`,
+        state: "Declined",
+        leaderAt: endpoint
+      })
+    }
+  }
+})
