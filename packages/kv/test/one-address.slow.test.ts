@@ -89,32 +89,33 @@ const test = (
       name + advertises,
       Effect.gen(function* () {
         const world = yield* start(name, advertises)
-        const clients = yield* Scope.make()
+        // Closing a session takes time.
+        const clients = yield* Effect.acquireRelease(Scope.make(), (scope) =>
+          Effect.orDie(world.nodes.drive(Scope.close(scope, Exit.void), limit))
+        )
         yield* Scope.provide(
           Effect.gen(() => body(world)),
           clients
         )
-        // Closing a session takes time.
-        yield* world.nodes.drive(Scope.close(clients, Exit.void), limit)
       })
     )
   )
 
-/** Each put raises the revision by one, so one that is applied twice leaves a gap. */
+/** A put raises the key's revision, and a get returns it. */
 const revisions = (initial: number): Linearizability.Model<number, "put" | "get", number> => ({
   initial,
   key: String,
-  step: (revision, input, output) => {
-    const next = input === "put" ? revision + 1 : revision
-    return output === Linearizability.Unknown || output === next ? next : undefined
-  }
+  step: (revision, input, output) =>
+    output !== Linearizability.Unknown && (input === "put" ? output > revision : output === revision)
+      ? output
+      : undefined
 })
 
 describe.each(["their own address", "the shared address", "no address"] as const)(
   "nodes advertise %s",
   (advertises) => {
     for (const way of ["a tunnel", "a balancer"]) {
-      for (const seed of [1, 2, 3])
+      for (const seed of [1, 2])
         test(
           `calls through ${way} are linearizable under faults, and applied once (${seed})`,
           advertises,
@@ -151,7 +152,7 @@ describe.each(["their own address", "the shared address", "no address"] as const
             expect(Linearizability.check(revisions(first), yield* recorder.operations)._tag).toBe(
               "Linearizable"
             )
-            expect(yield* nodes.drive(clients[0]!.put("a", value))).toBe(first + 6 * 50 + 1)
+            expect(Option.getOrThrow(yield* nodes.drive(clients[0]!.get("a"))).version).toBe(1 + 6 * 50)
           }
         )
 

@@ -30,6 +30,8 @@ export class Endpoints {
   readonly configured: ReadonlyArray<string>
   private at = 0
   private hint: string | undefined
+  /** The latest dial follows a redirect to an address that is not configured. */
+  private isDetour = false
   /** How often a node was down. Used instead of a clock. */
   private outages = 0
   private readonly ignoredUntil = new Map<string, number>()
@@ -55,6 +57,7 @@ export class Endpoints {
   next(answered?: string): string {
     const hint = this.hint
     this.hint = undefined
+    this.isDetour = hint !== undefined && !this.configured.includes(hint)
     const endpoint = hint ?? answered ?? this.configured[this.at++ % this.configured.length] ?? ""
     // For a call whose timeout is shorter than that for connecting.
     this.lastProblem ??= `${endpoint} did not answer`
@@ -80,9 +83,10 @@ export class Endpoints {
   }
 
   /** Where to look for a leader that advertises `leaderAt`, the likeliest address first. */
-  findLeaderAddresses(leaderAt: string | null): ReadonlyArray<string> {
-    if (leaderAt === null) return this.configured
-    return this.configured.includes(leaderAt) ? [leaderAt] : [leaderAt, ...this.configured]
+  findLeaderAddresses(leaderAt: string | null, current: string): ReadonlyArray<string> {
+    const all = [...this.otherThan(current), current]
+    if (leaderAt === null) return all
+    return all.includes(leaderAt) ? [leaderAt] : [leaderAt, ...all]
   }
 
   forgetFailures(): void {
@@ -124,7 +128,7 @@ export class Endpoints {
     const refusals = isRefusal ? this.refusals + 1 : 0
     this.left(endpoint, { problem: message, state: "Down" }, false)
     // The node that has sent the client there can forward, so the round must not end before its second turn.
-    if (!this.configured.includes(endpoint)) this.failures = Math.max(0, this.failures - 2)
+    if (this.isDetour) this.failures = Math.max(0, this.failures - 2)
     if (endpoint === this.leaderAt) this.leaderProblem = message
     // The next call asks all of them again.
     this.refusals = refusals % this.configured.length

@@ -24,7 +24,7 @@ export const run = Effect.fnUntraced(function* (current: Connection, dialer: Dia
     const { redirect } = history
     if (redirect === undefined) continue
     // The leader may also be behind one of the endpoints, such as a published port or a load balancer.
-    const candidates = endpoints.findLeaderAddresses(redirect.leaderAt)
+    const candidates = endpoints.findLeaderAddresses(redirect.leaderAt, current.endpoint)
     const endpoint = candidates[attempt % candidates.length]!
     // A failure changes nothing: the follower keeps forwarding.
     const spare = yield* Effect.orElseSucceed(dialer.awaitHandshake(endpoint), () => undefined)
