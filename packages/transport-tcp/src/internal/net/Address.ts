@@ -60,12 +60,15 @@ const resolve = (host: string): Effect.Effect<Addresses, NodeJS.ErrnoException> 
   )
 }
 
-/** Makes `node:net` use these addresses instead of looking them up. */
+/**
+ * Makes `node:net` use these addresses instead of looking them up. The answer is asynchronous, like a real
+ * one: older versions of Node crash if a dial fails before `tls.connect` has set the server name.
+ */
 export const lookupFrom =
   (addresses: Addresses): Net.LookupFunction =>
   (_host, { all }, callback) => {
-    if (all === true) callback(null, [...addresses])
-    else callback(null, addresses[0]!.address, addresses[0]!.family)
+    if (all === true) process.nextTick(callback, null, [...addresses])
+    else process.nextTick(callback, null, addresses[0]!.address, addresses[0]!.family)
   }
 
 /**

@@ -1,4 +1,5 @@
 /** The steps that the handshakes of peers and of clients have in common. */
+import { steppedTimeout } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import type { FrameReader } from "../frames/FrameReader.ts"
 import * as Preamble from "../frames/Preamble.ts"
@@ -37,18 +38,10 @@ export const refuse = (
     Effect.fail(new Refused({ detail }))
   )
 
-const timeoutSteps = 10
-
-/**
- * Limits the time of a listener's handshake, including TLS. The time passes in steps, so that a stall of this
- * process counts as only one. A single timer would fire before the bytes that arrived meanwhile are read.
- */
+/** Limits the time of a listener's handshake, including TLS. */
 export const timeout = (millis: number) =>
-  Effect.raceFirst(
-    Effect.gen(function* () {
-      for (let step = 0; step < timeoutSteps; step++) yield* Effect.sleep(millis / timeoutSteps)
-      return yield* new NotAPeer({ detail: `it did not complete the handshake in ${millis} ms` })
-    })
+  steppedTimeout(millis, () =>
+    Effect.fail(new NotAPeer({ detail: `it did not complete the handshake in ${millis} ms` }))
   )
 
 const pullUntil = Effect.fnUntraced(function* <A>(

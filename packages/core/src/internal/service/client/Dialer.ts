@@ -13,6 +13,7 @@ import {
 } from "../ports/RaftClientTransport.ts"
 import type { ClusterId } from "../../raft/model/ClusterIdentity.ts"
 import type { ClusterName, GroupId } from "../../raft/model/NodeId.ts"
+import { steppedTimeout } from "../../util/SteppedTimeout.ts"
 import { Endpoints } from "./Endpoints.ts"
 import * as Spares from "./Spares.ts"
 
@@ -41,8 +42,6 @@ const connectTimeoutsPerHandshake = 8
 
 /** A dial that no host has answered has cost no node any work, and the next one may find a new address. */
 const connectTimeoutsPerDial = 2
-
-const timeoutSteps = 10
 
 export type Dialer = ReturnType<typeof make>
 
@@ -87,21 +86,9 @@ export const make = (settings: Settings) => {
       : Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: true }))
   }
 
-  /**
-   * The time passes in steps, so that a stall of this process counts as only one. Otherwise a process that is
-   * busy with the handshakes of many clients would blame the node, and double its own work by dialling
-   * another.
-   */
   const failAfter = (endpoint: string, millis: number) =>
-    Effect.raceFirst(
-      Effect.gen(function* () {
-        for (let step = 0; step < timeoutSteps; step++) yield* Effect.sleep(millis / timeoutSteps)
-        return yield* new ConnectFailed({
-          endpoint,
-          detail: `no reply within ${millis} ms`,
-          isRefusal: false
-        })
-      })
+    steppedTimeout(millis, () =>
+      Effect.fail(new ConnectFailed({ endpoint, detail: `no reply within ${millis} ms`, isRefusal: false }))
     )
 
   /** Both when a handshake ends, for which nobody may be waiting, and when a spare is used again. */

@@ -1,0 +1,99 @@
+/** Dials to a host name: its addresses are tried in turn, and TLS sends the name. */
+import Dns from "node:dns"
+import { once } from "node:events"
+import { readFileSync } from "node:fs"
+import * as Net from "node:net"
+import * as Tls from "node:tls"
+import { Authority } from "@effect-raft/test-certificates/Authority"
+import { afterEach, assert, describe, it, vi } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
+import { constVoid } from "effect/Function"
+import * as Latch from "effect/Latch"
+import * as TestClock from "effect/testing/TestClock"
+import { temporaryDirectory } from "../../../../tests/support/Command.ts"
+import * as Address from "../../src/internal/net/Address.ts"
+import * as Credentials from "../../src/internal/tls/Credentials.ts"
+import * as SecureSocket from "../../src/internal/tls/SecureSocket.ts"
+
+const authority = new Authority()
+const issue = Effect.map(temporaryDirectory, (directory) => authority.issue(directory, { name: "a" }))
+
+/** TCP can't connect to a multicast address, and the kernel says so at once. */
+const unroutable = "224.0.0.1"
+
+afterEach(() => void vi.restoreAllMocks())
+
+const dial = Effect.fnUntraced(function* (
+  endpoint: string,
+  addresses: ReadonlyArray<string>,
+  usesTls = true
+) {
+  vi.spyOn(Dns.promises, "lookup").mockResolvedValue(
+    addresses.map((address) => ({ address, family: 4 })) as never
+  )
+  const security = yield* Credentials.makeSecurity(usesTls ? { tls: yield* issue } : { insecure: true })
+  return yield* SecureSocket.dial(yield* Effect.fromResult(Address.parse(endpoint)), security, 100)
+})
+
+it.effect.each<[string, Array<string>]>([
+  ["n1.test", ["n1.test"]],
+  ["n1.test.", ["n1.test"]],
+  ["127.0.0.1", []]
+])("a TLS dial sends a host name, also to its second address, but no IP address: %s", ([host, expected]) =>
+  Effect.gen(function* () {
+    const { certificateFile, keyFile } = yield* issue
+    const names: Array<string> = []
+    const server = Tls.createServer({
+      cert: readFileSync(certificateFile),
+      key: readFileSync(keyFile),
+      SNICallback: (name, proceed) => {
+        names.push(name)
+        proceed(null)
+      }
+    }).on("secureConnection", (socket) => socket.on("error", constVoid).resume())
+    yield* Effect.addFinalizer(() => Effect.promise(() => once(server.close(), "close")))
+    yield* Effect.promise(() => once(server.listen(0, "127.0.0.1"), "listening"))
+    yield* dial(`${host}:${(server.address() as Net.AddressInfo).port}`, [unroutable, "127.0.0.1"])
+    assert.deepStrictEqual(names, expected)
+  })
+)
+
+describe.each([false, true])("with TLS: %s", (usesTls) => {
+  it.effect.each([{ addresses: [unroutable] }, { addresses: [unroutable, "127.0.0.1"] }])(
+    "a dial that fails at $addresses gives the reason for each",
+    ({ addresses }) =>
+      Effect.gen(function* () {
+        const { message } = yield* Effect.flip(dial("failing.test:1", addresses, usesTls))
+        for (const address of addresses) assert.match(message, new RegExp(`connect E[A-Z]+ ${address}:1`))
+      })
+  )
+
+  it.effect("a dial to silent addresses lasts until the last one has had the whole timeout", () =>
+    Effect.gen(function* () {
+      const hasBegun = yield* Latch.make()
+      // Loopback always answers, so this socket only pretends to send its SYN.
+      vi.spyOn(Net.Socket.prototype, "connect").mockImplementation(function (this: Net.Socket) {
+        setImmediate(() => hasBegun.openUnsafe())
+        return Object.assign(this, { connecting: true })
+      })
+      const dialling = yield* dial("silent.test:1", ["10.0.0.1", "10.0.0.2", "10.0.0.3"], usesTls).pipe(
+        Effect.flip,
+        Effect.forkChild
+      )
+      yield* hasBegun.await
+      const millis = 2 * Net.getDefaultAutoSelectFamilyAttemptTimeout() + 100
+      yield* TestClock.adjust(millis - 1)
+      assert.isUndefined(dialling.pollUnsafe())
+      yield* TestClock.adjust(millis)
+      assert.include((yield* Fiber.join(dialling)).message, `did not answer within ${millis} ms`)
+    })
+  )
+})
+
+it("known addresses are not passed on while `tls.connect` is still setting up its socket", async () => {
+  const callback = vi.fn()
+  Address.lookupFrom([{ address: unroutable, family: 4 }])("n1.test", { all: true }, callback)
+  assert.lengthOf(callback.mock.calls, 0)
+  await vi.waitFor(() => assert.lengthOf(callback.mock.calls, 1))
+})
