@@ -27,7 +27,7 @@ export const find = (name: string): string => {
   if (found === undefined)
     throw new Error(
       `${name} is not installed. On Debian, run .ci/install-clients. Elsewhere, put etcd and etcdctl 3.5, ` +
-        "kube-apiserver, kube-controller-manager and kubectl 1.34, Helm 4, Patroni 4, SeaweedFS, PostgreSQL, promtool and Caddy on the PATH"
+        "kube-apiserver, kube-controller-manager and kubectl 1.34, Helm 4, Patroni 4, SeaweedFS, PostgreSQL, promtool, HAProxy and Caddy on the PATH"
     )
   return found
 }
