@@ -29,7 +29,12 @@ export const run = Effect.fnUntraced(function* (current: Connection, dialer: Dia
     // A failure changes nothing: the follower keeps forwarding.
     const spare = yield* Effect.orElseSucceed(dialer.awaitHandshake(endpoint), () => undefined)
     if (spare?.handshake.nodeId !== redirect.leader) spare?.close()
-    else {
+    else if (spare.handshake.leaderAt !== null) {
+      // It no longer leads. If the current node doesn't lead either, it names the new leader at the next
+      // command.
+      if (history.redirect === redirect) history.redirect = undefined
+      spare.close()
+    } else {
       endpoints.isLeaderHidden = false
       current.retire({
         problem: `${current.endpoint} is not the leader`,
