@@ -121,7 +121,11 @@ const list = Command.make(
     json: Flags.json("Print JSON: the leader and the members")
   },
   Effect.fnUntraced(function* ({ json, ...nodes }) {
-    const { leader, members } = yield* Operator.leaderStatus(nodes)
+    const { leader, members, nodeId } = yield* Operator.use(nodes, (admin) => admin.members)
+    if (nodeId !== leader)
+      yield* Console.error(
+        `effect-raft: the leader can't be reached, so this list is from ${nodeId}, and may be outdated`
+      )
     yield* json ? Console.log(JSON.stringify({ leader, members }, undefined, 2)) : print(members, leader)
   })
 ).pipe(
