@@ -192,6 +192,12 @@ describe.each(["their own address", "the shared address", "no address"] as const
         yield* write(kv, 1)
         nodes.network.isolate(follower)
         chosen = other
+        expect(yield* write(kv, 1)).toBeLessThan(1000)
+        nodes.network.heal()
+        yield* nodes.advance(1000)
+        // This time no command is on its way.
+        nodes.network.isolate(other)
+        chosen = follower
         yield* nodes.advance(1500)
         expect(yield* write(kv, 1)).toBeLessThan(1000)
       }

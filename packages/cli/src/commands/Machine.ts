@@ -52,7 +52,7 @@ const remove = Command.make(
     "Permanently delete a state machine, with its state and schedule, on all nodes. Calls to it fail from then on, and its " +
       "name cannot be reused. Run this while all nodes still have the machine in their list. " +
       "Exit codes: 0 done, or already removed; 2 wrong usage, the machine is unknown, waiting or the last one, or this " +
-      "client is not an operator; 3 no leader, and nothing has changed; 4 it may or may not have taken effect."
+      "client is not an operator; 3 no reachable leader, and nothing has changed; 4 it may or may not have taken effect."
   ),
   Command.withShortDescription("Permanently delete a state machine")
 )
@@ -98,7 +98,7 @@ const retryMigration = Command.make(
   Command.withDescription(
     "Let a failed migration run again, after you have corrected the data. It runs the next time a node that includes it starts. An edited " +
       "migration is retried automatically. Exit codes: 0 done, or none had failed; 2 wrong usage, no such SQL machine, or this client " +
-      "is not an operator; 3 no leader, and nothing has changed; 4 it may or may not have taken effect."
+      "is not an operator; 3 no reachable leader, and nothing has changed; 4 it may or may not have taken effect."
   ),
   Command.withShortDescription("Let a failed migration run again")
 )

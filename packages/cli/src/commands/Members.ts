@@ -31,7 +31,7 @@ const nodes = {
 }
 
 const codesHelp =
-  "Exit codes: 0 done; 1 refused, or new members have not caught up yet; 2 wrong usage; 3 no leader, and nothing has " +
+  "Exit codes: 0 done; 1 refused, or new members have not caught up yet; 2 wrong usage; 3 no reachable leader, and nothing has " +
   "changed; 4 it may or may not have taken effect."
 
 const lookAt = "effect-raft member list"
@@ -320,7 +320,7 @@ const okToStop = Command.make("ok-to-stop", { ...EndpointFlags.httpNodes, node }
   Command.withDescription(
     "Before a script stops a node, check whether the other voters would still form a working majority. The nodes must run with " +
       "the autopilot. The check reserves nothing, so stop one node at a time. " +
-      "Exit codes: 0 it can stop; 1 it should not, or it has no autopilot; 2 wrong usage; 3 no leader, or the node does not answer."
+      "Exit codes: 0 it can stop; 1 it should not, or it has no autopilot; 2 wrong usage; 3 no reachable leader, or the node does not answer."
   ),
   Command.withShortDescription("Check whether a node can stop")
 )
@@ -351,7 +351,7 @@ export const transfer = Command.make(
   Command.withDescription(
     "Transfer leadership to another voter. Writes wait for at most an election timeout; if the other node does not " +
       "take over in that time, the current leader stays. A leader that is stopped with SIGTERM does this automatically. " +
-      "Exit codes: 0 done, or it is already the leader; 1 refused; 2 wrong usage; 3 no leader, and nothing has changed; " +
+      "Exit codes: 0 done, or it is already the leader; 1 refused; 2 wrong usage; 3 no reachable leader, and nothing has changed; " +
       "4 not done in time, but it may still take effect."
   ),
   Command.withShortDescription("Transfer leadership")

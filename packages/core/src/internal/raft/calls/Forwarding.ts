@@ -96,6 +96,7 @@ const reportEveryBytes = 32 * 1024
 interface ForwardedCommand {
   readonly leader: NodeId
   readonly sentMillis: number
+  readonly hasRemoteCaller: boolean
   readonly outcome: Deferred.Deferred<Applied<Uint8Array>, Reason>
 }
 
@@ -145,7 +146,12 @@ export const make = (options: {
       return yield* notAccepted
     }
     // Registered first, because with an in-memory transport the reply may arrive before `send` returns.
-    const requestId = waiting.add({ leader, sentMillis: options.nowMillis(), outcome })
+    const requestId = waiting.add({
+      leader,
+      sentMillis: options.nowMillis(),
+      hasRemoteCaller: proposal.onWait !== undefined,
+      outcome
+    })
     transfer.requestId = requestId
     const message: ForwardProposal = { _tag: "ForwardProposal", term, requestId, kind, machine, payload }
     const traceParent = Spans.toTraceParent(caller ?? Spans.current())
@@ -286,6 +292,8 @@ export const make = (options: {
      * unknown.
      */
     onFailover: (next: NodeId) => waiting.takeWhere(({ leader }) => leader !== next).forEach(failUnknown),
+    /** The leader has fallen silent. This node may be cut off, and remote callers can try another. */
+    onLeaderSilent: () => waiting.takeWhere(({ hasRemoteCaller }) => hasRemoteCaller).forEach(failUnknown),
     /** Called when the node stops: fails all calls, and stops forwarding. */
     failAll: () => {
       hasStopped = true

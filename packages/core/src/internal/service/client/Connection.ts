@@ -96,7 +96,7 @@ export class Connection implements ConnectionHandler {
   /** What the node has said about itself. */
   readonly handshake: ServerHandshake
   readonly history: History
-  /** Open once the node has named another leader. */
+  /** Opened when the node names another leader, and the client stays. */
   readonly isRedirected: Latch.Latch
   /**
    * Set when the client stays after a redirect: its last call before that, and whether a later command has

@@ -14,9 +14,18 @@ const maxPauseMillis = 60_000
 
 /** Retires `current` when another connection has reached its leader. Runs until it is interrupted. */
 export const run = Effect.fnUntraced(function* (current: Connection, dialer: Dialer) {
+  const { isRedirected } = current
+  yield* isRedirected.await
+  while (true) {
+    yield* isRedirected.close
+    // A new leader may be within reach, so its search begins with short pauses again.
+    yield* Effect.raceFirst(search(current, dialer), isRedirected.await)
+  }
+})
+
+const search = Effect.fnUntraced(function* (current: Connection, dialer: Dialer) {
   const { endpoints } = dialer
   const { history } = current
-  yield* current.isRedirected.await
   for (let attempt = 0; ; attempt++) {
     const pauseMillis = Math.min(maxPauseMillis, firstPauseMillis * 2 ** attempt)
     yield* Effect.sleep(yield* Random.nextBetween(pauseMillis / 2, pauseMillis))
