@@ -24,7 +24,7 @@ export type Probe = (runner: {
 
 /** A host name with several addresses fails with one error for each. All of them must refuse. */
 const isRefusal = (cause: unknown): boolean =>
-  cause instanceof AggregateError
+  Predicate.hasProperty(cause, "errors") && Array.isArray(cause.errors)
     ? cause.errors.every(isRefusal)
     : Predicate.hasProperty(cause, "code") && cause.code === "ECONNREFUSED"
 

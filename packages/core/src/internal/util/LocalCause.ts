@@ -1,7 +1,10 @@
 /**
  * The exception behind a typed error. It is no field of the error's Schema, so it never leaves this process.
  */
+import * as ErrorText from "./ErrorText.ts"
 
 /** Sets `error.cause`. As in any `Error` it is not enumerable, so JSON omits it too. */
 export const attach = <E extends Error>(error: E, cause: unknown): E =>
-  cause instanceof Error ? Object.defineProperty(error, "cause", { value: cause, configurable: true }) : error
+  ErrorText.isError(cause)
+    ? Object.defineProperty(error, "cause", { value: cause, configurable: true })
+    : error

@@ -2,7 +2,7 @@
  * A typed client for an `HttpApi` on one node, whose errors say whether a request may have taken effect.
  * `Admin` is built on it.
  */
-import { Monotonic, OptionSchema } from "@effect-raft/core/unstable"
+import { ErrorText, Monotonic, OptionSchema } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -202,7 +202,7 @@ const untrustedCodes = [
 
 /** Whether the error or one of its causes has one of these codes. */
 const hasCode = (error: unknown, codes: ReadonlyArray<string>): boolean => {
-  if (!(error instanceof Error)) return false
+  if (!ErrorText.isError(error)) return false
   const { cause, code = "", errors = [cause] } = error as SystemError
   return codes.includes(code) || errors.some((inner) => hasCode(inner, codes))
 }
@@ -250,7 +250,7 @@ const kindOf = (status: number): RequestFailed["kind"] => {
 
 /** Whether no connection was made, according to the error or its cause. */
 const isConnectFailure = (error: unknown): boolean => {
-  if (!(error instanceof Error)) return false
+  if (!ErrorText.isError(error)) return false
   const { cause, code, errors, syscall } = error as SystemError
   return (
     syscall === "connect" ||
@@ -276,7 +276,7 @@ const badPort = "bad port"
 
 /** The message of the innermost error, which has the reason. */
 const describe = (error: unknown): string => {
-  if (!(error instanceof Error)) return ""
+  if (!ErrorText.isError(error)) return ""
   const { cause, code, errors, message } = error as SystemError
   if (code === "ERR_SSL_WRONG_VERSION_NUMBER") return "it does not use TLS; try http: instead of https:"
   if (message === badPort)
