@@ -7,9 +7,9 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a leader with a long queue refuses the commands that it has just appended",
     claim: "a command that fails with the outcome none is never applied (docs/concepts/overload.md)",
     file: "raft/node/RaftCalls.ts",
-    find: "admission.onTaken()\n      settle(turn, applier.appliedIndex())",
+    find: "admission.onTaken(turn.nowMillis)\n      settle(turn, applier.appliedIndex())",
     replace:
-      "admission.onTaken()\n      settle(turn, applier.appliedIndex())\n" +
+      "admission.onTaken(turn.nowMillis)\n      settle(turn, applier.appliedIndex())\n" +
       'if (admission.queue.size > 10) refuse(turn.proposed.flat(), new Overloaded({ bound: "maxQueuedRequests", limit: 10 }))',
     // Without the expectations, so that the oracle must find it.
     aim: Aims.all(Aims.overloaded("a rush at the followers"), (plan) => ({ ...plan, expectations: [] }))
