@@ -5,8 +5,12 @@ import { Counter } from "./Counter.ts"
 import { node } from "./node.ts"
 
 const runtime = ManagedRuntime.make(node)
-// Starts the node now, and throws if it cannot start.
-const raft = Context.get(await runtime.context(), RaftNode)
+// Starts the node now. An uncaught error would not end the process under every process manager.
+const context = await runtime.context().catch((error) => {
+  console.error(error)
+  process.exit(1)
+})
+const raft = Context.get(context, RaftNode)
 
 const countVisit = Counter.use((counter) => counter.Increment({ by: 1 })).pipe(
   Effect.match({
@@ -28,7 +32,7 @@ server.listen(Number(process.env["PORT"] ?? 3000), "127.0.0.1", () => console.lo
 
 // Finishes the open requests, and then stops the node.
 const stop = () => server.close(() => void runtime.dispose())
-process.once("SIGTERM", stop)
+process.once("SIGTERM", stop).once("SIGINT", stop)
 
 // A node that has failed stays stopped. It has logged why; the process exits, so that it can be restarted.
 Effect.runFork(Effect.tapError(raft.failure, () => Effect.sync(() => process.exit(1))))

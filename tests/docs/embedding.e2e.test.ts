@@ -7,14 +7,15 @@ import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { scenario, start, temporaryDirectory } from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 
-const startProgram = Effect.fnUntraced(function* (program: string) {
+const startProgram = Effect.fnUntraced(function* (program: string, env: Record<string, string> = {}) {
   const directory = NodePath.join(yield* temporaryDirectory, "n1")
   const port = yield* Effect.orDie(Ports.reserve((from) => [from, from + 1]))
   const running = yield* start([], "", {
     program: NodePath.resolve(import.meta.dirname, "../../examples", program),
     env: {
       RAFT_OPTIONS: JSON.stringify({ nodeId: "n1", members: { n1: `127.0.0.1:${port + 1}` }, directory }),
-      PORT: `${port}`
+      PORT: `${port}`,
+      ...env
     }
   })
   return { directory, running, visit: Http.request("GET", `http://127.0.0.1:${port}/`) }
@@ -31,16 +32,19 @@ scenario("a node with options from the environment and a JSON logger logs only J
   })
 )
 
-scenario("a server with a ManagedRuntime starts its node before the first request, and ends at SIGTERM", () =>
-  Effect.gen(function* () {
-    const { directory, running, visit } = yield* startProgram("embedding/server.ts")
-    yield* running.waitForOutput(/listening/)
-    expect(NodeFs.readdirSync(directory)).toContain("store.lock")
-    expect(yield* visit).toMatchObject({ status: 200, text: "visit 1" })
-    running.kill("SIGTERM")
-    expect(yield* running.ended).toBe(0)
-  })
-)
+for (const signal of ["SIGTERM", "SIGINT"] as const)
+  scenario(
+    `a server with a ManagedRuntime starts its node before the first request, and ends at ${signal}`,
+    () =>
+      Effect.gen(function* () {
+        const { directory, running, visit } = yield* startProgram("embedding/server.ts")
+        yield* running.waitForOutput(/listening/)
+        expect(NodeFs.readdirSync(directory)).toContain("store.lock")
+        expect(yield* visit).toMatchObject({ status: 200, text: "visit 1" })
+        running.kill(signal)
+        expect(yield* running.ended).toBe(0)
+      })
+  )
 
 scenario("a server with a ManagedRuntime exits with 1 when its node fails", () =>
   Effect.gen(function* () {
@@ -52,5 +56,17 @@ scenario("a server with a ManagedRuntime exits with 1 when its node fails", () =
     yield* Effect.exit(visit)
     expect(yield* running.ended).toBe(1)
     expect(running.stdout()).toContain("its storage failed")
+  })
+)
+
+scenario("a server whose node cannot start exits with 1, although a process manager catches its errors", () =>
+  Effect.gen(function* () {
+    const manager = 'process.on("uncaughtException", () => {})'
+    const { running } = yield* startProgram("embedding/server.ts", {
+      RAFT_OPTIONS: "{}",
+      NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(manager)}`
+    })
+    expect(yield* running.ended).toBe(1)
+    expect(running.stderr()).toContain("nodeId")
   })
 )

@@ -20,7 +20,7 @@ import manifest from "../../packages/cli/package.json" with { type: "json" }
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import * as Http from "../support/Http.ts"
-import { root, type Running, scenario, start, temporaryDirectory } from "../support/Command.ts"
+import { addresses, root, type Running, scenario, start, temporaryDirectory } from "../support/Command.ts"
 import * as Registry from "./Registry.ts"
 import { buy, checkBundle, checkOut, hold, loseReplies, seat, watchFlicker, watchOrders } from "./ShopPage.ts"
 
@@ -451,4 +451,24 @@ scenario("the packed packages: esbuild bundles them without the SDK for S3, give
     )
     expect(yield* shell(directory, "node out.mjs")).toBe("loaded\n")
   })
+)
+
+scenario(
+  "the packed packages: a CommonJS project loads them, and runs a SQL machine with files under Jest",
+  () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      NodeFs.writeFileSync(NodePath.join(directory, "package.json"), '{ "type": "commonjs" }')
+      NodeFs.copyFileSync(
+        NodePath.join(import.meta.dirname, "under-jest.cjs"),
+        NodePath.join(directory, "users.test.js")
+      )
+      yield* shell(directory, "npm install @effect-raft/node @effect-raft/sqlite jest@30.5.2")
+      // Jest has its own `require`, so this checks Node's.
+      yield* shell(directory, `node -e 'require("@effect-raft/node"); require("@effect-raft/sqlite")'`)
+      const flag = /NODE_OPTIONS=[\w-]+/.exec(read(root, "docs/guides/machines/embedding.md"))![0]
+      const { n1 } = yield* addresses
+      const printed = yield* shell(directory, `ADDRESS=${n1} ${flag} npx jest --cacheDirectory cache 2>&1`)
+      expect(printed).toMatch(/^Tests: +1 passed, 1 total/m)
+    })
 )
