@@ -1,4 +1,5 @@
 /** Errors that aren't `instanceof Error`: those of another realm, and of classes that don't extend it. */
+import { inspect } from "node:util"
 import * as Vm from "node:vm"
 import { describeViolation } from "@effect-raft/sqlite/internal/sql/Errors"
 import * as FileErrors from "@effect-raft/storage-file/internal/fs/FileErrors"
@@ -10,6 +11,8 @@ import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import * as TestClock from "effect/testing/TestClock"
 import * as StateMachine from "../../src/StateMachine.ts"
+import { inCommand } from "../../src/internal/machines/model/Handler.ts"
+import { attach } from "../../src/internal/util/LocalCause.ts"
 import * as ErrorText from "../../src/internal/util/ErrorText.ts"
 
 const inOtherRealm = (message: string, fields: object = {}): unknown =>
@@ -38,6 +41,14 @@ it("an object whose message can't be read is still described", () => {
     }
   }
   expect(ErrorText.describeError(new Broken())).toContain("…")
+})
+
+it("a foreign error becomes a cause without its other fields, whatever its name is", () => {
+  const thrown = Object.assign(new SdkException(), { name: Symbol("odd") })
+  for (const error of [attach(new Error("failed"), thrown), inCommand("Till", "Buy", thrown)]) {
+    expect(inspect(error)).toContain("SdkException: card declined")
+    expect(inspect(error)).not.toContain("secret")
+  }
 })
 
 class Receipt extends Schema.Class<Receipt>("Receipt")({ message: Schema.String }) {}

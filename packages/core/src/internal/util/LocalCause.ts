@@ -4,7 +4,7 @@
 import * as ErrorText from "./ErrorText.ts"
 
 /** Sets `error.cause`. As in any `Error` it is not enumerable, so JSON omits it too. */
-export const attach = <E extends Error>(error: E, cause: unknown): E =>
-  ErrorText.isError(cause)
-    ? Object.defineProperty(error, "cause", { value: cause, configurable: true })
-    : error
+export const attach = <E extends Error>(error: E, cause: unknown): E => {
+  const value = ErrorText.toError(cause)
+  return value === undefined ? error : Object.defineProperty(error, "cause", { value, configurable: true })
+}
