@@ -37,7 +37,8 @@ class Texts extends SqlMachine.Service<Texts>()("test/Texts", {
   commands: {
     Put: {
       payload: { text: Schema.String },
-      apply: (sql, { text }) => void sql.run`INSERT INTO texts VALUES (${text})`
+      success: Schema.Int,
+      apply: (sql, { text }) => ({ success: sql.run`INSERT INTO texts VALUES (${text})` })
     }
   }
 }) {}

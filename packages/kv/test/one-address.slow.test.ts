@@ -11,6 +11,7 @@ import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import { virtually } from "../../../tests/support/ClusterTest.ts"
 import { Kv } from "../src/Kv.ts"
+import type { KvError } from "../src/KvError.ts"
 import * as Lock from "../src/Lock.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
 
@@ -126,7 +127,7 @@ describe.each(["their own address", "the shared address", "no address"] as const
             const first = yield* nodes.drive(clients[0]!.put("a", value))
             const recorder = yield* Linearizability.makeRecorder<"put" | "get", number>()
             const callers = yield* Effect.forEach([...clients, ...clients], (kv, client) => {
-              const calls = {
+              const calls: Record<"put" | "get", Effect.Effect<number, KvError>> = {
                 put: kv.put("a", value),
                 get: Effect.map(kv.get("a"), (entry) => Option.getOrThrow(entry).revision)
               }

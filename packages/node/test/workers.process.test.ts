@@ -31,7 +31,7 @@ scenario("a second worker of node:cluster gets neither the directory of a node n
     expect(stdout.trim().split("\n")).toEqual([
       "started",
       expect.stringMatching(/is in use by .*its own id, addresses and directory/),
-      ...[peers, clients, http].map((address) => expect.stringMatching(`${address}.*EADDRINUSE`))
+      ...[peers, clients, http].map((address): unknown => expect.stringMatching(`${address}.*EADDRINUSE`))
     ])
   })
 )

@@ -33,7 +33,11 @@ const dial = Effect.fnUntraced(function* (
     addresses.map((address) => ({ address, family: 4 })) as never
   )
   const security = yield* Credentials.makeSecurity(usesTls ? { tls: yield* issue } : { insecure: true })
-  return yield* SecureSocket.dial(yield* Effect.fromResult(Address.parse(endpoint)), security, 100)
+  return yield* SecureSocket.dial(
+    yield* Effect.orDie(Effect.fromResult(Address.parse(endpoint))),
+    security,
+    100
+  )
 })
 
 it.effect.each<[string, Array<string>]>([
@@ -92,7 +96,7 @@ describe.each([false, true])("with TLS: %s", (usesTls) => {
 })
 
 it("known addresses are not passed on while `tls.connect` is still setting up its socket", async () => {
-  const callback = vi.fn()
+  const callback = vi.fn<() => void>()
   Address.lookupFrom([{ address: unroutable, family: 4 }])("n1.test", { all: true }, callback)
   assert.lengthOf(callback.mock.calls, 0)
   await vi.waitFor(() => assert.lengthOf(callback.mock.calls, 1))

@@ -40,7 +40,7 @@ const start = Effect.fnUntraced(function* (config: RaftConfig) {
   const withHeap = Effect.provideService(Heap, heap)
   const cluster = yield* withHeap(RaftTest.make(Text, { config, size: 1 }))
   const text = cluster.client(Text)
-  const acceptsAt = Effect.fnUntraced(function* (bytes: number, units = 1) {
+  const acceptsAt = Effect.fnUntraced(function* (bytes: number, units: number = 1) {
     yield* text.Resize({ units })
     heap.bytes = bytes
     // A node measures after an entry.
@@ -74,6 +74,16 @@ it.effect("a state that grows beside a cache is stopped, and works again after a
     assert.isFalse(yield* acceptsAt(502))
     yield* cluster.advance("30 seconds")
     assert.isTrue(yield* acceptsAt(502))
+  })
+)
+
+it.effect("a state whose data is in its keys is not small", () =>
+  Effect.gen(function* () {
+    const { defaultQuotaBytes, track } = HeapUse.of(Object.assign(makeHeap(), { bytes: 399 }))
+    const replica = Replica.make(Text.internals.machine)
+    replica.view().change({ [makeText(200_000)]: true }, 1)
+    yield* Effect.forkScoped(track(replica), { startImmediately: true })
+    assert.strictEqual(defaultQuotaBytes(0), 400)
   })
 )
 

@@ -55,8 +55,9 @@ clientTest(
   "a forwarded command keeps its trace, although the follower has no tracer",
   {
     ...three,
-    observeNetwork: ({ message }) =>
-      void (message._tag === "ForwardProposal" && traces.push(message.traceParent))
+    observeNetwork: ({ message }) => {
+      if (message._tag === "ForwardProposal") traces.push(message.traceParent)
+    }
   },
   (cluster) =>
     Effect.gen(function* () {
