@@ -6,8 +6,8 @@ import { node } from "./node.ts"
 
 const runtime = ManagedRuntime.make(node)
 // Starts the node now. An uncaught error would not end the process under every process manager.
-const context = await runtime.context().catch((error) => {
-  console.error(error)
+const context = await runtime.context().catch((error: Error) => {
+  console.error(error.message)
   process.exit(1)
 })
 const raft = Context.get(context, RaftNode)
