@@ -29,7 +29,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a late copy of a command that was given up is applied",
-    seed: 437,
+    seed: 537,
     claim: "the client will not send a number below what it has acknowledged (thesis, 6.3)",
     file: "machines/sessions/SessionTable.ts",
     find: "if (sequence < session.acknowledgedBelow) {",

@@ -8,7 +8,7 @@ import type { Bug } from "./Bug.ts"
 export const snapshotBugs: ReadonlyArray<Bug> = [
   {
     name: "a snapshot drops the newer entries behind it",
-    seed: 1744,
+    seed: 1789,
     claim: "entries after one with the same index and term are kept (paper, figure 13, step 6)",
     file: "raft/consensus/Snapshotting.ts",
     find: "const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm",
