@@ -146,7 +146,7 @@ it.effect("a call that has waited for four request timeouts fails without effect
   Effect.gen(function* () {
     const config = { requestTimeoutMillis: 100 }
     // Each of them ends its batch, and the next batch waits for the disk.
-    const work = (): void => block(6)
+    const work = (): void => block(25)
     const texts = Array.from("abcdefghijkl")
     const handlers = Object.fromEntries(texts.map((text) => [text, work]))
     const { add, block, cluster, proposeAll, runs } = yield* start(handlers, { config })
