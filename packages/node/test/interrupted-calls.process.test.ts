@@ -86,7 +86,7 @@ it.live("ten thousand interrupted calls leave no socket and no timer", () =>
     const put = { _tag: "Put", key: "k", value }
     const callsOf = ({ channels }: LocalNode.LocalNode) => {
       const channel = channels.get(machine.name)!
-      return [channel.propose(machine.command.encode(put)), channel.local().read(() => undefined)]
+      return [channel.sendCommand(machine.command.encode(put)), channel.local().read(() => undefined)]
     }
     const served: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
       kv.put("k", value),

@@ -91,10 +91,10 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "06-channels",
-    file: `${core}/raft/node/RaftCalls.ts`,
-    name: "submit",
-    uses: "outcome: Deferred.makeUnsafe()",
-    text: "A proposal travels through the mailbox with a `Deferred` inside, on which its sender waits."
+    file: `${core}/raft/node/LogAdmission.ts`,
+    name: "admit",
+    uses: "mailbox.offerRequest",
+    text: "A proposal travels to the actor through the mailbox, while its sender waits on a `Deferred`."
   },
   {
     pattern: "07-producers-and-consumer",
@@ -149,15 +149,14 @@ export const places: ReadonlyArray<Place> = [
     pattern: "12-cond-as-deferred",
     file: `${core}/raft/calls/Proposals.ts`,
     name: "await",
-    uses: "Deferred.await(proposal.outcome)",
+    uses: "Deferred.await(proposal.waiter)",
     text: "Each caller waits for its own `Deferred`. If it is interrupted, it removes its entry."
   },
   {
     pattern: "12-cond-as-deferred",
-    file: `${core}/raft/node/Applier.ts`,
-    name: "applyBatch",
-    lines: ["Deferred.doneUnsafe(", "      )"],
-    uses: "Effect.succeed(applied)",
+    file: `${core}/raft/calls/Proposals.ts`,
+    name: "complete",
+    uses: "Deferred.doneUnsafe",
     text: "The applier completes it with the reply of the state machine."
   },
   {

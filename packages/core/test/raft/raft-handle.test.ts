@@ -10,10 +10,7 @@ import type { Application, NotYet } from "../../src/internal/raft/Application.ts
 import type { Node } from "../../src/internal/raft/node/Node.ts"
 import type { CommandFailed } from "../../src/RaftError.ts"
 
-type Internals = Pick<
-  Node,
-  "applied" | "applyCh" | "isStopping" | "mailbox" | "stateRef" | "status" | "store" | "writes"
->
+type Internals = Pick<Node, "applied" | "applyCh" | "mailbox" | "stateRef" | "status" | "store" | "writes">
 
 it("the machines have neither the whole node, nor its queues, nor its writable state", () => {
   expectTypeOf<Extract<keyof Host, keyof Internals | "node" | "raft">>().toBeNever()
@@ -29,6 +26,6 @@ it("the machines cannot send a message of the rules", () => {
 
 it("apply returns a reply, a failure or a postponement, and the proposer gets only the reply", () => {
   expectTypeOf<ReturnType<Application<Reply>["apply"]>>().toEqualTypeOf<Reply | CommandFailed | NotYet>()
-  expectTypeOf<Effect.Success<ReturnType<Host["calls"]["propose"]>>["reply"]>().toEqualTypeOf<Reply>()
+  expectTypeOf<Effect.Success<ReturnType<Host["proposals"]["await"]>>["reply"]>().toEqualTypeOf<Reply>()
   expectTypeOf<Extract<Reply, CommandFailed>>().toBeNever()
 })

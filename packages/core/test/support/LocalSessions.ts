@@ -35,7 +35,7 @@ export const make = (machine: Machine, { failAfter, failBefore, limits, nowMilli
   const records: Array<SessionRecord.SessionRecord> = []
   const unused = Effect.die(new Error("this channel carries only the records of sessions"))
   const channel: Session.NodeChannel = {
-    proposeRecord: (request) =>
+    sendRecord: (request) =>
       Effect.suspend((): Attempt => {
         const record = request._tag === "Open" ? { ...request, limits, maxSessions: 4096 } : request
         const before = failBefore?.(record)
@@ -51,7 +51,7 @@ export const make = (machine: Machine, { failAfter, failBefore, limits, nowMilli
         const after = failAfter?.(record)
         return after === undefined ? Effect.succeed(toSessionAnswer({ reply })) : Effect.fail(after)
       }),
-    propose: () => unused,
+    sendCommand: () => unused,
     query: () => unused,
     subscribe: () => Stream.fromEffect(unused)
   }
@@ -65,8 +65,8 @@ export const intercept = <Tag extends SessionRecord.Request["_tag"]>(
   change: (attempt: Attempt, record: Extract<SessionRecord.Request, { readonly _tag: Tag }>) => Attempt
 ): Session.NodeChannel => ({
   ...channel,
-  proposeRecord: (record, deadline) => {
-    const attempt = channel.proposeRecord(record, deadline)
+  sendRecord: (record, deadline) => {
+    const attempt = channel.sendRecord(record, deadline)
     return record._tag === tag ? change(attempt, record as never) : attempt
   }
 })
@@ -75,7 +75,8 @@ export const intercept = <Tag extends SessionRecord.Request["_tag"]>(
 export const openSession = (...args: Parameters<typeof Session.open>) =>
   Effect.map(Session.open(...args), (session) => ({
     ...session,
-    append: (text: string) => Effect.map(session.propose(encodeText(text)), ({ reply }) => decodeCount(reply))
+    append: (text: string) =>
+      Effect.map(session.sendExactlyOnce(encodeText(text)), ({ reply }) => decodeCount(reply))
   }))
 
 /**
@@ -84,5 +85,5 @@ export const openSession = (...args: Parameters<typeof Session.open>) =>
 export const makeProposer = (...args: Parameters<typeof Session.make>) =>
   Effect.map(
     Session.make(...args),
-    (channel) => (text: string) => Effect.map(channel.propose(encodeText(text)), decodeCount)
+    (channel) => (text: string) => Effect.map(channel.sendCommand(encodeText(text)), decodeCount)
   )

@@ -118,11 +118,11 @@ it.live("a command without a session that crosses the eviction is sent again, an
       endpoints: [proxy.address],
       clusterName: welcome.clusterName
     })
-    yield* client.propose(empty)
+    yield* client.sendCommand(empty)
     yield* Queue.take(taken)
     proxy.crossNext()
     yield* connect("other", command)
-    yield* client.propose(empty)
+    yield* client.sendCommand(empty)
     assert.strictEqual(Queue.sizeUnsafe(taken), 1)
   }).pipe(
     Effect.provide(TcpClientTransport.layer({ keepAliveInterval: "1 minute", idleTimeout: "1 hour" })),

@@ -115,5 +115,6 @@ export class NotYet {
   }
 }
 
-type Batch = Effect.Effect<void, Failure>
+/** Applies the next entries. If one of them was postponed, the result is its `NotYet`. */
+export type Batch = Effect.Effect<NotYet | undefined, Failure>
 type WithBatch = (batch: Batch) => Batch

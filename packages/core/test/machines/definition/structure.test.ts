@@ -145,7 +145,7 @@ describe("the channel of a node", () => {
       assert.deepStrictEqual(yield* cluster.drive(firstLines(chat, 1)), ["a"])
       const noise = Uint8Array.of(1, 2, 3, 4, 5)
       assert.match(
-        (yield* Effect.flip(channel.propose(noise))).message,
+        (yield* Effect.flip(channel.sendCommand(noise))).message,
         /no such command.*expected one of: Say/
       )
       assert.match((yield* Effect.flip(cluster.drive(channel.query(noise)))).message, /no such query/)

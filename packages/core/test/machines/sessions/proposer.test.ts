@@ -169,7 +169,7 @@ describe("Session.make", () => {
       const errors = [lost]
       const local = group({ failAfter: ({ _tag }) => (_tag === "Command" ? errors.pop() : undefined) })
       const channel = yield* Session.make(local.channel, { exactlyOnce: false })
-      const call = yield* start(Effect.flip(channel.propose(encodeText("a"), { token: 7 })))
+      const call = yield* start(Effect.flip(channel.sendCommand(encodeText("a"), { token: 7 })))
       yield* TestClock.adjust("1 second")
       assert.deepStrictEqual([(yield* Fiber.join(call)).reason._tag, local.view()], ["StaleToken", []])
     })
@@ -182,8 +182,8 @@ describe("Session.make", () => {
           token === undefined ? Effect.never : attempt
         )
       )
-      yield* start(channel.propose(encodeText("pending")))
-      const call = yield* start(Effect.flip(channel.propose(encodeText("stale"), { token: 7 })))
+      yield* start(channel.sendCommand(encodeText("pending")))
+      const call = yield* start(Effect.flip(channel.sendCommand(encodeText("stale"), { token: 7 })))
       yield* TestClock.adjust(1)
       assert.nestedPropertyVal(call.pollUnsafe(), "value.reason._tag", "StaleToken")
     })

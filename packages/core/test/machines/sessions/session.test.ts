@@ -95,7 +95,7 @@ describe("Session", () => {
     Effect.gen(function* () {
       const local = group({ failAfter: failing(lost, lost) })
       const session = yield* openSession(local.channel)
-      const { index, reply } = yield* drive(session.propose(encodeText("once")))
+      const { index, reply } = yield* drive(session.sendExactlyOnce(encodeText("once")))
       assert.strictEqual(decodeCount(reply), 0)
       assert.strictEqual(index, 2, "the index of the first attempt, not of the repeated ones")
       assert.deepStrictEqual(local.view(), ["once"])

@@ -337,8 +337,7 @@ if (includesSlow)
             let turn = name
             const somewhere = () => cluster.hosted(cluster.nodeIds[(turn += 1) % 5]!).channel
             const session = yield* openSession({
-              proposeRecord: (record) =>
-                Effect.suspend(() => downIsNoLeader(somewhere().proposeRecord(record)))
+              sendRecord: (record) => Effect.suspend(() => downIsNoLeader(somewhere().sendRecord(record)))
             })
             for (let i = 0; i < appends; i++) yield* session.append(`${name}.${i}`)
           }).pipe(Effect.scoped)

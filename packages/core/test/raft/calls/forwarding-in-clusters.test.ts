@@ -8,7 +8,7 @@ import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
-import { proposeCommand } from "../../../src/internal/service/server/LocalChannel.ts"
+import { sendWithoutSession } from "../../../src/internal/service/server/LocalChannel.ts"
 import {
   clusterTest,
   type JournalCluster,
@@ -35,7 +35,7 @@ clusterTest("every node accepts commands and returns their index", { size: 3 }, 
     yield* elect(cluster)
     const places = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
       cluster.drive(
-        proposeCommand(cluster.hosted(nodeId).node, Journal.internals.machine, encodeText(nodeId))
+        sendWithoutSession(cluster.hosted(nodeId).node, Journal.internals.machine, encodeText(nodeId))
       )
     )
     assert.deepStrictEqual(

@@ -35,7 +35,7 @@ const request = (requestId: number): ForwardProposal => ({
 
 /** A leader that sends its replies to `sent`. */
 const makeLeader = (
-  propose: Forwarder.ForwardingApplication["propose"],
+  serve: Forwarder.ForwardingApplication["serve"],
   {
     isMember,
     sent,
@@ -67,7 +67,7 @@ const makeLeader = (
   return {
     ...forwarder,
     onMessage: (from: NodeId, message: Forwarder.ForwardingMessage) =>
-      forwarder.onMessage(from, message, { propose, encodeReason, decodeReason })
+      forwarder.onMessage(from, message, { serve, encodeReason, decodeReason })
   }
 }
 
@@ -216,7 +216,7 @@ it("a forwarded command does not time out while it waits at the leader, but does
   ])
 })
 
-it("a leader refuses a command that was forwarded for another term, and does not propose it", () => {
+it("a leader refuses a command that was forwarded for another term, and does not serve it", () => {
   const sent: Array<RaftMessage> = []
   const leader = makeLeader(() => expect.unreachable(), { isMember: () => true, sent })
   leader.onMessage(sender, { ...request(1), term: (term + 1) as Term })

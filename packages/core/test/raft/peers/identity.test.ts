@@ -317,7 +317,7 @@ optionsTest(
     Effect.gen(function* () {
       yield* cluster.at().Append({ text: "ours" })
       const other = (yield* startAlone(cluster, n4)).channels.get(Journal.key)!
-      yield* cluster.drive(other.propose(encodeText("theirs")))
+      yield* cluster.drive(other.sendCommand(encodeText("theirs")))
       // In a later term than the other cluster's, the node would follow this leader.
       const leader = yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership())
       yield* cluster.at(leader).Append({ text: "more" })

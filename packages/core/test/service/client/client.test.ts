@@ -184,7 +184,7 @@ clientTest(
         endpoints: cluster.nodeIds.map(addressOf),
         clusterName: "test"
       }).pipe(Effect.provideService(RaftClientTransport, clientNetwork.transport))
-      const { message } = yield* cluster.drive(Effect.flip(client.propose(encodeText("x"))))
+      const { message } = yield* cluster.drive(Effect.flip(client.sendCommand(encodeText("x"))))
       assert.include(message, "runs the state machine test/Tally, but the client expects app/Stock")
       assert.include(message, "Set the client's groupId")
       assert.strictEqual(yield* cluster.at().Append({ text: "y" }), 1)

@@ -107,7 +107,7 @@ for (const [state, outcome] of [
           yield* remote.clientNetwork.listen("other", { ...clientService, accept: () => silent })
         const first = yield* remote.client()
         const other = yield* remote.client({ endpoints: ["other"], timeout: 2000 })
-        const opened = yield* cluster.drive(first.channel.proposeRecord({ _tag: "Open" }))
+        const opened = yield* cluster.drive(first.channel.sendRecord({ _tag: "Open" }))
         const slowOpen = intercept(other.channel, "Open", () => Effect.delay(Effect.succeed(opened), 1500))
         const propose = yield* makeProposer(
           intercept(slowOpen, "Close", () => Effect.succeed({ _tag: "Done" })),

@@ -250,7 +250,7 @@ clientTestOf(Counting)(
       const channel = cluster.channel(yield* cluster.awaitLeader())
       for (const exactlyOnce of [false, true]) {
         decodes = 0
-        yield* cluster.drive(channel.propose(encodeText("a"), { exactlyOnce }))
+        yield* cluster.drive(channel.sendCommand(encodeText("a"), { exactlyOnce }))
         assert.strictEqual(decodes, 1)
       }
     })

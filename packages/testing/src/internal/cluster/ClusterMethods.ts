@@ -89,7 +89,7 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
     const opened = yield* cluster.time.track(seeded(connect(machine, toNode, { exactlyOnce })))
     return {
       ...opened,
-      propose: (command, options) => seeded(opened.propose(command, options)),
+      sendCommand: (command, options) => seeded(opened.sendCommand(command, options)),
       query: (query, options) => seeded(opened.query(query, options))
     } satisfies Channel
   })
@@ -132,8 +132,8 @@ export const make = Effect.fnUntraced(function* <State, Command, Methods>(
 
 /** A channel whose calls each go to the one that `current` returns then. */
 const delegate = (current: () => LocalChannel.LocalChannel): LocalChannel.LocalChannel => ({
-  propose: (command) => Effect.suspend(() => current().propose(command)),
-  proposeRecord: (record) => Effect.suspend(() => current().proposeRecord(record)),
+  sendCommand: (command) => Effect.suspend(() => current().sendCommand(command)),
+  sendRecord: (record) => Effect.suspend(() => current().sendRecord(record)),
   query: (query, options, caller) => Effect.suspend(() => current().query(query, options, caller)),
   subscribe: (options) => Stream.suspend(() => current().subscribe(options)),
   local: () => current().local(),

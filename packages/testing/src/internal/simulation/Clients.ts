@@ -83,7 +83,7 @@ const runClient = (options: Options, client: number): Effect.Effect<void> =>
       const encoded = Effect.try({ try: () => machine.command.encode(request), catch: invalidCommand })
       const applied = Effect.flatMapEager(encoded, (bytes) =>
         plan.sessions === null
-          ? LocalChannel.proposeCommand(hosted.node, hosted.machine, bytes)
+          ? LocalChannel.sendWithoutSession(hosted.node, hosted.machine, bytes)
           : session.propose(bytes)
       )
       return Effect.map(applied, ({ index, reply }) => ({

@@ -174,7 +174,7 @@ const findProcesses = Effect.fnUntraced(function* (
     channel: () => cluster.hosted(nodeId, name).channel,
     send: (command) => {
       const { machine, node } = cluster.hosted(nodeId, name)
-      return LocalChannel.proposeCommand(node, machine, command)
+      return LocalChannel.sendWithoutSession(node, machine, command)
     }
   }))
 })
@@ -213,7 +213,7 @@ const withIndex =
   ({ appliedAt, appliedIndex, nodeIds }: Options["cluster"], channel: Session.NodeChannel): Send =>
   (command) => {
     const before = nodeIds.map(appliedIndex).reduce(LogIndex.max)
-    return Effect.flatMap(channel.propose(command), (reply) => {
+    return Effect.flatMap(channel.sendCommand(command), (reply) => {
       const found: Array<LogIndex.LogIndex> = []
       let entry = appliedAt(LogIndex.plus(before, 1))
       for (; entry !== undefined; entry = appliedAt(LogIndex.plus(entry.index, 1)))

@@ -184,7 +184,7 @@ export const makeClient = (
     propose: (command) =>
       Effect.gen(function* () {
         const session = current?.session ?? (yield* openOnce)
-        return yield* Effect.tapError(session.propose(command), (error) =>
+        return yield* Effect.tapError(session.sendExactlyOnce(command), (error) =>
           error.reason._tag === "SessionExpired" ? end : Effect.void
         )
       }),
@@ -196,17 +196,17 @@ export const makeClient = (
 const atAnyNode = (
   select: () => Session.NodeChannel,
   counters: Coverage.Counters
-): Pick<Session.NodeChannel, "proposeRecord"> => {
+): Pick<Session.NodeChannel, "sendRecord"> => {
   let last = ""
   return {
-    proposeRecord: (record) =>
+    sendRecord: (record) =>
       Effect.suspend(() => {
         if (record._tag === "Command") {
           const name = `${record.session.index}/${record.sequence}`
           if (name === last) counters.retries += 1
           last = name
         }
-        return Effect.mapError(select().proposeRecord(record), asTransient)
+        return Effect.mapError(select().sendRecord(record), asTransient)
       })
   }
 }

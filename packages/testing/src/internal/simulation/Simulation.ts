@@ -267,7 +267,7 @@ const startSubscribers = (
   }
 
   const makeStreams = (subscribe: Channel["subscribe"]) =>
-    makeMethods({ propose: onlyStreams, query: onlyStreams, subscribe }) as never
+    makeMethods({ sendCommand: onlyStreams, query: onlyStreams, subscribe }) as never
   const at = (nodeId: NodeId) =>
     makeStreams((options) => Stream.suspend(() => hosted(nodeId, machine.name).channel.subscribe(options)))
   const faultless = makeStreams(({ request }) =>

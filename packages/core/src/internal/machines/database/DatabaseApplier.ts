@@ -86,7 +86,7 @@ export const wrap = (
     }
   }, change)
 
-  const withBatch: NotYet["withBatch"] = (batch) => Effect.flatMap(change(batch), reportBatch)
+  const withBatch: NotYet["withBatch"] = (batch) => Effect.tap(change(batch), reportBatch)
 
   /**
    * Postpones a `Migration` entry until the files have run its scripts, or are committed before a change of
@@ -98,7 +98,7 @@ export const wrap = (
     if (planned !== undefined) {
       const migrateThen = MigrationReport.wrap(node, expireWrites, planned.plan, planned.migrateThen)
       return new NotYet(
-        (batch) => Effect.flatMap(migrateThen(batch), reportBatch),
+        (batch) => Effect.tap(migrateThen(batch), reportBatch),
         MigrationReads.make(entry, node.state)
       )
     }

@@ -27,7 +27,6 @@ import * as Handover from "./Handover.ts"
 import * as MigrationGate from "./MigrationGate.ts"
 import * as Migrator from "./Migrator.ts"
 import * as SlowQueries from "./SlowQueries.ts"
-import { withMigration } from "../errors/Migrations.ts"
 import { Kind } from "../model/EntryKinds.ts"
 import * as PeerMessage from "../model/PeerMessage.ts"
 
@@ -109,13 +108,12 @@ const startEvaluation = Effect.fnUntraced(function* (
   const { calls, config, nowMillis, supervisor } = node
   const inner = MachineCalls.makeSteps(node)
   const gate = MigrationGate.make(node, replica)
-  node.explainWaits((reason) => withMigration(reason, node.health.runningMigration()))
   const handover = yield* Handover.make(node, replica.machine, inner.check)
   const evaluator = yield* Evaluator.make(
     node,
     replica,
     disk,
-    (proposal) => inner.checkMachine(proposal) ?? calls.offerAtOnce(proposal)
+    (proposal) => inner.checkMachine(proposal) ?? calls.admit(proposal)
   )
   const timeouts = {
     timeoutMillis: config.requestTimeoutMillis,
@@ -137,10 +135,10 @@ const startEvaluation = Effect.fnUntraced(function* (
       gate.pending !== undefined && entry !== undefined && needsHandlers(entry)
         ? Effect.flatMap(Effect.result(gate.wait), call)
         : inner.afterCreation(entry, call),
-    offer: (proposal) => {
+    dispatch: (proposal) => {
       if (gate.pending !== undefined && needsHandlers(proposal)) return gate.refusal()
-      if (!evaluator.accepts(proposal)) return inner.offer(proposal)
-      return inner.checkMachine(proposal) ?? evaluator.offer(proposal)
+      if (!evaluator.accepts(proposal)) return inner.dispatch(proposal)
+      return inner.checkMachine(proposal) ?? evaluator.enqueue(proposal)
     },
     queued: () => inner.queued() + evaluator.queue.size
   }

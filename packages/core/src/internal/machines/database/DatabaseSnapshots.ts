@@ -97,10 +97,12 @@ export const make = (node: Host, disk: DatabaseFiles) => {
     if (plan === undefined) return undefined
     const migrateThen: NotYet["withBatch"] = Effect.fnUntraced(function* (batch) {
       yield* awaitDurable(() => entry.index)
-      yield* committing.withPermit(disk.change(Effect.andThen(disk.prepareMigration(plan), batch)))
+      const migrated = Effect.andThen(disk.prepareMigration(plan), batch)
+      const postponed = yield* committing.withPermit(disk.change(migrated))
       // `run` stops the node if a commit fails.
       const cleanUp = disk.files.afterMigration?.(Effect.ignore(commitAgain))
       if (cleanUp !== undefined) node.supervisor.runFork(node.checked.whenOpen(cleanUp))
+      return postponed
     })
     return { plan, migrateThen }
   }

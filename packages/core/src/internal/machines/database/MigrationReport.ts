@@ -72,7 +72,7 @@ export const wrap = (
     node.setRunningMigration({ machine: machine.name, name, position, sinceMillis })
     // Before the batch, whose callers continue within it.
     const end = Effect.sync(() => node.setRunningMigration(undefined))
-    yield* Effect.forkScoped(watch).pipe(
+    const postponed = yield* Effect.forkScoped(watch).pipe(
       Effect.andThen(migrateThen(Effect.andThen(end, batch))),
       Effect.scoped,
       Effect.onInterrupt(() =>
@@ -87,11 +87,12 @@ export const wrap = (
     )
     const failure = migrations().failures.find((each) => !earlierFailures.includes(each))
     // The failure of one of this release's own migrations stops the node, which logs it.
-    if (failure !== undefined && hashList(machine.migrations!.list).includes(failure.hash)) return
+    if (failure !== undefined && hashList(machine.migrations!.list).includes(failure.hash)) return postponed
     if (failure !== undefined)
       yield* log(
         "Warn",
         `${describeMigration(failure)} failed after ${elapsed()} and changed nothing: ${failure.error}`
       )
     else if (isLogged) yield* log("Info", `finished ${name} after ${elapsed()}`)
+    return postponed
   })

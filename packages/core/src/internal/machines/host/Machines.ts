@@ -24,6 +24,7 @@ import * as ArchiveSource from "./ArchiveSource.ts"
 import type { Host } from "./Host.ts"
 import * as MachineApplier from "./MachineApplier.ts"
 import * as MachineCalls from "./MachineCalls.ts"
+import { withSpans } from "./ProposalSpans.ts"
 import * as StateChecks from "./StateChecks.ts"
 
 export interface Machines {
@@ -73,7 +74,7 @@ export const make = Effect.fnUntraced(function* (
   commit: Effect.Effect<void, StorageError> = Effect.void
 ) {
   const { replicas } = node
-  const calls = yield* MachineCalls.make(node, steps)
+  const calls = yield* withSpans(node, MachineCalls.make(node, steps))
   const checks = yield* StateChecks.make(node, commit)
   const applier = MachineApplier.make(node, checks)
   const memory = Quotas.findMemory(
@@ -90,7 +91,7 @@ export const make = Effect.fnUntraced(function* (
     },
     // A binary without the old code or engine starts only from a later snapshot.
     snapshotHints: () => ({ dueIndex: replicas.lastChangeIndex() }),
-    forwarding: calls.forwarding,
+    forwarding: MachineCalls.makeForwarding(node, calls),
     reportHealth: () => {
       const health = node.health.current()
       // A migration has its own log lines.

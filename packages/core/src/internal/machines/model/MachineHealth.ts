@@ -65,18 +65,26 @@ const describeState = (health: Health, state: Health["state"]): string => {
 /** A migration that this node began at `sinceMillis` of the monotonic clock. */
 type BegunMigration = Omit<Maintenance, "runningMillis"> & { readonly sinceMillis: number }
 
+/** Holds the migration that a node is running. Raft names it in its errors, so this is made before Raft. */
+export const trackMigration = (nowMillis: () => number) => {
+  let begun: BegunMigration | undefined
+  return {
+    /** Reports the migration that the node runs, or its end. */
+    setRunningMigration: (migration: BegunMigration | undefined): void => void (begun = migration),
+    runningMigration: (): Maintenance | undefined => {
+      if (begun === undefined) return undefined
+      const { sinceMillis, ...migration } = begun
+      return { ...migration, runningMillis: Math.round(nowMillis() - sinceMillis) }
+    }
+  }
+}
+
 export type WithHealth = ReturnType<typeof wrap>
 
 /** Wraps the health that Raft reports, and keeps what the node's migrations add to it. */
-export const wrap = (raft: RaftHandle<unknown>) => {
+export const wrap = (raft: RaftHandle<unknown>, tracked: ReturnType<typeof trackMigration>) => {
+  const { runningMigration, setRunningMigration } = tracked
   let isPending = false
-  let begun: BegunMigration | undefined
-
-  const runningMigration = (): Maintenance | undefined => {
-    if (begun === undefined) return undefined
-    const { sinceMillis, ...migration } = begun
-    return { ...migration, runningMillis: Math.round(raft.nowMillis() - sinceMillis) }
-  }
   const current = (): Health => {
     const ofRaft = raft.health.current()
     const migration = runningMigration()
@@ -91,7 +99,6 @@ export const wrap = (raft: RaftHandle<unknown>) => {
     health: { ...raft.health, current, runningMigration, isMigrationPending: () => isPending },
     /** Reports whether the state lacks migrations of this release. */
     setMigrationPending: (value: boolean): void => void (isPending = value),
-    /** Reports the migration that the node runs, or its end. */
-    setRunningMigration: (migration: BegunMigration | undefined): void => void (begun = migration)
+    setRunningMigration
   }
 }

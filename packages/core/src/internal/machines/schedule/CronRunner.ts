@@ -43,7 +43,7 @@ export const run = Effect.fnUntraced(function* ({ activeVersion, logMillis, mach
   yield* Effect.addFinalizer(() => Effect.sync(stop))
 
   // The next round reads from the table what has become of an entry.
-  const propose = (entry: ScheduleEntry.ScheduleEntry) => {
+  const changeSchedule = (entry: ScheduleEntry.ScheduleEntry) => {
     const change = describeChange(table, entry)
     const log = change === undefined ? Effect.void : Effect.logInfo(`${machine.name}: ${change}`)
     return Effect.matchEffect(node.propose(ScheduleEntry.toProposal(machine, entry)), {
@@ -63,7 +63,7 @@ export const run = Effect.fnUntraced(function* ({ activeVersion, logMillis, mach
     pauseChanged.closeUnsafe()
     const { entries, waitMillis } = plan(table, active.crons, nowMillis)
     if (entries.length > 0) {
-      yield* Effect.forEach(entries, propose, { concurrency: 16, discard: true })
+      yield* Effect.forEach(entries, changeSchedule, { concurrency: 16, discard: true })
       continue
     }
     const upgradeMillis = active.version < machine.version ? pollMillis : Infinity

@@ -36,7 +36,7 @@ export interface Channel {
    * Interruption drops a command that still waits in front of the log. The caller does not learn that: it may
    * also be applied.
    */
-  readonly propose: (command: Uint8Array, options?: ProposeOptions) => Effect.Effect<Uint8Array, RaftError>
+  readonly sendCommand: (command: Uint8Array, options?: SendOptions) => Effect.Effect<Uint8Array, RaftError>
   /** Answers a query. Fails with `InvalidQuery` if the bytes are not a query. */
   readonly query: (query: Uint8Array, options?: AskOptions) => Effect.Effect<Answer, RaftError>
   /**
@@ -62,8 +62,8 @@ export interface Channel {
     readonly isQuery?: boolean | undefined
     readonly onOpen?: OnOpen | undefined
   }) => Stream.Stream<Uint8Array, RaftError>
-  /** `propose` and `query` for a fiber without `Caller.Current`, which save the lookup of the caller. */
-  readonly withoutCaller?: Pick<Channel, "propose" | "query"> | undefined
+  /** `sendCommand` and `query` for a fiber without `Caller.Current`, which save the lookup of the caller. */
+  readonly withoutCaller?: Pick<Channel, "sendCommand" | "query"> | undefined
   /** Present if the state is in this process, so that `state()` and live queries read it directly. */
   readonly local?: (() => LocalState) | undefined
   /** The group and node at the other end, as far as they are known, for the spans of methods. */
@@ -74,7 +74,7 @@ export interface Channel {
 export type OnOpen = (send: (update: Uint8Array) => void) => void
 
 /** See `CommandOptions`. */
-export interface ProposeOptions {
+export interface SendOptions {
   readonly token?: number | undefined
   readonly exactlyOnce?: boolean | undefined
   readonly failFast?: boolean | undefined

@@ -33,7 +33,7 @@ import {
   type SpecificReason,
   StaleToken
 } from "../../../RaftError.ts"
-import type { Channel, ProposeOptions } from "./Channel.ts"
+import type { Channel, SendOptions } from "./Channel.ts"
 import type { Maintenance } from "../../raft/model/Maintenance.ts"
 import type { SessionId } from "../model/SessionId.ts"
 import { Deadline } from "./Deadline.ts"
@@ -43,16 +43,16 @@ import { SendQueue } from "./SendQueue.ts"
 import { Sequences } from "./Sequences.ts"
 import type { Request, SessionAnswer } from "./SessionRecord.ts"
 
-/** A channel to a node, which also carries the records of sessions. Its own `propose` uses none. */
+/** A channel to a node, which also carries the records of sessions. Its `sendCommand` uses none. */
 export interface NodeChannel extends Channel {
   /**
-   * Proposes a record once. A remote client ends the attempt at `deadline`, if that is before its own
-   * timeout. `error.outcome` only concerns this attempt. A `Close` fails fast (see `CommandOptions`).
+   * Sends a record once. A remote client ends the attempt at `deadline`, if that is before its own timeout.
+   * `error.outcome` only concerns this attempt. A `Close` fails fast (see `CommandOptions`).
    */
-  readonly proposeRecord: (record: Request, deadline?: Deadline) => Effect.Effect<SessionAnswer, RaftError>
+  readonly sendRecord: (record: Request, deadline?: Deadline) => Effect.Effect<SessionAnswer, RaftError>
 }
 
-type Records = Pick<NodeChannel, "proposeRecord">
+type Records = Pick<NodeChannel, "sendRecord">
 
 type Answer<Tag> = Extract<SessionAnswer, { readonly _tag: Tag }>
 
@@ -118,19 +118,27 @@ export const open = (channel: Records, { timeoutMillis = defaultTimeoutMillis }:
         )
       )
 
-    // The retries are set up only after the first attempt has failed, which is rare.
-    const proposeUntil = (
-      deadline: Deadline,
+    /**
+     * Numbers a command, and sends it until it is answered. Transient errors are retried. If the call fails
+     * anyway, `error.outcome` says whether one of the attempts may have taken effect. `begun` is the deadline
+     * of a command that may already have waited, for example for this session to open.
+     *
+     * Interruption abandons the command: it may have been applied, or may still be applied later. It can no
+     * longer be applied once a later command has succeeded that was sent while no earlier one was pending.
+     */
+    const sendExactlyOnce = (
       command: Uint8Array,
-      options: ProposeOptions | undefined,
+      options?: SendOptions,
+      begun?: Deadline,
       hasWaited = false
     ): Effect.Effect<Applied, RaftError> =>
       Effect.uninterruptibleMask((restore) => {
+        const deadline = begun ?? new Deadline(clock, timeoutMillis)
         // A renewal takes no place in the queue: it must not wait, and a flood of renewals would keep all
         // places.
         const needsPlace = !hasWaited && options?.isRenewal !== true
         if (needsPlace && !queue.tryStart())
-          return restore(queue.whenRoom(deadline, () => proposeUntil(deadline, command, options, true)))
+          return restore(queue.whenRoom(deadline, () => sendExactlyOnce(command, options, deadline, true)))
         const sequence = sequences.begin()
         const attempt: Effect.Effect<Applied, RaftError> = Effect.suspend(() => {
           if (Deferred.isDoneUnsafe(expiry)) return Effect.fail(expired(id, "none"))
@@ -145,7 +153,7 @@ export const open = (channel: Records, { timeoutMillis = defaultTimeoutMillis }:
             token: options?.token,
             command
           } as const
-          return Effect.matchEffect(channel.proposeRecord(record, deadline), {
+          return Effect.matchEffect(channel.sendRecord(record, deadline), {
             onFailure: (error) => Effect.fail(noteObstacle(error)),
             onSuccess: (answer) => {
               if (answer._tag === "Applied") return Effect.succeed(answer)
@@ -158,6 +166,7 @@ export const open = (channel: Records, { timeoutMillis = defaultTimeoutMillis }:
             }
           })
         })
+        // The retries are set up only after the first attempt has failed, which is rare.
         return Effect.onExit(
           restore(Effect.catch(attempt, (error) => retryAfter(error, attempt, deadline))),
           (exit) => {
@@ -192,17 +201,7 @@ export const open = (channel: Records, { timeoutMillis = defaultTimeoutMillis }:
     return {
       id,
       limits,
-      /** `propose` for a command that may have begun before the session was open. */
-      proposeUntil,
-      /**
-       * Applies a command exactly once, and returns the state machine's reply. Transient errors are retried.
-       * If the call fails anyway, `error.outcome` says whether one of the attempts may have taken effect.
-       *
-       * Interruption abandons the command: it may have been applied, or may still be applied later. It can no
-       * longer be applied once a later command has succeeded that was sent while no earlier one was pending.
-       */
-      propose: (command: Uint8Array, options?: ProposeOptions) =>
-        Effect.suspend(() => proposeUntil(new Deadline(clock, timeoutMillis), command, options)),
+      sendExactlyOnce,
       /** Whether a command is pending. */
       isBusy: () => sequences.isBusy,
       /** Never succeeds. Fails with `SessionExpired` when the client learns that the session has expired. */
@@ -236,7 +235,7 @@ export const make = (
   {
     exactlyOnce = true,
     timeoutMillis = defaultTimeoutMillis
-  }: Options & Pick<ProposeOptions, "exactlyOnce"> = {}
+  }: Options & Pick<SendOptions, "exactlyOnce"> = {}
 ): Effect.Effect<Channel, never, Scope.Scope> =>
   Effect.gen(function* () {
     const clock = yield* Clock.Clock
@@ -303,26 +302,28 @@ export const make = (
           : Effect.fail(deadline.withTotalWait(error))
       )
 
-    /** `expiry` is the error of this command in the previous session. */
-    const propose = (
+    /**
+     * Sends a command in the current session, or opens one. `expiry` is its error in the previous session.
+     */
+    const joinSession = (
       deadline: Deadline,
       command: Uint8Array,
-      options: ProposeOptions | undefined,
+      options: SendOptions | undefined,
       expiry?: RaftError
     ): Effect.Effect<Uint8Array, RaftError> => {
       const held = current
       if (held?.session === undefined)
         return Effect.flatMap(awaitOpen(deadline.start(), expiry), () =>
-          propose(deadline, command, options, expiry)
+          joinSession(deadline, command, options, expiry)
         )
       held.idleChecks = 0
-      return Effect.matchEffect(held.session.proposeUntil(deadline, command, options), {
+      return Effect.matchEffect(held.session.sendExactlyOnce(command, options, deadline), {
         onSuccess: ({ reply }) => Effect.succeed(reply),
         onFailure: (error) => {
           if (!isExpired(error)) return Effect.fail(error)
           retire(held)
           return error.outcome === "none" && expiry === undefined
-            ? propose(deadline, command, options, error)
+            ? joinSession(deadline, command, options, error)
             : Effect.fail(error)
         }
       })
@@ -331,22 +332,22 @@ export const make = (
     return {
       ...channel,
       // Commands with a token always use the session, because only its records contain a token.
-      propose: (command, options) =>
+      sendCommand: (command, options) =>
         (options?.failFast !== true && (options?.exactlyOnce ?? exactlyOnce)) || options?.token !== undefined
-          ? Effect.suspend(() => propose(new Deadline(clock, timeoutMillis), command, options))
-          : channel.propose(command, options)
+          ? Effect.suspend(() => joinSession(new Deadline(clock, timeoutMillis), command, options))
+          : channel.sendCommand(command, options)
     }
   })
 
 const expectedAnswers = { Open: "Opened", Command: "Applied", KeepAlive: "Done", Close: "Done" } as const
 
-/** Proposes a record once. Fails if the session table rejects it. */
+/** Sends a record once. Fails if the session table rejects it. */
 export const send = <R extends Request>(
   channel: Records,
   record: R,
   deadline?: Deadline
 ): Effect.Effect<Answer<(typeof expectedAnswers)[R["_tag"]]>, RaftError> =>
-  Effect.flatMap(channel.proposeRecord(record, deadline), (answer) =>
+  Effect.flatMap(channel.sendRecord(record, deadline), (answer) =>
     answer._tag === expectedAnswers[record._tag]
       ? Effect.succeed(answer as Answer<(typeof expectedAnswers)[R["_tag"]]>)
       : Effect.fail(fromReason(toReason(answer, record)))

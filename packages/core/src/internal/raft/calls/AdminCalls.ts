@@ -26,7 +26,7 @@ type ChangeFailure = MembershipRejected | OutcomeUnknown | Refusal
 export interface Options {
   readonly config: ResolvedConfig
   /** Adds a request to the mailbox, or returns why it is refused. */
-  readonly enqueue: (event: MembershipRequested | TransferRequested) => Overloaded | Stop | undefined
+  readonly offerRequest: (event: MembershipRequested | TransferRequested) => Overloaded | Stop | undefined
   readonly endpoint: Endpoint
   /** The peers whose handshakes fail. */
   readonly refusals: () => Refusals
@@ -224,11 +224,11 @@ class PendingRequests<Begun, A, E> {
     onTimeout: (begun: Begun | undefined) => E
   ): Effect.Effect<A, E | Refusal> {
     return Effect.suspend(() => {
-      const { config, enqueue } = this.options
+      const { config, offerRequest } = this.options
       const requestId = this.nextId++
       const pending: PendingRequest<Begun, A, E> = { outcome: Deferred.makeUnsafe(), begun: undefined }
       this.byId.set(requestId, pending)
-      const refusal = enqueue(toEvent(requestId))
+      const refusal = offerRequest(toEvent(requestId))
       if (refusal !== undefined) this.end(requestId, Effect.fail(refusal))
       return Deferred.await(pending.outcome).pipe(
         Effect.timeoutOrElse({

@@ -36,7 +36,7 @@ export interface ForwardingApplication {
    * On the leader: checks and proposes a command forwarded by `from`, and waits for its encoded reply.
    * `caller` is the span of that call.
    */
-  readonly propose: (
+  readonly serve: (
     proposal: Proposal,
     from: NodeId,
     caller: Tracer.AnySpan | undefined
@@ -219,7 +219,7 @@ export const make = (options: {
     if (bytes >= reportEveryBytes) options.send(from, { _tag: "ForwardQueued", term, requestId })
     return options.runFork(
       Effect.match(
-        application.propose(
+        application.serve(
           { kind, machine, payload, onWait },
           from,
           Spans.fromTraceParent(message.traceParent)

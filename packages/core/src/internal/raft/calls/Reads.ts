@@ -122,15 +122,15 @@ export class PendingReads {
     return this.byId.size
   }
 
-  /** Registers a read and waits. `enqueue` passes its id to the rules, or returns why it is refused. */
+  /** Registers a read and waits. `offerRequest` passes its id to the rules, or returns why it is refused. */
   run(
     beganMillis: number,
-    enqueue: (readId: number) => ReadFailure | undefined,
+    offerRequest: (readId: number) => ReadFailure | undefined,
     machine?: MachineId
   ): Effect.Effect<LogIndex, ReadFailure | NotLeader> {
     const confirmed = Deferred.makeUnsafe<LogIndex, ReadFailure | NotLeader>()
     const readId = this.byId.add({ beganMillis, confirmed, machine })
-    const refusal = enqueue(readId)
+    const refusal = offerRequest(readId)
     if (refusal !== undefined) this.fail([readId], refusal)
     return Effect.onInterrupt(Deferred.await(confirmed), () => Effect.sync(() => this.byId.take(readId)))
   }

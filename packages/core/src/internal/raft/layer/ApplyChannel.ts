@@ -52,7 +52,7 @@ export const make = Effect.gen(function* () {
 
   const application: Application = {
     apply: (entry) => void batch.push(entry),
-    withBatch: (applyBatch) => Effect.flatMap(applyBatch, deliverBatch),
+    withBatch: (applyBatch) => Effect.tap(applyBatch, deliverBatch),
     // The service gets a snapshot in one piece, so chunks are not kept as they arrive.
     restore: ({ lastIndex: index, lastTerm: term }) => ({
       neededBytes: () => 0,

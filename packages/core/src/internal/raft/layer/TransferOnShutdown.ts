@@ -9,7 +9,6 @@
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
-import * as MutableRef from "effect/MutableRef"
 import * as LeadershipTransfer from "../consensus/LeadershipTransfer.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import type { Raft } from "../Raft.ts"
@@ -28,9 +27,8 @@ export const run = (raft: Raft, exit: Exit.Exit<unknown, unknown>): Effect.Effec
       )
 
 const handOver = Effect.fnUntraced(function* (raft: Raft) {
-  const { isStopping, state, supervisor } = raft.node
-  // From now on, this node ignores a leader that asks it to take over.
-  MutableRef.set(isStopping, true)
+  const { state, supervisor } = raft.node
+  supervisor.beginStop()
   // One step each for an election, a first commit and a transfer already under way, plus one attempt per
   // successor.
   const maxSteps = 3 + NodeState.otherVoters(state()).length

@@ -30,6 +30,7 @@ export class PauseDetector {
   private readonly recent: Array<{ readonly fromMillis: number; untilMillis: number }> = []
   private totalMillis = 0
   private ownMillis = 0
+  private reportedMillis = 0
 
   constructor(config: Pick<ResolvedConfig, "electionTimeoutMillis">, nowMillis: () => number) {
     this.nowMillis = nowMillis
@@ -58,6 +59,13 @@ export class PauseDetector {
     this.dueMillis = nowMillis
     this.ownMillis += lateMillis
     return (this.totalMillis += lateMillis)
+  }
+
+  /** The sum of the pauses since the previous call. Each turn reports it to the rules. */
+  takeUnreported(nowMillis: number): number {
+    const unreportedMillis = this.totalAt(nowMillis) - this.reportedMillis
+    this.reportedMillis = this.totalMillis
+    return unreportedMillis
   }
 
   /** Like {@link totalAt}, but excluding pauses caused by the disk. This is the figure that operators see. */

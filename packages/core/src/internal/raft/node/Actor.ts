@@ -31,7 +31,7 @@ export const run = Effect.fnUntraced(function* (
   while (true) {
     const batch = yield* Queue.takeAll(node.mailbox.queue)
     // No effect may come between the take and `settle`: an interruption there would lose the batch.
-    const turn = Turn.run(node, batch)
+    const turn = Turn.run(node, snapshots, batch)
     const { actions, after, before } = turn
     calls.settle(turn)
 

@@ -10,6 +10,8 @@
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
+import type { Stop } from "../errors/Reason.ts"
+import { Overloaded } from "../errors/Unavailable.ts"
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import type { PendingProposal } from "../calls/Proposals.ts"
 import type { Event, MembershipRequested, TransferRequested } from "../consensus/Event.ts"
@@ -23,7 +25,7 @@ export type Request =
 
 export type Mail = Event | Request
 
-export const make = Effect.fnUntraced(function* (config: ResolvedConfig) {
+export const make = Effect.fnUntraced(function* (config: ResolvedConfig, stopped: () => Stop | undefined) {
   const queue = yield* Queue.unbounded<Mail>()
   let messages = 0
   let requests = 0
@@ -33,9 +35,12 @@ export const make = Effect.fnUntraced(function* (config: ResolvedConfig) {
     post: (event: Event) => void Queue.offerUnsafe(queue, event),
     /** Adds a message from a peer. If too many are queued, drops it and returns `false`. */
     offerMessage: (event: Event) => ++messages <= config.maxQueuedMessages && Queue.offerUnsafe(queue, event),
-    /** Adds a request. Returns `false` if too many are queued. */
-    offerRequest: (request: Request) =>
-      ++requests <= config.maxQueuedRequests && Queue.offerUnsafe(queue, request),
+    /** Adds a request, or returns why it is refused. */
+    offerRequest: (request: Request): Overloaded | Stop | undefined =>
+      stopped() ??
+      (++requests <= config.maxQueuedRequests && Queue.offerUnsafe(queue, request)
+        ? undefined
+        : new Overloaded({ bound: "maxQueuedRequests", limit: config.maxQueuedRequests })),
     /**
      * Only the actor reads this queue. It takes all mail in one batch, and reports the batch to `onTaken`.
      */

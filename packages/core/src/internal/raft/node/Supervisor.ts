@@ -31,6 +31,9 @@ export interface Supervisor<Stopped = Stop> {
   ) => Effect.Effect<Fiber.Fiber<unknown, Failure>, never, Scope.Scope>
   /** Starts a fiber for one request, from code outside a fiber. If it dies, the node stops. */
   readonly runFork: (effect: Effect.Effect<void>) => Fiber.Fiber<void>
+  /** Announces an orderly stop. The node keeps running, but ignores a leader that asks it to take over. */
+  readonly beginStop: () => void
+  readonly isStopping: () => boolean
   /** Why the node has stopped; `undefined` while it runs. */
   readonly stopped: () => Stopped | undefined
   /** Fails when the node has stopped because of a failure. */
@@ -50,6 +53,7 @@ export const make = Effect.fnUntraced(function* (
   const runFork = Effect.runForkWith(yield* Effect.annotateLogs(Effect.context(), { nodeId }))
   const failure = yield* Deferred.make<never, Stop>()
   const ended = yield* Deferred.make<never, Stop>()
+  let isStopping = false
   let stopped: Stop | undefined
 
   const watch: Supervisor["watch"] = Effect.fnUntraced(function* (answerAll) {
@@ -89,6 +93,8 @@ export const make = Effect.fnUntraced(function* (
       if (stopped === undefined) FiberSet.addUnsafe(fibers, fiber)
       return fiber
     },
+    beginStop: () => void (isStopping = true),
+    isStopping: () => isStopping,
     stopped: () => stopped,
     failure: Deferred.await(failure),
     ended: Deferred.await(ended),

@@ -71,22 +71,22 @@ export const make = Effect.fnUntraced(function* (
   const leader = yield* Router.make(settings, "leader", anyNode)
   const reader = options.queryAt === "any" ? anyNode : leader
   return {
-    propose: (command, options) =>
+    sendCommand: (command, options) =>
       options?.failFast === true
         ? leader.callFailingFast((id) => ({ _tag: "Propose", id, command, failFast: true }))
         : leader.call((id) => ({ _tag: "Propose", id, command }), false),
     // A record whose answer is lost is retried by `Session`, which knows whether an earlier attempt may have
     // been applied.
-    proposeRecord: (proposed, deadline) => {
+    sendRecord: (request, deadline) => {
       const { decode } = SessionRecord.answerCodec
-      if (proposed._tag === "Open")
+      if (request._tag === "Open")
         return Effect.map(
           leader.call((id) => ({ _tag: "OpenSession", id }), false),
           decode
         )
-      const record = SessionRecord.encode(proposed)
+      const record = SessionRecord.encode(request)
       return Effect.map(
-        proposed._tag === "Close"
+        request._tag === "Close"
           ? leader.callFailingFast((id) => ({ _tag: "Session", id, record, failFast: true }))
           : leader.call((id) => ({ _tag: "Session", id, record }), false, deadline),
         decode

@@ -10,7 +10,7 @@ import {
   type Channel,
   invalidCommand,
   type LocalState,
-  type ProposeOptions,
+  type SendOptions,
   tryEager
 } from "../../machines/sessions/Channel.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
@@ -26,7 +26,7 @@ import { admit, checkProposal } from "../../machines/definition/Authorization.ts
 export const withAuthorization = (machine: Machine, node: LocalChannel, session: Channel): Channel => {
   const { command: codec } = machine
 
-  const proposeAs = (caller: Caller.Caller, command: Uint8Array, options: ProposeOptions | undefined) => {
+  const authorize = (caller: Caller.Caller, command: Uint8Array, options: SendOptions | undefined) => {
     const { isRetry, read, view } = node.local()
     const check = (applied: AppliedState) =>
       tryEager(
@@ -43,7 +43,7 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
     const send = () =>
       Effect.flatMapEager(
         tryEager(() => Envelope.encode({ caller, body: command }), invalidCommand),
-        (bytes) => session.propose(bytes, options)
+        (bytes) => session.sendCommand(bytes, options)
       )
     // A denial is confirmed by a linearizable read, because this node may be behind.
     const confirm = () =>
@@ -56,9 +56,9 @@ export const withAuthorization = (machine: Machine, node: LocalChannel, session:
   return {
     ...session,
     withoutCaller: session,
-    propose: (command, options) =>
+    sendCommand: (command, options) =>
       withCaller((caller) =>
-        caller === undefined ? session.propose(command, options) : proposeAs(caller, command, options)
+        caller === undefined ? session.sendCommand(command, options) : authorize(caller, command, options)
       ),
     query: (query, options) => withCaller((caller) => node.query(query, options, caller)),
     subscribe: ({ onOpen, request }) =>
@@ -97,7 +97,8 @@ export const withForwarding = (channel: Channel): Channel => {
   return {
     ...channel,
     withoutCaller: channel,
-    propose: (command, options) => withCaller((caller) => channel.propose(addUser(caller, command), options)),
+    sendCommand: (command, options) =>
+      withCaller((caller) => channel.sendCommand(addUser(caller, command), options)),
     query: (query, options) => withCaller((caller) => channel.query(addUser(caller, query), options)),
     subscribe: (options) =>
       Stream.unwrap(

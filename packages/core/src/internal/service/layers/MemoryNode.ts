@@ -124,8 +124,8 @@ export const start = Effect.fnUntraced(function* (machines: ReadonlyArray<Machin
   const wrap = (channel: Channel): Channel => ({
     ...channel,
     withoutCaller: undefined,
-    propose: (command, options) =>
-      Effect.flatMap(Effect.exit(channel.propose(command, options)), (exit) =>
+    sendCommand: (command, options) =>
+      Effect.flatMap(Effect.exit(channel.sendCommand(command, options)), (exit) =>
         report.pipe(Effect.andThen(reportFailure), Effect.andThen(exit))
       )
   })

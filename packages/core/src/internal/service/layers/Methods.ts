@@ -61,8 +61,6 @@ export const makeBuiltIns = (machine: Machine, channel: Channel): Record<string,
 const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
   const { decodeReply } = machine
   const makePayload = machine.payloadMaker(tag)
-  const withCaller = channel.propose
-  const withoutCaller = (channel.withoutCaller ?? channel).propose
   const span = Spans.nameOf(machine.name, tag)
   const toResult = (reply: Uint8Array): Effect.Effect<unknown, unknown> => {
     try {
@@ -73,13 +71,16 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
       )
     }
   }
-  const isRenewal = machine.definition.commands[tag]?.renewsLease === true
+  const defaults = machine.definition.commands[tag]?.renewsLease === true ? { isRenewal: true } : undefined
   const handlers = { onSuccess: toResult, onFailure: failWithName(tag) }
-  const addKey = (key: string, payload: object | undefined, command: Uint8Array) =>
-    tryEager(
-      () => Envelope.encode({ key: { key, digest: digestCall(machine.name, tag, payload) }, body: command }),
-      invalidCommand
-    )
+  const addKey = (key: string | undefined, payload: object | undefined, command: Uint8Array) =>
+    key === undefined
+      ? Exit.succeed(command)
+      : tryEager(
+          () =>
+            Envelope.encode({ key: { key, digest: digestCall(machine.name, tag, payload) }, body: command }),
+          invalidCommand
+        )
   const encode = (payload: object | undefined, options: CommandOptions | undefined) =>
     machine.command.encode({
       _tag: tag,
@@ -87,21 +88,16 @@ const makeCommand = (machine: Machine, channel: Channel, tag: string) => {
     })
   return (payload?: object, options?: CommandOptions) =>
     Effect.withFiber((fiber) => {
-      const send = fiber.getRef(Caller.Current) === undefined ? withoutCaller : withCaller
-      const propose: Channel["propose"] = isRenewal
-        ? (command, given) => send(command, { ...given, isRenewal })
-        : send
+      const target = fiber.getRef(Caller.Current) === undefined ? (channel.withoutCaller ?? channel) : channel
       const encoded = tryEager(() => encode(payload, options), invalidCommand)
       const sent = Effect.flatMapEager(encoded, (command) =>
         // Most calls have no options, and do not pay for their validation.
         options === undefined
-          ? propose(command)
+          ? target.sendCommand(command, defaults)
           : Effect.flatMapEager(validate("command", { options }, tag), (valid) =>
-              valid.options?.idempotencyKey === undefined
-                ? propose(command, valid.options)
-                : Effect.flatMapEager(addKey(valid.options.idempotencyKey, payload, command), (keyed) =>
-                    propose(keyed, valid.options)
-                  )
+              Effect.flatMapEager(addKey(valid.options?.idempotencyKey, payload, command), (keyed) =>
+                target.sendCommand(keyed, { ...valid.options, ...defaults })
+              )
             )
       )
       return commandSpan(fiber, span, channel.attributes, Effect.matchCauseEffect(sent, handlers))

@@ -22,7 +22,7 @@ export const make = (
   const findOwner = (id: string) => all.find(({ schedule }) => schedule.get(id) !== undefined)
 
   /** Returns whether the entry has had an effect. */
-  const propose = ({ machine }: Replica, entry: ScheduleEntry.ScheduleEntry) =>
+  const changeSchedule = ({ machine }: Replica, entry: ScheduleEntry.ScheduleEntry) =>
     Effect.mapBoth(node.propose(ScheduleEntry.toProposal(machine, entry)), {
       onFailure: fromReason,
       onSuccess: ({ reply }) => reply._tag === "Done"
@@ -59,10 +59,10 @@ export const make = (
           `all items of ${fullyPaused.machine.name} are paused; resume them without a name`
         )
       const entry = { _tag: "SetPaused", isPaused, ...(name !== undefined && { name }) } as const
-      yield* propose(replicas[0]!, entry)
+      yield* changeSchedule(replicas[0]!, entry)
       // The call has had an effect by now, so its error must not deny that.
       for (const replica of replicas.slice(1))
-        yield* Effect.mapError(propose(replica, entry), ({ message }) =>
+        yield* Effect.mapError(changeSchedule(replica, entry), ({ message }) =>
           fromReason(
             new OutcomeUnknown({ detail: `only some machines were changed, so repeat the call: ${message}` })
           )
@@ -89,7 +89,7 @@ export const make = (
       const owner = findOwner(id)
       if (owner === undefined) return false
       const { isCancellable, state } = owner.schedule.get(id)!
-      if (isCancellable) return yield* propose(owner, { _tag: "Cancel", id })
+      if (isCancellable) return yield* changeSchedule(owner, { _tag: "Cancel", id })
       return yield* invalid(
         "cancelScheduled",
         state === "Cron"
@@ -101,7 +101,7 @@ export const make = (
       const { id } = yield* validate("retryScheduled", { id: given })
       yield* confirmLeadership
       const owner = findOwner(id)
-      return owner !== undefined && (yield* propose(owner, { _tag: "Retry", id }))
+      return owner !== undefined && (yield* changeSchedule(owner, { _tag: "Retry", id }))
     }),
     pauseSchedule: makeSwitch("pauseSchedule"),
     resumeSchedule: makeSwitch("resumeSchedule")

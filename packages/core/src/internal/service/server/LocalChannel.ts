@@ -57,11 +57,11 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
     apisDiffer: node.releases.apisDiffer
   }
   const channel: LocalChannel = {
-    propose: (command, options) =>
-      Effect.map(proposeCommand(node, machine, command, options?.failFast), ({ reply }) => reply),
-    proposeRecord: (record) => {
+    sendCommand: (command, options) =>
+      Effect.map(sendWithoutSession(node, machine, command, options?.failFast), ({ reply }) => reply),
+    sendRecord: (record) => {
       const payload = SessionRecord.encode(record._tag === "Open" ? SessionRecord.makeOpen(config) : record)
-      return Effect.mapBoth(propose(node, machine, Kind.Session, payload, record._tag === "Close"), {
+      return Effect.mapBoth(checkAndRoute(node, machine, Kind.Session, payload, record._tag === "Close"), {
         onFailure: fromReason,
         onSuccess: toSessionAnswer
       })
@@ -83,7 +83,7 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
 
 /**
  * Lets streams wait for the migrations of this binary. Reads wait in `readForCaller`, and commands in
- * `propose`.
+ * `checkAndRoute`.
  */
 const afterMigrations = (channel: LocalChannel, wait: Effect.Effect<void, RaftError>): LocalChannel => {
   const local: LocalState = {
@@ -98,7 +98,11 @@ const afterMigrations = (channel: LocalChannel, wait: Effect.Effect<void, RaftEr
   }
 }
 
-const propose = (
+/**
+ * Checks an entry, after waiting for the migrations or the version that it needs, and routes it to the
+ * leader.
+ */
+const checkAndRoute = (
   node: RunningNode,
   machine: Machine,
   kind: ProposalKind,
@@ -107,13 +111,14 @@ const propose = (
 ): Effect.Effect<Proposals.Applied<Reply | Uint8Array>, SpecificReason> =>
   Effect.suspend(() => {
     if (failFast && node.stopped() === undefined)
-      return node.reachability.failFast(propose(node, machine, kind, payload))
+      return node.reachability.failFast(checkAndRoute(node, machine, kind, payload))
     const { pending, wait } = node.migrationGate
-    if (pending?.machine.id === machine.id) return Effect.andThen(wait, propose(node, machine, kind, payload))
+    if (pending?.machine.id === machine.id)
+      return Effect.andThen(wait, checkAndRoute(node, machine, kind, payload))
     const checked = node.check({ kind, machine: machine.id, payload })
-    if (!("_tag" in checked)) return Proposals.propose(node, checked)
+    if (!("_tag" in checked)) return Proposals.routeToLeader(node, checked)
     const switched = awaitVersion(node, node.replicas.get(machine.id)!, checked)
-    return Effect.andThen(switched, propose(node, machine, kind, payload))
+    return Effect.andThen(switched, checkAndRoute(node, machine, kind, payload))
   })
 
 /**
@@ -121,13 +126,13 @@ const propose = (
  * encoded. A local one is encoded too, so that a reply that violates its Schema fails the call on every
  * node.
  */
-export const proposeCommand = (
+export const sendWithoutSession = (
   node: RunningNode,
   machine: Machine,
   command: Uint8Array,
   failFast?: boolean
 ): Effect.Effect<{ readonly index: LogIndex; readonly reply: Uint8Array }, RaftError> =>
-  Effect.matchEffect(propose(node, machine, "Command", command, failFast), {
+  Effect.matchEffect(checkAndRoute(node, machine, "Command", command, failFast), {
     onFailure: (reason) => Effect.fail(fromReason(reason)),
     onSuccess: (applied) => {
       const reply = encodeApplied(machine, applied)
