@@ -25,7 +25,11 @@ const maxWaitingCommands = 65_536
 const describeCause = () =>
   "This process is sending commands faster than the cluster can answer them. Send fewer, make them cheaper, or look for the cause in the leader's log"
 
-type Turn = Place<Deferred.Deferred<void, RaftError>>
+interface Command {
+  readonly turn: Deferred.Deferred<void, RaftError>
+  /** Whether it counts in `running`. It may be interrupted after its turn has come, but before it is sent. */
+  isRunning: boolean
+}
 
 interface Host {
   /** The time that a command has for all its waits and attempts. */
@@ -47,7 +51,7 @@ export class SendQueue {
    */
   migration: Maintenance | undefined
   private readonly host: Host
-  private readonly waiting: AdmissionQueue<Turn["call"]>
+  private readonly waiting: AdmissionQueue<Command>
   private readonly limit: ConcurrencyLimit
   private readonly toError = rememberLast(fromReason)
   private running = 0
@@ -78,12 +82,13 @@ export class SendQueue {
       return this.refuse(1, new Overloaded({ bound: "maxWaitingCommands", limit: maxWaitingCommands }))
     deadline.start()
     return Effect.uninterruptibleMask((restore) => {
-      const turn = this.waiting.add(Deferred.makeUnsafe(), arrivedMillis)
+      const turn = Deferred.makeUnsafe<void, RaftError>()
+      const place = this.waiting.add({ turn, isRunning: false }, arrivedMillis)
       // The others may have ended since `tryStart`.
       if (this.waiting.size === 1) this.startWaiting()
       // Without the yield, the command would run inside of the call that ended another one.
-      const sent = Effect.flatMap(Deferred.await(turn.call), () => Effect.flatMap(Effect.yieldNow, send))
-      return Effect.onExit(restore(sent), (exit) => Effect.sync(() => this.leave(turn, exit)))
+      const sent = Effect.flatMap(Deferred.await(turn), () => Effect.flatMap(Effect.yieldNow, send))
+      return Effect.onExit(restore(sent), (exit) => Effect.sync(() => this.leave(place, exit)))
     })
   }
 
@@ -97,9 +102,9 @@ export class SendQueue {
     if (this.waiting.size > 0) this.startWaiting()
   }
 
-  private leave(turn: Turn, exit: Exit.Exit<unknown, RaftError>): void {
-    if (Exit.hasInterrupts(exit)) this.waiting.abandon(turn, this.host.nowMillis())
-    if (turn.call.effect === Exit.void) this.end(exit)
+  private leave(place: Place<Command>, exit: Exit.Exit<unknown, RaftError>): void {
+    if (Exit.hasInterrupts(exit)) this.waiting.abandon(place, this.host.nowMillis())
+    if (place.call.isRunning) this.end(exit)
   }
 
   private startWaiting(): void {
@@ -111,12 +116,14 @@ export class SendQueue {
         new Overloaded({ kind: "QueueTimeout", bound: "sessionWaitMillis", limit: timeoutMillis })
       )
       TimeSlice.inChunks(overdue, runFork, (chunk) =>
-        chunk.forEach((turn) => Deferred.doneUnsafe(turn, refusal))
+        chunk.forEach(({ turn }) => Deferred.doneUnsafe(turn, refusal))
       )
     }
     while (this.waiting.size > 0 && this.limit.allows(this.running)) {
       this.running += 1
-      Deferred.doneUnsafe(this.waiting.take()!.call, Exit.void)
+      const command = this.waiting.take()!.call
+      command.isRunning = true
+      Deferred.doneUnsafe(command.turn, Exit.void)
     }
   }
 
