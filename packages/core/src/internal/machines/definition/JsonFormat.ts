@@ -3,13 +3,13 @@
  * so the reader may have different Schemas than the writer. JSON names its fields and types, where the binary
  * format would be misread.
  */
-import { identity, memoize } from "effect/Function"
+import { memoize } from "effect/Function"
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import type { BinaryCodec } from "../../../BinaryCodec.ts"
-import { type Parent, schemaOf, withEncoding } from "../state/StateShape.ts"
+import { mapChildren, schemaOf, withEncoding } from "../state/StateShape.ts"
 import type { PlainSchema } from "./Definition.ts"
 import * as PayloadLimits from "./PayloadLimits.ts"
 import type { PlainStruct } from "./Classes.ts"
@@ -23,8 +23,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true })
  */
 const omitUndefined: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => {
   const isOptional = AST.isUnion(ast) && ast.context?.isOptional === true
-  const mapPart = isOptional ? keepUndefined : omitUndefined
-  const rebuilt = (ast as Parent).recur?.(mapPart, identity) ?? ast
+  const rebuilt = mapChildren(ast, isOptional ? keepUndefined : omitUndefined)
   const links = ast.encoding?.map(({ to, transformation }) => new AST.Link(omitUndefined(to), transformation))
   return links === undefined ? rebuilt : withEncoding(rebuilt, links)
 })
@@ -33,7 +32,7 @@ const omitUndefined: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST
 const keepUndefined = (member: AST.AST): AST.AST => {
   if (AST.isUndefined(member)) return Schema.Undefined.ast
   return AST.isUnion(member) && member.encoding === undefined
-    ? (member as Parent).recur!(keepUndefined, identity)
+    ? mapChildren(member, keepUndefined)
     : omitUndefined(member)
 }
 

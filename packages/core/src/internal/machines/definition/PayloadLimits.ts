@@ -13,7 +13,7 @@
  */
 import * as BigDecimal from "effect/BigDecimal"
 import * as Chunk from "effect/Chunk"
-import { identity, memoize } from "effect/Function"
+import { memoize } from "effect/Function"
 import * as HashMap from "effect/HashMap"
 import * as HashSet from "effect/HashSet"
 import * as Predicate from "effect/Predicate"
@@ -22,7 +22,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import * as SchemaTransformation from "effect/SchemaTransformation"
-import { mapEncoded, type Parent, schemaOf, withEncoding } from "../state/StateShape.ts"
+import { mapChildren, mapEncoded, schemaOf, withEncoding } from "../state/StateShape.ts"
 
 /** Levels of arrays and objects in one field. */
 const maxDepth = 100
@@ -185,7 +185,7 @@ export const limitText: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.
   if (isDeclared(ast, "Rational", "ByteSize"))
     return limitStrings(ast.encoding === undefined ? Schema.toCodecJson(schemaOf(ast)).ast : ast)
   if (AST.isBigInt(ast) || isDeclared(ast, "BigDecimal", "Duration")) return limitStrings(ast)
-  const rebuilt = (ast as Parent).recur?.(limitText, identity) ?? ast
+  const rebuilt = mapChildren(ast, limitText)
   if (ast.encoding === undefined) return rebuilt
   const links = ast.encoding.map(({ to, transformation }) => new AST.Link(limitText(to), transformation))
   const isRecursiveText = AST.isString(links.at(-1)!.to) && contains(ast, AST.isSuspend)

@@ -11,7 +11,7 @@ import * as SchemaTransformation from "effect/SchemaTransformation"
 import * as Signature from "../model/Signature.ts"
 import { CommandDefect } from "../model/Handler.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
-import { type Parent, schemaOf, withEncoding } from "../state/StateShape.ts"
+import { mapChildren, schemaOf, withEncoding } from "../state/StateShape.ts"
 import * as Classes from "./Classes.ts"
 import { payloadOf } from "./Codecs.ts"
 import { formatIssue } from "./DefinitionCheck.ts"
@@ -29,7 +29,7 @@ const toCopying: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => 
     return withEncoding(ast, [new AST.Link(ast, dropFields)])
   const link = Classes.findLink(ast)
   return link === undefined
-    ? ((ast as Parent).recur?.(toCopying, identity) ?? ast)
+    ? mapChildren(ast, toCopying)
     : withEncoding(ast, [new AST.Link(toCopying(link.to), link.transformation)])
 })
 
