@@ -14,13 +14,14 @@ import type {
   ClientRequest,
   RaftClientService
 } from "../../../src/internal/service/ports/RaftClientTransport.ts"
-import { type RaftError, specificOf } from "../../../src/RaftError.ts"
+import { AccessDenied, type RaftError, specificOf } from "../../../src/RaftError.ts"
 import * as Envelope from "../../../src/internal/machines/model/Envelope.ts"
 import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { clusterTestOf } from "../../../../../tests/support/ClusterTest.ts"
 import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
-import { checkProposal } from "../../../src/internal/machines/definition/Authorization.ts"
+import { sessionCall } from "../../../src/internal/machines/model/Handler.ts"
+import { admit, checkProposal } from "../../../src/internal/machines/definition/Authorization.ts"
 
 /** The owner may do everything, and others may read their own note. */
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {
@@ -233,6 +234,32 @@ it("a client that may not forward web users cannot read their idempotency keys",
     () => true
   )
   assert.strictEqual(denial?._tag, "AccessDenied")
+})
+
+/** Asks `admit` for each kind of call, with rules that lack the checks that the compiler wraps them in. */
+const admitUnchecked = (verdict: unknown) => {
+  const { machine } = Notes.internals
+  const { commands } = machine.definition
+  const rule = () => verdict as boolean
+  const definition = {
+    ...machine.definition,
+    allow: { operate: rule, session: rule },
+    commands: { ...commands, Write: { ...commands["Write"]!, allow: rule } }
+  }
+  const at = standalone(machine).view().current
+  return [undefined, sessionCall, { _tag: "HandOver" }, { _tag: "Write" }].map((call) =>
+    admit({ ...machine, definition }, at, { kind: "client", id: "eve" }, () => call)
+  )
+}
+
+it("a rule that returns anything other than true denies, even if nothing has checked its result", () => {
+  for (const verdict of [false, undefined, 1, "yes", Promise.resolve(false), { kind: "operator", id: null }])
+    for (const admitted of admitUnchecked(verdict)) assert.instanceOf(admitted, AccessDenied)
+})
+
+it("the caller gets the AccessDenied that a rule returns", () => {
+  const denial = new AccessDenied({ kind: "PermissionDenied", detail: "banned" })
+  for (const admitted of admitUnchecked(denial)) assert.strictEqual<unknown>(admitted, denial)
 })
 
 class NextBoard extends StateMachine.Service<NextBoard>()("test/Board", {

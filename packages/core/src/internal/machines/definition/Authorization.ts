@@ -9,10 +9,14 @@ import { StorageError, toStorageFailure } from "../../raft/ports/RaftStorage.ts"
 import { isBuiltIn, type Machine } from "./Machine.ts"
 import * as Versions from "./Versions.ts"
 
-const deny = ({ id }: Caller, detail: string) =>
-  new AccessDenied({ kind: id === null ? "Unauthenticated" : "PermissionDenied", detail })
+/** If a rule's `verdict` is an `AccessDenied`, the caller gets that instead of `detail`. */
+const deny = ({ id }: Caller, detail: string, verdict?: unknown): AccessDenied =>
+  verdict instanceof AccessDenied
+    ? verdict
+    : new AccessDenied({ kind: id === null ? "Unauthenticated" : "PermissionDenied", detail })
 
-export const notAnOperator = (caller: Caller): AccessDenied => deny(caller, "only an operator may do this")
+export const notAnOperator = (caller: Caller, verdict?: unknown): AccessDenied =>
+  deny(caller, "only an operator may do this", verdict)
 
 /** Why the client that has forwarded a web user may not do so. */
 export const checkForwarding = (
@@ -26,8 +30,9 @@ export const checkForwarding = (
 }
 
 /**
- * Returns the caller as a handler gets it, or why it may not use a method, or without one, operate. The rules
- * are those of the state's version. `method` is a function, so that an operator's call need not be decoded.
+ * Returns the caller as a handler gets it, or the reason for a denial. Without a `method`, only an operator
+ * is admitted. The rules are those of the state's version, and any verdict other than `true` denies. `method`
+ * is a function, so that an operator's call need not be decoded.
  */
 export const admit = (
   machine: Machine,
@@ -48,10 +53,10 @@ export const admit = (
   const notForwarded = checkForwarding(machine, at, sender)
   if (notForwarded !== undefined) return notForwarded
   const asked = method?.()
-  if (asked === undefined) return operates || notAnOperator(caller)
+  if (asked === undefined) return notAnOperator(caller, operates)
   if (asked === sessionCall) {
     const verdict = allow?.session?.(state, caller) ?? operates
-    return verdict === true ? caller : verdict || deny(caller, "allow.session does not admit this client")
+    return verdict === true ? caller : deny(caller, "allow.session does not admit this client", verdict)
   }
   const call = Versions.callAt(machine, version, asked)
   // The rule of another version would not understand the payload.
@@ -63,9 +68,9 @@ export const admit = (
   const { _tag: tag, "~caller": _, ...payload } = call
   const rule = (commands[tag] ?? queries?.[tag] ?? streams?.[tag])?.allow
   if (rule === undefined)
-    return operates || deny(caller, `${tag} has no allow rule, so only an operator may call it`)
+    return deny(caller, `${tag} has no allow rule, so only an operator may call it`, operates)
   const verdict = rule(state, payload, caller)
-  return verdict === true ? caller : verdict || deny(caller, `${tag} is not allowed for this caller`)
+  return verdict === true ? caller : deny(caller, `${tag} is not allowed for this caller`, verdict)
 }
 
 /** Like {@link admit}, but throws the denial. No `sender` is the node's own process. */
