@@ -40,11 +40,14 @@ export interface Spare extends ClientConnection {
   readonly close: () => void
 }
 
-/**
- * "Dialling" includes a refusal that nobody has seen yet. A "New" connection has had no user so far. While a
- * connection is claimed, its state is its user.
- */
-type State = "Dialling" | "New" | "Released" | "Closed" | ConnectionHandler
+type State =
+  /** The handshake is running, or it was refused and nobody has seen the refusal yet. */
+  | { readonly _tag: "Dialling" }
+  /** The connection has had no user so far. */
+  | { readonly _tag: "New" }
+  | { readonly _tag: "Claimed"; readonly user: ConnectionHandler }
+  | { readonly _tag: "Released" }
+  | { readonly _tag: "Closed" }
 
 /** One connection, from its dial until its fiber has ended. */
 interface Slot {
@@ -54,10 +57,10 @@ interface Slot {
   state: State
 }
 
-const isIdle = ({ state }: Slot): boolean => state === "New" || state === "Released"
+const isIdle = ({ state }: Slot): boolean => state._tag === "New" || state._tag === "Released"
 
 const moveTo = (slot: Slot, state: State): void => {
-  if (slot.state === "Closed") return
+  if (slot.state._tag === "Closed") return
   slot.state = state
   slot.changed.openUnsafe()
 }
@@ -72,30 +75,30 @@ export const make = (
   const slots = new Set<Slot>()
 
   const findSpare = (endpoint: string) =>
-    [...slots].find((slot) => slot.endpoint === endpoint && (slot.state === "Dialling" || isIdle(slot)))
+    [...slots].find((slot) => slot.endpoint === endpoint && (slot.state._tag === "Dialling" || isIdle(slot)))
 
   /** Opens a connection, and holds it until it is closed, lost or unused for too long. */
   const hold = Effect.fnUntraced(function* (slot: Slot) {
     const { changed, endpoint } = slot
-    const close = () => moveTo(slot, "Closed")
+    const close = () => moveTo(slot, { _tag: "Closed" })
     const { handshake, send } = yield* dial(endpoint, {
       onAnswers: (answers) => {
-        if (typeof slot.state === "object") slot.state.onAnswers(answers)
+        if (slot.state._tag === "Claimed") slot.state.user.onAnswers(answers)
       },
       onLost: (detail, options) => {
         // A node also evicts a client whose login is outdated, and the spares have the same login.
         if (options?.isEvicted === true)
-          for (const other of [...slots].filter(isIdle)) moveTo(other, "Closed")
-        if (typeof slot.state === "object") slot.state.onLost(detail, options)
+          for (const other of [...slots].filter(isIdle)) moveTo(other, { _tag: "Closed" })
+        if (slot.state._tag === "Claimed") slot.state.user.onLost(detail, options)
         close()
       }
     })
-    const claim = (user: ConnectionHandler) => moveTo(slot, user)
-    const release = () => moveTo(slot, findSpare(endpoint) === undefined ? "Released" : "Closed")
+    const claim = (user: ConnectionHandler) => moveTo(slot, { _tag: "Claimed", user })
+    const release = () => moveTo(slot, { _tag: findSpare(endpoint) === undefined ? "Released" : "Closed" })
     const history = { redirect: undefined, deadEnds: 0 }
-    moveTo(slot, "New")
+    moveTo(slot, { _tag: "New" })
     yield* Deferred.succeed(slot.opened, { endpoint, handshake, history, send, claim, release, close })
-    while (slot.state !== "Closed") {
+    while (slot.state._tag !== "Closed") {
       changed.closeUnsafe()
       yield* isIdle(slot) ? Effect.timeoutOption(changed.await, maxIdleMillis) : changed.await
       if (!changed.isOpen()) close()
@@ -107,7 +110,7 @@ export const make = (
       endpoint,
       opened: Deferred.makeUnsafe(),
       changed: Latch.makeUnsafe(),
-      state: "Dialling"
+      state: { _tag: "Dialling" }
     }
     slots.add(slot)
     yield* hold(slot).pipe(
@@ -137,7 +140,7 @@ export const make = (
 
   /** Waits for the first of the handshakes that are running now to succeed, which may never happen. */
   const awaitAny = Effect.suspend(() => {
-    const dialling = [...slots].filter(({ state }) => state === "Dialling")
+    const dialling = [...slots].filter(({ state }) => state._tag === "Dialling")
     return Effect.raceAll([
       ...dialling.map(({ opened }) => Effect.catch(Deferred.await(opened), () => Effect.never)),
       Effect.never
@@ -145,7 +148,7 @@ export const make = (
   })
 
   /** An endpoint whose handshake has finished while nobody was waiting for it. */
-  const findNew = (): string | undefined => [...slots].find(({ state }) => state === "New")?.endpoint
+  const findNew = (): string | undefined => [...slots].find(({ state }) => state._tag === "New")?.endpoint
 
   return { open, awaitAny, findNew }
 }
