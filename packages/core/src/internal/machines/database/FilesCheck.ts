@@ -44,6 +44,7 @@ export const checkImported = Effect.fnUntraced(function* (
   const name = disk.machine
   const migrations = machines.find((each) => each.name === name)?.migrations
   if (migrations === undefined) return
+  // A snapshot has a section for each machine, and the database's is the last, because its files follow.
   if (
     disk.position === undefined &&
     snapshot !== undefined &&
@@ -56,6 +57,7 @@ export const checkImported = Effect.fnUntraced(function* (
       snapshot.lastIndex
     )
   const meta = disk.position?.meta
+  // The position in the files has only the database's own section.
   const unchecked = findUncheckedImport(name, meta?.machines?.[0])
   if (meta === undefined || unchecked === undefined) return
   const { count, version } = unchecked
