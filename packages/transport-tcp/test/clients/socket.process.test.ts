@@ -7,7 +7,7 @@ import * as ClientFrame from "../../src/internal/clients/ClientFrame.ts"
 import { FrameReader } from "../../src/internal/frames/FrameReader.ts"
 import * as Connection from "../../src/internal/net/Connection.ts"
 import * as Outbox from "../../src/internal/net/Outbox.ts"
-import { notRequired } from "../../src/internal/tls/Credentials.ts"
+import { notRequired } from "../../src/internal/tls/Proof.ts"
 
 const { frameTypes } = ClientFrame
 

@@ -13,7 +13,7 @@ import * as Latch from "effect/Latch"
 import * as TestClock from "effect/testing/TestClock"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Address from "../../src/internal/net/Address.ts"
-import * as Credentials from "../../src/internal/tls/Credentials.ts"
+import { makeSecurity } from "../../src/internal/tls/Security.ts"
 import * as SecureSocket from "../../src/internal/tls/SecureSocket.ts"
 
 const authority = new Authority()
@@ -32,7 +32,7 @@ const dial = Effect.fnUntraced(function* (
   vi.spyOn(Dns.promises, "lookup").mockResolvedValue(
     addresses.map((address) => ({ address, family: 4 })) as never
   )
-  const security = yield* Credentials.makeSecurity(usesTls ? { tls: yield* issue } : { insecure: true })
+  const security = yield* makeSecurity(usesTls ? { tls: yield* issue } : { insecure: true })
   return yield* SecureSocket.dial(
     yield* Effect.orDie(Effect.fromResult(Address.parse(endpoint))),
     security,

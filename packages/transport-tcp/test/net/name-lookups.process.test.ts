@@ -8,7 +8,7 @@ import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Address from "../../src/internal/net/Address.ts"
 import { ReconnectDelays } from "../../src/internal/peers/TcpSettings.ts"
-import * as Credentials from "../../src/internal/tls/Credentials.ts"
+import { makeSecurity } from "../../src/internal/tls/Security.ts"
 import * as SecureSocket from "../../src/internal/tls/SecureSocket.ts"
 import { assert, beforeEach, describe, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -98,7 +98,7 @@ describe("a member whose name cannot be resolved", () => {
         const { address } = yield* TcpTransport.make({ ...anyPort, ...options })
         const host = `${security.replace(" ", "-")}.test`
         const target = yield* Effect.fromResult(Address.parse(`${host}:${portOf(address)}`))
-        const dial = SecureSocket.dial(target, yield* Credentials.makeSecurity(options))
+        const dial = SecureSocket.dial(target, yield* makeSecurity(options))
         yield* dial
         hanging.add(host)
         const again = yield* Effect.forkChild(dial, { startImmediately: true })

@@ -6,7 +6,8 @@ import * as NodeFs from "node:fs"
 import * as Net from "node:net"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
-import * as Credentials from "../../src/internal/tls/Credentials.ts"
+import { ReloadRequested, type TlsFiles } from "../../src/internal/tls/Credentials.ts"
+import { makeSecurity } from "../../src/internal/tls/Security.ts"
 import * as SecureSocket from "../../src/internal/tls/SecureSocket.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
@@ -20,16 +21,12 @@ const hourMillis = 3_600_000
 const root = new Authority()
 
 /** A connection between a checking end with a certificate of `root`, and another end with these files. */
-const connect = Effect.fnUntraced(function* (end: "accepting" | "dialling", other: Credentials.TlsFiles) {
+const connect = Effect.fnUntraced(function* (end: "accepting" | "dialling", other: TlsFiles) {
   yield* TestClock.setTime(Date.now())
   const own = root.issue(yield* temporaryDirectory, { name: "own" })
   const requested = Latch.makeUnsafe()
-  const checking = yield* Effect.provideService(
-    Credentials.makeSecurity({ tls: own }),
-    Credentials.ReloadRequested,
-    requested.await
-  )
-  const checked = yield* Credentials.makeSecurity({ tls: other })
+  const checking = yield* Effect.provideService(makeSecurity({ tls: own }), ReloadRequested, requested.await)
+  const checked = yield* makeSecurity({ tls: other })
   const raw = Deferred.makeUnsafe<Net.Socket>()
   const server = yield* Effect.acquireRelease(
     Effect.callback<Net.Server>((resume) => {

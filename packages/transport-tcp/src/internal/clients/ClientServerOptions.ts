@@ -8,7 +8,8 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Host from "effect/net/Host"
 import { fitToMemory } from "../net/MemoryBudget.ts"
-import { securityFields, type TlsFiles } from "../tls/Credentials.ts"
+import type { TlsFiles } from "../tls/Credentials.ts"
+import { securityFields } from "../tls/Security.ts"
 
 /**
  * Settings of a listener; all but `listen` have a default.
