@@ -51,6 +51,8 @@ const isSuppliedByUsers = (member: Symbol, { isInput }: Place): boolean =>
 
 const isOptional = ({ flags }: Symbol) => (flags & SymbolFlags.Optional) !== 0
 
+const isMapped = (type: Type) => type.isObjectType() && (type.objectFlags & ObjectFlags.Mapped) !== 0
+
 const declarationOf = (symbol: Symbol | undefined) => symbol?.declarations[0]?.resolve()
 
 /** A tilde marks a member that only our packages use, except for those that carry types for inference. */
@@ -156,8 +158,7 @@ export const find = (
     if (type.isIndexType()) return [type.getTarget()]
     if (type.isSubstitutionType()) return [type.getBaseType()]
     if (type.isIntersectionType()) return type.getTypes()
-    const isMapped = type.isObjectType() && (type.objectFlags & ObjectFlags.Mapped) !== 0
-    if (!isMapped || !isOurs(type.getSymbol()) || checker.getPropertiesOfType(type).length > 0)
+    if (!isMapped(type) || !isOurs(type.getSymbol()) || checker.getPropertiesOfType(type).length > 0)
       return undefined
     const node = declarationOf(type.getSymbol()) as MappedTypeNode
     return [node.typeParameter.constraint, node.nameType, node.type].map(typeAt)
@@ -168,7 +169,18 @@ export const find = (
     return [node?.constraint, node?.defaultType].map(typeAt)
   }
 
+  /** A mapped type has no members if it maps over a type parameter, or over `{}`. */
+  const hasKnownKeys = (type: Type) =>
+    checker.getPropertiesOfType(type).length > 0 || show(type.getAliasTypeArguments()[0]) === "{}"
+
+  /**
+   * A machine's methods are an intersection of mapped types, and a new version moves them to another operand.
+   */
+  const isMethodTable = (type: Type) =>
+    type.isIntersectionType() && type.getTypes().every((each) => isMapped(each) && hasKnownKeys(each))
+
   const compareTypes = (place: Place, before: Type, after: Type): void => {
+    if (isMethodTable(before) && isMethodTable(after)) return compareObjects(place, before, after)
     for (const split of [splitInstance, splitOperator]) {
       const [one, other] = [split(before), split(after)]
       if (one !== undefined && other !== undefined) return compareAll(place, one, other)

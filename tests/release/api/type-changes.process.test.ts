@@ -4,6 +4,10 @@ import * as NodeOs from "node:os"
 import { afterAll, beforeAll, expect, it } from "vitest"
 import * as Declarations from "./Declarations.ts"
 
+/** The methods of a machine whose new version adds `c`, and inherits these. */
+const inheriting = (methods: string) =>
+  `type M<T> = { [K in keyof T]: (o: T[K]) => void }; export const m: «M<{ a: {} }> & M<{ b: 1 }>|M<{ c: 1 }> & M<{}> & Omit<M<${methods}>, "c">»`
+
 /** A module in which `«before|after»` marks the change, and the end of its report. */
 const cases: ReadonlyArray<readonly [string, string?]> = [
   ["export interface «A|B» {}", ".A was removed"],
@@ -27,6 +31,11 @@ const cases: ReadonlyArray<readonly [string, string?]> = [
   ["export const f: («|...»a: string[]) => void", ".f(a) is now a rest parameter"],
   ["export interface A<T«|, U»> { a: T«|; b: U» }", ".A<U> is new and required"],
   ["export type A<«|U = 1,» T = 1> = { a: T }", ".A<T> was moved or removed"],
+  ["type M<T> = { [K in keyof T]: «1|2» }; export type A<T> = M<T> & Record<'a', 1>", "from 1 to 2"],
+  [inheriting("{ a: {}; renamed: 1 }"), ".m.b was removed"],
+  [inheriting("{ a: {}; b: 2 }"), ".m.b(o) has changed from 1 to 2"],
+  [inheriting("{ a: { more: 1 }; b: 1 }"), ".m.a(o).more is new and required"],
+  [inheriting("{ a: {}; b: 1 }")],
   ["export interface A<T«|, U = 1»> { a: T }"],
   ["export const f: (o: { a?: 1 | «never|undefined» }) => void"],
   ["export const f: (o: { a: 1«|; b?: 1» }«|, more?: 1») => void"],
