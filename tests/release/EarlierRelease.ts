@@ -15,8 +15,17 @@ export const root = NodePath.resolve(import.meta.dirname, "../..")
 /** Both releases run this commit's version of the test's application, so that their machines match. */
 const application = "tests/release/upgrade"
 
-export const run = (directory: string, command: string, ...args: ReadonlyArray<string>): string =>
-  NodeChildProcess.execFileSync(command, args, { cwd: directory, encoding: "utf8" })
+export const run = (directory: string, command: string, ...args: ReadonlyArray<string>): string => {
+  const { error, status, stderr, stdout } = NodeChildProcess.spawnSync(command, args, {
+    cwd: directory,
+    encoding: "utf8"
+  })
+  if (error !== undefined) throw error
+  // The compiler and pnpm print their errors to stdout.
+  if (status !== 0)
+    throw new Error(`${command} ${args.join(" ")} failed in ${directory}:\n${stdout}${stderr}`)
+  return stdout
+}
 
 /** The last release before this commit. The release workflow runs on the new tag, which does not count. */
 export const findLastRelease = (): string | undefined =>
