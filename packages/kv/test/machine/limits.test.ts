@@ -24,11 +24,11 @@ const cases: ReadonlyArray<KvCommand> = [
   { _tag: "LeaseExpire" }
 ]
 
-/** Applies a command to a store that has `lease`, and a value of `valueBytes` under `key`. */
-const run = (command: KvCommand, { isFull = false, valueBytes = 0 } = {}) => {
+/** Applies a command to a store that has `lease`, and a value of `valueBytes` under `storedKey`. */
+const run = (command: KvCommand, { isFull = false, storedKey = key, valueBytes = 0 } = {}) => {
   const { apply, view } = Fixture.make()
   apply({ _tag: "LeaseGrant", ttlMillis: 1000, id: lease }, metaAt(1))
-  apply({ _tag: "Put", key, value: new Uint8Array(valueBytes) }, metaAt(2))
+  apply({ _tag: "Put", key: storedKey, value: new Uint8Array(valueBytes) }, metaAt(2))
   const { bytes } = view().usage()
   if (isFull) apply({ _tag: "SetQuota", bytes }, metaAt(3))
   const reply = apply(command, metaAt(4))._tag
@@ -44,13 +44,22 @@ it("each command of the store has a case", () => {
 })
 
 describe.each(cases)("$_tag", (command) => {
-  it("is refused by a full store only if it needs space, and then writes nothing", () => {
-    const { hasGrown, reply } = run(command)
+  it("has a case that the other tests can use", () => {
+    const { hasGrown, reply, valueBytes } = run(command)
     assert.strictEqual(reply, "Done", "The case must succeed in a store that has space")
+    assert(!hasGrown || valueBytes > 0, "The case must write to `key`")
+  })
+
+  it.each([
+    ["a new key", { storedKey: "other" }],
+    ["an empty value", {}],
+    ["a value as long as its own", { valueBytes: value.byteLength }]
+  ])("for %s, is refused by a full store only if it needs space, and then writes nothing", (_, stored) => {
+    const { hasGrown, reply } = run(command, stored)
     assert.include(
-      run(command, { isFull: true }),
-      { reply: hasGrown ? "QuotaExceeded" : "Done", hasGrown: false },
-      "Check `store.hasCapacityFor` before writing, as `KeyCommand.put` does"
+      run(command, { ...stored, isFull: true }),
+      { reply: hasGrown ? "QuotaExceeded" : reply, hasGrown: false },
+      "Before writing, pass the whole new value to `store.hasCapacityFor`, as `KeyCommand.put` does"
     )
   })
 
