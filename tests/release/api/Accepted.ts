@@ -29,7 +29,7 @@ export const accepted: Readonly<Record<string, ReadonlyArray<string>>> = {
     "testing/RaftTest.SimulationFailed(report).counters.partsAtLeaders is new and required",
     "transport-tcp/TcpClientServer.TcpClientServer was removed",
     "transport-tcp/TcpClientServer.make was removed",
-    "transport-tcp/TcpClientTransport.layer() has changed from InvalidOptions to CredentialsInvalid | InvalidOptions",
+    "transport-tcp/TcpClientTransport.layer() has a type argument that has changed from InvalidOptions to CredentialsInvalid | InvalidOptions",
     "transport-tcp/TcpClientTransport.layerTls was removed",
     "transport-tcp/TcpClientTransport.make was removed"
   ]

@@ -29,11 +29,13 @@ import {
 interface Place {
   readonly path: string
   readonly isInput: boolean
+  /** The type is not the one at `path`, but one of its type arguments. */
+  readonly isArgument?: boolean
 }
 
 type Types = ReadonlyArray<Type | undefined>
 
-const within = (place: Place, suffix: string): Place => ({ ...place, path: place.path + suffix })
+const within = ({ isInput, path }: Place, suffix: string): Place => ({ isInput, path: path + suffix })
 
 const isDeclaredIn = (symbol: Symbol | undefined, pattern: RegExp): boolean =>
   symbol?.declarations.some(({ path }) => pattern.test(path)) === true
@@ -103,10 +105,10 @@ export const find = (
   const pending: Array<() => void> = []
 
   /** A subject that is reached by several paths is reported once. */
-  const report = ({ path }: Place, text: string, subject?: Symbol) => {
+  const report = ({ isArgument, path }: Place, text: string, subject?: Symbol) => {
     const node = subject?.declarations[0]
     const key = `${node === undefined ? path : `${node.path} ${node.index}`} ${text}`
-    if (!changes.has(key)) changes.set(key, `${path} ${text}`)
+    if (!changes.has(key)) changes.set(key, `${path} ${isArgument ? "has a type argument that " : ""}${text}`)
   }
   const show = (type: Type | undefined) => (type === undefined ? "nothing" : checker.typeToString(type))
   const reportType = (place: Place, before: Type | undefined, after: Type | undefined) =>
@@ -171,20 +173,27 @@ export const find = (
 
   /** A mapped type has no members if it maps over a type parameter, or over `{}`. */
   const hasKnownKeys = (type: Type) =>
-    checker.getPropertiesOfType(type).length > 0 || show(type.getAliasTypeArguments()[0]) === "{}"
+    checker.getPropertiesOfType(type).length > 0 ||
+    (show(type.getAliasTypeArguments()[0]) === "{}" &&
+      !type.getAliasTypeArguments().some((each) => each.isTypeParameter()))
 
   /**
    * A machine's methods are an intersection of mapped types, and a new version moves them to another operand.
    */
   const isMethodTable = (type: Type) =>
-    type.isIntersectionType() && type.getTypes().every((each) => isMapped(each) && hasKnownKeys(each))
+    type.isIntersectionType() &&
+    type.getTypes().every((each) => isMapped(each) && hasKnownKeys(each)) &&
+    checker.getPropertiesOfType(type).every((each) => isCallable(typeOf(each)!))
 
   const compareTypes = (place: Place, before: Type, after: Type): void => {
     if (isMethodTable(before) && isMethodTable(after)) return compareObjects(place, before, after)
-    for (const split of [splitInstance, splitOperator]) {
-      const [one, other] = [split(before), split(after)]
-      if (one !== undefined && other !== undefined) return compareAll(place, one, other)
+    const [one, other] = [splitInstance(before), splitInstance(after)]
+    if (one !== undefined && other !== undefined) {
+      compare(place, one[0], other[0])
+      return compareAll({ ...place, isArgument: true }, one.slice(1), other.slice(1))
     }
+    const [operands, successors] = [splitOperator(before), splitOperator(after)]
+    if (operands !== undefined && successors !== undefined) return compareAll(place, operands, successors)
     if (before.isUnionType() && after.isUnionType())
       return compareUnions(place, before.getTypes(), after.getTypes())
     const isForeign = (type: Type) =>

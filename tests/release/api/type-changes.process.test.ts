@@ -32,6 +32,15 @@ const cases: ReadonlyArray<readonly [string, string?]> = [
   ["export interface A<T«|, U»> { a: T«|; b: U» }", ".A<U> is new and required"],
   ["export type A<«|U = 1,» T = 1> = { a: T }", ".A<T> was moved or removed"],
   ["type M<T> = { [K in keyof T]: «1|2» }; export type A<T> = M<T> & Record<'a', 1>", "from 1 to 2"],
+  [
+    "type M<D, T> = { [K in keyof T]: «1|2» }; export type A<T> = M<{}, T> & Record<'a', () => 1>",
+    "from 1 to 2"
+  ],
+  [
+    "type M<T> = { [K in keyof T]: 1 }; interface Options { a: 1«|; c: 1» }; export type A = M<Options> & M<{ b: 1 }>",
+    ".c is new and required"
+  ],
+  ["export const a: Set<«1|2»>", ".a has a type argument that has changed from 1 to 2"],
   [inheriting("{ a: {}; renamed: 1 }"), ".m.b was removed"],
   [inheriting("{ a: {}; b: 2 }"), ".m.b(o) has changed from 1 to 2"],
   [inheriting("{ a: { more: 1 }; b: 1 }"), ".m.a(o).more is new and required"],
