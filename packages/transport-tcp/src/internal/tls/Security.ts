@@ -1,4 +1,5 @@
 /** Chooses between TLS and plain text, by the options `tls` and `insecure`. */
+import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
@@ -24,9 +25,20 @@ export interface Options {
   readonly insecure?: boolean | undefined
 }
 
+const PemPath = OptionSchema.string(
+  "the path of a PEM file",
+  (text) => text !== "" && !text.includes("-----BEGIN")
+)
+
+export const tlsSchema = OptionSchema.struct<Credentials.TlsFiles>()({
+  certificateFile: PemPath,
+  keyFile: PemPath,
+  authorityFile: PemPath
+})
+
 /** The options that all listeners and clients have. */
 export const securityFields = {
-  tls: Schema.optional(Credentials.tlsSchema),
+  tls: Schema.optional(tlsSchema),
   insecure: Schema.optional(Schema.Boolean)
 }
 
