@@ -1,14 +1,26 @@
 import { Effect, Layer } from "effect"
+import { WebCrypto } from "effect/crypto/WebCrypto"
 import { TestClock } from "effect/testing"
 import { RaftCluster } from "@effect-raft/cluster"
 import { Caller, StateMachine } from "@effect-raft/core"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
+import { createHash } from "node:crypto"
 import { Providers } from "../shop/src/Jobs.ts"
 import { Shop } from "../shop/src/Shop.ts"
 import { App, machines } from "./App.ts"
 
 const asGuest = (guest: string) => Effect.provideService(Caller.Current, Caller.web(guest))
+
+/** By default, a workflow's id is hashed in another thread, for which virtual time does not wait. */
+const hashingInPlace = Layer.succeed(WebCrypto, {
+  getRandomValues: crypto.getRandomValues.bind(crypto),
+  randomUUID: crypto.randomUUID.bind(crypto),
+  subtle: {
+    digest: (algorithm: string, data: Uint8Array) =>
+      Promise.resolve(new Uint8Array(createHash(algorithm).update(data).digest()).buffer)
+  }
+} as never)
 
 /** The application, with providers that record their calls. */
 const makeApp = () => {
@@ -17,7 +29,7 @@ const makeApp = () => {
     charge: (orderId) => Effect.sync(() => void calls.push(`charge ${orderId}`)),
     mail: (orderId) => Effect.sync(() => void calls.push(`mail ${orderId}`))
   })
-  return { calls, app: Layer.provide(App, [RaftCluster.layerMemory, providers]) }
+  return { calls, app: Layer.provide(App, [RaftCluster.layerMemory, providers, hashingInPlace]) }
 }
 
 it.effect("a checkout is charged, settled and confirmed", () => {
@@ -77,7 +89,7 @@ it.effect("two clusters charge their first orders with different keys", () =>
       charge: (_, key) => Effect.sync(() => void keys.add(key)),
       mail: () => Effect.void
     })
-    const app = Layer.provide(App, [RaftCluster.layerMemory, providers])
+    const app = Layer.provide(App, [RaftCluster.layerMemory, providers, hashingInPlace])
     const buy = Effect.gen(function* () {
       const shop = yield* Shop
       yield* shop.StartSession({ guest: "ann" })
