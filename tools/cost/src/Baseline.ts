@@ -8,7 +8,7 @@ import * as Result from "effect/Result"
 import * as Counts from "./Counts.ts"
 
 export interface Baseline {
-  /** Such as "Node 26.10.0, Effect 4.2.2". */
+  /** Such as "Node 26.10.0, Effect 4.2.3". */
   readonly versions: string
   readonly cases: ReadonlyMap<string, Counts.Counts>
 }
