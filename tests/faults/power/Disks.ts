@@ -27,13 +27,39 @@ export const make = Effect.gen(function* () {
 })
 
 /**
- * Drops all that has not reached the disks, and mounts them again. No process may have a file open on them.
- * `shutdown` is an ioctl that ext4 shares with XFS: afterwards, neither the page cache nor the journal is
- * written.
+ * A thin volume: its file system has free space, but new blocks can't be stored while its pool is full. A
+ * write then succeeds, and its fsync fails.
  */
+export const makeThin = Effect.gen(function* () {
+  const pool = yield* Command.temporaryDirectory
+  const [disk, neighbour] = [`${pool}/disk`, `${pool}/neighbour`]
+  yield* Effect.acquireRelease(run("mount", "-t", "tmpfs", "-o", "size=160M", "pool", pool), () =>
+    Effect.orDie(run("umount", "--lazy", pool))
+  )
+  NodeFs.mkdirSync(disk)
+  yield* run("fallocate", "-l", "128M", `${disk}.img`)
+  yield* run("mkfs.ext4", "-q", "-b", "4096", "-E", "nodiscard,lazy_itable_init=0", `${disk}.img`)
+  // The journal and the other structures of the file system stay allocated, and only free blocks are trimmed.
+  yield* run("fallocate", "-l", "128M", `${disk}.img`)
+  yield* Effect.acquireRelease(mount(disk), () => Effect.orDie(run("umount", disk)))
+  yield* run("fstrim", disk)
+  return {
+    disk,
+    fillPool: Effect.asVoid(Effect.flip(run("dd", "if=/dev/zero", `of=${neighbour}`, "bs=1M"))),
+    freePool: Effect.sync(() => NodeFs.rmSync(neighbour))
+  }
+})
+
+/** An ioctl that ext4 shares with XFS: afterwards, neither the page cache nor the journal is written. */
+export const shutDown = (disk: string) => run("xfs_io", "-x", "-c", "shutdown", disk)
+
+/** Empties the page cache. No process may have a file open on the disk. */
+export const remount = (disk: string) => Effect.andThen(run("umount", disk), mount(disk))
+
+/** Drops all that has not reached the disks, and mounts them again. */
 export const cutPower = Effect.fnUntraced(function* (disks: ReadonlyArray<string>) {
-  for (const disk of disks) yield* run("xfs_io", "-x", "-c", "shutdown", disk)
-  for (const disk of disks) yield* Effect.andThen(run("umount", disk), mount(disk))
+  yield* Effect.forEach(disks, shutDown)
+  yield* Effect.forEach(disks, remount)
 })
 
 /** Why this host cannot cut the power of a disk, or `undefined` if it can. */

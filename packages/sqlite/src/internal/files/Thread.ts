@@ -15,6 +15,7 @@ const program = `
   const { backup, DatabaseSync } = process.getBuiltinModule("node:sqlite")
   const fs = process.getBuiltinModule("node:fs")
   let db
+  let hasWriteFailed = false
   const calls = {
     open: () => void (db = new DatabaseSync(path, { timeout: 10000 })),
     exec: (script) => db.exec(script),
@@ -49,12 +50,21 @@ const program = `
         }
       }
     },
-    close: () => db?.close()
+    // The last connection to close would finish a failed checkpoint without writing its earlier pages again,
+    // and then delete the WAL, which has their only durable copy. A read-only one leaves the WAL alone.
+    close: () => {
+      const reader = hasWriteFailed ? new DatabaseSync(path, { readOnly: true, timeout: 10000 }) : undefined
+      reader?.exec("PRAGMA schema_version")
+      db?.close()
+      reader?.close()
+    }
   }
   parentPort.on("message", async ([id, name, ...values]) => {
     try {
       parentPort.postMessage({ id, value: await calls[name](...values) })
     } catch ({ message, code, errcode }) {
+      // SQLITE_IOERR and SQLITE_FULL
+      if (name === "exec" && [10, 13].includes(errcode & 255)) hasWriteFailed = true
       parentPort.postMessage({ id, error: { message, code, errcode } })
     }
   })`
