@@ -29,10 +29,11 @@ it.live("files are private, and those of failed and crashed writers are removed"
     const { directory, store } = yield* openDirectory
     yield* store.put("a", Stream.empty)
     if (process.platform !== "win32") expect(Fs.statSync(`${directory}/a`).mode & 0o777).toBe(0o600)
-    for (const name of ["crashed", "running"]) Fs.writeFileSync(`${directory}/.incomplete/${name}`, "")
-    Fs.utimesSync(`${directory}/.incomplete/crashed`, 0, 0)
+    const [crashed, running] = [crypto.randomUUID(), crypto.randomUUID()]
+    for (const name of [crashed, running, "notes"]) Fs.writeFileSync(`${directory}/.incomplete/${name}`, "")
+    for (const name of [crashed, "notes"]) Fs.utimesSync(`${directory}/.incomplete/${name}`, 0, 0)
     yield* Effect.flip(store.put("b", Stream.fail("broken")))
-    expect(Fs.readdirSync(`${directory}/.incomplete`)).toEqual(["running"])
+    expect(Fs.readdirSync(`${directory}/.incomplete`).sort()).toEqual([running, "notes"])
   })
 )
 

@@ -159,6 +159,25 @@ describe("the files", () => {
     })
   )
 
+  it.effect("of an operator stay, whatever their names begin with", () =>
+    Effect.gen(function* () {
+      const crashed = yield* afterCrash((yield* withRows(3)).directory)
+      const names = ["state-old.db", "state.01.db", "state.7.db.bak", "state.export", "statements.txt"]
+      for (const name of names) NodeFs.writeFileSync(NodePath.join(crashed, name), "x")
+      assert.strictEqual(countRows(yield* open(crashed)), 3)
+      assert.sameMembers(namesIn(crashed), [...names, ...filesOf(0)])
+    })
+  )
+
+  it.effect("are not replaced by a copy whose date looks like a generation", () =>
+    Effect.gen(function* () {
+      const crashed = yield* afterCrash((yield* withRows(3)).directory)
+      NodeFs.copyFileSync(NodePath.join(crashed, "state.0.db"), NodePath.join(crashed, "state.20270103.db"))
+      assert.include((yield* Effect.flip(open(crashed))).message, "both state.0.db and state.20270103.db")
+      assert.sameMembers(namesIn(crashed), ["state.20270103.db", ...filesOf(0)])
+    })
+  )
+
   it.effect("of a replaced generation are removed, after the copy that is being made of them", () =>
     Effect.gen(function* () {
       const { directory, files } = yield* withRows(3)

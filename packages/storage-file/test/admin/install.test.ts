@@ -99,10 +99,11 @@ it.effect("the earlier store's database is removed, but files that don't belong 
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
     const { from } = yield* setUp(directory, false)
-    const names = ["state.0.db", "notes.txt"]
+    const foreign = ["notes.txt", "state-before-upgrade.db", "store.backup", "store.identity.bak"]
+    const names = ["state.0.db", ...foreign]
     for (const name of names) writeFileSync(`${directory}/${name}`, "")
     yield* Directories.install(directory, from)
-    expect(names.filter((name) => existsSync(`${directory}/${name}`))).toEqual(["notes.txt"])
+    expect(names.filter((name) => existsSync(`${directory}/${name}`))).toEqual(foreign)
   })
 )
 

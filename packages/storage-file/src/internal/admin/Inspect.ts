@@ -15,6 +15,7 @@ import {
 import { type StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
 import { NodeId, StoredIdentity } from "@effect-raft/core/Identity"
+import { isDatabaseFile } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -84,7 +85,7 @@ const scanAll = Effect.fnUntraced(function* (directory: ReadableDirectory, names
     snapshots: snapshots.map((look) => look.report),
     parts,
     retainedFiles: names.filter(SegmentHeader.isRetained),
-    stateFiles: names.filter(StoreDirectory.isOfState),
+    stateFiles: names.filter(isDatabaseFile),
     verdict: judge(directory, { names, log, ids, newest: snapshots.at(-1) })
   }
   return report
@@ -146,7 +147,7 @@ const judge = (directory: ReadableDirectory, { ids, log, names, newest }: Findin
   if (detail !== undefined) return damaged(directory.path, 0, detail)
   // Without state machines, the state is in an engine of the user's, which may be anywhere.
   const hasMachines = ids.found?.machines?.length !== 0
-  if (hasMachines && newest?.report.meta?.ownFileBytes !== undefined && !names.some(StoreDirectory.isOfState))
+  if (hasMachines && newest?.report.meta?.ownFileBytes !== undefined && !names.some(isDatabaseFile))
     return damaged(directory.path, 0, "the state is a database, but its files (state*) are missing")
   if (newest !== undefined && judgeSnapshot(ids.found, newest.report.meta?.lastIndex) === "Rejected")
     return damaged(

@@ -5,9 +5,8 @@
 import * as Fs from "node:fs"
 import { join } from "node:path"
 import * as Effect from "effect/Effect"
-import { lockFileName } from "../fs/DirectoryLock.ts"
 import * as FileErrors from "../fs/FileErrors.ts"
-import { type LogDirectory, LogFileSystem } from "../fs/LogFileSystem.ts"
+import { type LogDirectory, LogFileSystem, lockFileName } from "../fs/LogFileSystem.ts"
 import * as StoreDirectory from "../fs/StoreDirectory.ts"
 import * as Restore from "./Restore.ts"
 

@@ -11,6 +11,9 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 
+/** The file that `LogDirectory.lock` locks. */
+export const lockFileName = "store.lock"
+
 /** The file that `LogDirectory.sign` writes. If it exists, there was a log. */
 export const ownerFileName = "store.owner"
 

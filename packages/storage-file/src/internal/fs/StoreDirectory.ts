@@ -12,14 +12,14 @@ import {
   UnsupportedFormat
 } from "@effect-raft/core/RaftStorage"
 import { StoredIdentity } from "@effect-raft/core/Identity"
-import { syncDirectory } from "@effect-raft/core/unstable"
+import { isDatabaseFile, syncDirectory } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SegmentHeader from "../log/SegmentHeader.ts"
 import * as SnapshotFormat from "../snapshots/SnapshotFormat.ts"
 import { checksum } from "./Checksum.ts"
 import * as FileErrors from "./FileErrors.ts"
-import { type LogDirectory, ownerFileName, type ReadableDirectory } from "./LogFileSystem.ts"
+import { type LogDirectory, lockFileName, ownerFileName, type ReadableDirectory } from "./LogFileSystem.ts"
 
 type Names = ReadonlyArray<string>
 
@@ -66,15 +66,12 @@ export const lostLogIn = (path: string, names: Names): DamagedStore | undefined 
 const isOfSnapshot = (name: string): boolean =>
   SnapshotFormat.isSnapshotName(name) || SnapshotFormat.isPartName(name)
 
-/** The files of a database (see the core's module `DatabasePort`). */
-export const isOfState = (name: string): boolean => name.startsWith("state")
-
 /** Hidden files, and `lost+found` at the root of a file system. */
 export const isOfFileSystem = (name: string): boolean => name.startsWith(".") || name === "lost+found"
 
 const isExpected = (name: string): boolean =>
   isOfFileSystem(name) ||
-  name.startsWith("store.") ||
+  [identityFileName, unfinishedFileName, lockFileName, ownerFileName, restoringFileName].includes(name) ||
   SegmentHeader.isUnfinishedOrRetired(name) ||
   SegmentHeader.isRetained(name) ||
   SnapshotFormat.isSpoolName(name) ||
@@ -82,7 +79,9 @@ const isExpected = (name: string): boolean =>
 
 /** The names that are not those of a store. A node that has a log ignores such files. */
 export const foreignFiles = (names: Names): Names =>
-  names.filter((name) => !isExpected(name) && !isOfState(name) && SegmentHeader.numberOf(name) === undefined)
+  names.filter(
+    (name) => !isExpected(name) && !isDatabaseFile(name) && SegmentHeader.numberOf(name) === undefined
+  )
 
 /**
  * The ids of store and cluster, as JSON. It is replaced by a rename, so that after a crash the old or the new

@@ -165,7 +165,7 @@ export const footerAt = (header: SnapshotHeader, sizeBytes: number): number =>
 
 const viewOf = (bytes: Uint8Array): DataView => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
 
-const namePattern = /^(\d{16})-(.+)\.snapshot$/
+const namePattern = /^\d{16}-[\w.-]+(~\d{8})?\.snapshot$/
 
 /** The name starts with the index, so that the newest snapshot has the last name. */
 export const nameOf = ({ id, lastIndex }: SnapshotMeta): string =>

@@ -276,7 +276,7 @@ export const open = Effect.fnUntraced(function* (
   if (owner !== machine.name) {
     const detail =
       `it has the files of the state machine ${owner}, but this node runs ${machine.name}. Use a different directory. ` +
-      `If ${owner} was removed from the cluster, delete the files in ${directory} whose names begin with "state"`
+      `If ${owner} was removed from the cluster, delete its files state.N.db* in ${directory}`
     return yield* new InvalidOptions({ option: "directory", detail })
   }
   if (snapshot?.ownFileBytes !== undefined && isIn(snapshot, machine.name) && disk.index < snapshot.lastIndex)
