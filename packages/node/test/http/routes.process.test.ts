@@ -208,6 +208,25 @@ it.live("an endless response ends without an error when the server stops", () =>
   })
 )
 
+it.live(
+  "a request that outlasts the stop gets no answer, because a 503 would mean that it had no effect",
+  () =>
+    Effect.gen(function* () {
+      const begun = yield* Deferred.make<void>()
+      const { answer } = yield* Effect.scoped(
+        Effect.gen(function* () {
+          const { server } = yield* start()
+          const write = Effect.andThen(Deferred.succeed(begun, undefined), Effect.never)
+          yield* server.addRoute(HttpRouter.route("POST", "/write", write))
+          const sent = fetch(`${server.url}/write`, { method: "POST" })
+          const answer = sent.then(({ status }) => status, String)
+          return yield* Effect.as(Deferred.await(begun), { answer })
+        })
+      )
+      assert.strictEqual(yield* Effect.promise(() => answer), "TypeError: fetch failed")
+    })
+)
+
 it.live("invalid HTTP options are refused with their name", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
