@@ -202,6 +202,14 @@ describe("an import", () => {
     expectNoElection()
   })
 
+  test("through a follower gets no more of its link than many small commands do", function* () {
+    const { drive, follower, put } = yield* start()
+    const [, small] = yield* drive(
+      Effect.all([repeat(16, put(follower, 100_000)), repeat(100, put(follower, 10))], together)
+    )
+    expect(small.slowestMillis).toBeLessThan(1500)
+  })
+
   for (const [role, bytes] of [
     ["leader", 200_000],
     ["leader", 4000],
@@ -250,6 +258,32 @@ describe("a follower that the majority needs causes no election while it catches
         expectNoElection()
         expect(cluster.network.traffic({ tag: "InstallSnapshot" }).messages > 0).toBe(changed === snapshots)
       })
+})
+
+test("a follower that loses an append gets the window again only once", function* () {
+  const sentBytes = new Map<string, number>()
+  const { cluster, drive, follower, leader, put } = yield* start({
+    config: { ...config, maxAppendBytes: 100_000 },
+    observeNetwork: (event) => {
+      if (event._tag !== "Sent" || event.message._tag !== "AppendEntries") return
+      for (const { bytes } of event.message.blocks)
+        sentBytes.set(event.to, (sentBytes.get(event.to) ?? 0) + bytes.byteLength)
+    }
+  })
+  yield* cluster.kill(follower)
+  yield* drive(Effect.replicateEffect(put(leader, 90_000), 40))
+  sentBytes.clear()
+  yield* cluster.start(follower)
+  yield* cluster.until("the window is sent", () => sentBytes.get(follower)! > 1_000_000)
+  yield* cluster.advance("500 millis")
+  cluster.network.cut({ from: leader, to: follower })
+  yield* cluster.advance("150 millis")
+  cluster.network.heal()
+  yield* cluster.until(
+    "it has caught up",
+    () => cluster.appliedIndex(follower) >= cluster.appliedIndex(leader)
+  )
+  expect(sentBytes.get(follower)! / 3_600_000).toBeCloseTo(2, 0)
 })
 
 test("a rebuilt follower stays in contact with its leader while it catches up", function* () {

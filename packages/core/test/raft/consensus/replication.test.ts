@@ -199,6 +199,28 @@ describe("pipelining", () => {
     expect(appends(node.replicatesTo("n2"))).toEqual([[1, [4, 4], 1]])
   })
 
+  it("after a lost append in a long window, only an answer to a new round ends the probe", () => {
+    const node = matched(leader({ term: 4 }), "n2").proposes("a".repeat(40_000), "b")
+    node.replicatesTo("n2")
+    const rejection = Build.rejected({ term: 4, prev: 2, conflict: at(2, 0) })
+    expect(node.receives("n2", rejection).replicatesTo("n2")).toMatchObject([{ prevLogIndex: 1, round: 1 }])
+    expect(node.receives("n2", Build.accepted({ term: 4, match: 1 })).replicatesTo("n2")).toEqual([])
+    expect(node.receives("n2", rejection).replicatesTo("n2")).toEqual([])
+    node.receives("n2", Build.accepted({ term: 4, match: 1, round: 1 }))
+    expect(appends(node.replicatesTo("n2"))).toEqual([[1, [4, 4], 1]])
+  })
+
+  it("after a lost first append, an empty follower that repeats index 0 does not end the probe", () => {
+    const node = leader({ term: 4 }).proposes("a".repeat(40_000), "b")
+    node.replicatesTo("n2")
+    const repeated = Build.accepted({ term: 4, match: 0 })
+    expect(appends(node.receives("n2", repeated).replicatesTo("n2"))).toEqual([[0, [4, 4, 4], 0]])
+    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(1, 0) })).replicatesTo("n2")
+    expect(node.receives("n2", repeated).replicatesTo("n2")).toEqual([])
+    node.receives("n2", Build.accepted({ term: 4, match: 0, round: 1 }))
+    expect(appends(node.replicatesTo("n2"))).toEqual([[0, [4, 4, 4], 0]])
+  })
+
   it("the next heartbeat reveals that the last append was lost", () => {
     const node = matched(leader({ term: 4 }), "n2").proposes("a")
     node.replicatesTo("n2")
