@@ -10,6 +10,7 @@ import { DatabaseSync } from "node:sqlite"
 import { vi } from "vitest"
 import * as SqlAdmin from "../../src/SqlAdmin.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
+import * as Disk from "../../src/internal/files/Disk.ts"
 import { databasePort } from "../../src/internal/files/Files.ts"
 import { command } from "../support/Commands.ts"
 import {
@@ -155,7 +156,12 @@ describe("the files", () => {
       }
       const reopened = yield* open(crashed)
       assert.deepStrictEqual([reopened.recovered, countRows(reopened)], [Uint8Array.of(0), 1])
-      assert.deepStrictEqual(namesIn(crashed), ["other", ...filesOf(1)])
+      // A node that refuses the highest generation must still have the earlier one.
+      assert.deepStrictEqual(namesIn(crashed), ["other", ...filesOf(0), ...filesOf(1)])
+      yield* commitRow(reopened)
+      yield* Effect.promise(() =>
+        vi.waitFor(() => assert.deepStrictEqual(namesIn(crashed), ["other", ...filesOf(1)]), 60_000)
+      )
     })
   )
 
@@ -169,11 +175,22 @@ describe("the files", () => {
     })
   )
 
+  it.effect("that are removed leave an operator's hard link intact", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const [path, link] = [NodePath.join(directory, "state.0.db"), NodePath.join(directory, "kept.db")]
+      NodeFs.writeFileSync(path, new Uint8Array(Disk.stepBytes + 1))
+      NodeFs.linkSync(path, link)
+      yield* Disk.remove(path)
+      assert.strictEqual(NodeFs.statSync(link).size, Disk.stepBytes + 1)
+    })
+  )
+
   it.effect("are not replaced by a copy whose date looks like a generation", () =>
     Effect.gen(function* () {
       const crashed = yield* afterCrash((yield* withRows(3)).directory)
       NodeFs.copyFileSync(NodePath.join(crashed, "state.0.db"), NodePath.join(crashed, "state.20270103.db"))
-      assert.include((yield* Effect.flip(open(crashed))).message, "both state.0.db and state.20270103.db")
+      assert.include((yield* Effect.flip(open(crashed))).message, "state.0.db and state.20270103.db")
       assert.sameMembers(namesIn(crashed), ["state.20270103.db", ...filesOf(0)])
     })
   )

@@ -148,7 +148,7 @@ const judge = (directory: ReadableDirectory, { ids, log, names, newest }: Findin
   // Without state machines, the state is in an engine of the user's, which may be anywhere.
   const hasMachines = ids.found?.machines?.length !== 0
   if (hasMachines && newest?.report.meta?.ownFileBytes !== undefined && !names.some(isDatabaseFile))
-    return damaged(directory.path, 0, "the state is a database, but its files (state*) are missing")
+    return damaged(directory.path, 0, "the state is a database, but its files (state.N.db*) are missing")
   if (newest !== undefined && judgeSnapshot(ids.found, newest.report.meta?.lastIndex) === "Rejected")
     return damaged(
       join(directory.path, newest.report.name),
