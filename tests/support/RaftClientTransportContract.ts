@@ -95,7 +95,7 @@ const connect = Effect.fnUntraced(function* (
   options: Partial<ConnectOptions> = {}
 ) {
   const answers = yield* Queue.unbounded<ClientAnswer>()
-  const losses = yield* Queue.unbounded<string>()
+  const losses = yield* Queue.unbounded<{ readonly isEvicted: boolean }>()
   const scope = yield* Scope.fork(yield* Effect.scope)
   const connecting = site.transport.connect({
     endpoint: address,
@@ -105,7 +105,7 @@ const connect = Effect.fnUntraced(function* (
     machineName: "contract/Machine",
     handler: {
       onAnswers: (batch) => void Queue.offerAllUnsafe(answers, batch),
-      onLost: (detail) => void Queue.offerUnsafe(losses, detail)
+      onLost: (_, loss) => void Queue.offerUnsafe(losses, { isEvicted: loss?.isEvicted === true })
     },
     ...options
   })
@@ -313,17 +313,30 @@ const requirements: ReadonlyArray<Requirement> = [
     })
   },
   {
-    name: "a node that closes is reported once as a loss",
+    name: "a node that closes before it has answered is reported once, and not as an eviction",
     test: Effect.fnUntraced(function* (site) {
       const node = yield* openNode(site)
       const connection = yield* connect(site, node.address)
       connection.send(propose(1))
       yield* node.request
       yield* node.close
-      yield* connection.lost
+      yield* expect(!(yield* connection.lost).isEvicted, "the client may repeat a command that the node took")
       yield* node.ended
       yield* expect(!connection.send(propose(2)), "a lost connection accepted a request")
       yield* expect(connection.losses() === 0, "the loss was reported twice")
+    })
+  },
+  {
+    name: "a node that closes delivers its last answers, and then evicts its clients",
+    test: Effect.fnUntraced(function* (site) {
+      const node = yield* openNode(site)
+      const [idle, busy] = [yield* connect(site, node.address), yield* connect(site, node.address)]
+      busy.send(propose(1))
+      yield* node.request
+      node.answer(done(1, 100_000))
+      yield* node.close
+      yield* expectSame(yield* busy.answer, done(1, 100_000))
+      for (const { lost } of [idle, busy]) yield* expect((yield* lost).isEvicted, "a client was not evicted")
     })
   },
   {

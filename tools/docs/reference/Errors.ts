@@ -14,7 +14,7 @@ type Group = Extract<RaftError.RaftErrorReason, { readonly cause: RaftError.Spec
 
 const methodAdvice: Advice<RaftError.RaftErrorReason> = {
   NotLeader: "Retry at the leader.",
-  NoLeader: "Check the quorum; retry.",
+  NoLeader: "Check the quorum; retry. With `isRemoved`, call another node.",
   Unreachable: "Check endpoints and certificates.",
   Lagging: "Use another node.",
   NodeStopped: "Use another node.",

@@ -5,7 +5,9 @@ import * as RemoteChannel from "@effect-raft/core/internal/service/client/Remote
 import type { ClientRequest, RaftClientService } from "@effect-raft/core/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
+import * as Scope from "effect/Scope"
 import * as TcpClientTransport from "../../src/TcpClientTransport.ts"
 import { dialRaw, portOf, quietly } from "../support/Peers.ts"
 import { listen, machineName, welcome } from "../support/SilentNode.ts"
@@ -128,4 +130,14 @@ it.live("a command without a session that crosses the eviction is sent again, an
     Effect.provide(TcpClientTransport.layer({ keepAliveInterval: "1 minute", idleTimeout: "1 hour" })),
     quietly
   )
+)
+
+it.effect("a listener closes while a TestClock stands still, although a client is not leaving", () =>
+  Effect.gen(function* () {
+    const scope = yield* Scope.make()
+    const { connect, lost } = yield* Scope.provide(start(10), scope)
+    yield* connect("waiting", query)
+    yield* Scope.close(scope, Exit.void)
+    assert.deepStrictEqual(yield* Queue.take(lost), ["waiting", false])
+  })
 )

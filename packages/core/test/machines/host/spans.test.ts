@@ -95,6 +95,7 @@ describe("the spans of a state machine", () => {
       dedup: new ForwardDedup(1 as Term),
       currentTerm: () => 1 as Term,
       isLeader: () => false,
+      isLeaving: () => false,
       isMember: () => true,
       runFork: () => undefined,
       explainWait: (reason) => reason,

@@ -59,6 +59,7 @@ const makeLeader = (
     dedup: new ForwardDedup(1 as Term),
     currentTerm: () => term,
     isLeader: () => true,
+    isLeaving: () => false,
     isMember,
     runFork: (effect) => void Effect.runFork(effect),
     send: (_to, message) => send(message),

@@ -3,6 +3,7 @@
  * section 4.2).
  */
 import { describe, expect, it } from "vitest"
+import * as Removal from "../../../src/internal/raft/consensus/Removal.ts"
 import type { AppendEntries } from "../../../src/internal/raft/model/RaftMessage.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import {
@@ -14,7 +15,7 @@ import {
   replace,
   settled
 } from "../../support/consensus/Changes.ts"
-import { follower, followerOf, index } from "../../support/consensus/Harness.ts"
+import { follower, followerOf, index, type Subject } from "../../support/consensus/Harness.ts"
 
 describe("a leader that removes itself (thesis, section 4.2.2)", () => {
   it("does not count itself for the majority", () => {
@@ -25,11 +26,15 @@ describe("a leader that removes itself (thesis, section 4.2.2)", () => {
   })
 
   it("leads until its removal is committed, and then steps down", () => {
-    const node = acknowledgedBy(settled().changes(remove("n1")), "n2").proposes("still here")
+    const node = acknowledgedBy(settled().changes(remove("n1")), "n2")
     expect(node.role).toBe("Leader")
     acknowledgedBy(node, "n3")
-    node.receives("n2", Build.accepted({ term: 2, match: 3 }))
     expect([node.role, node.state.currentTerm]).toEqual(["Follower", 2])
+  })
+
+  it.each([remove, demote])("accepts no command whose fate it would never learn", (change) => {
+    const node = settled().changes(change("n1")).proposes("too late")
+    expect([node.actionsOf("ProposalsRefused").length, node.state.log.lastIndex]).toEqual([1, 2])
   })
 
   it("steps down also if it becomes a learner", () => {
@@ -112,6 +117,34 @@ describe("a removed node", () => {
     expect([node.sent, node.state.currentTerm]).toEqual([[], 2])
     node.receives("n9", Build.requestVote({ term: 9, last: { index: 9, term: 8 } }))
     expect([node.sent, node.state.currentTerm]).toEqual([[], 2])
+  })
+})
+
+describe("a node whose log has its removal", () => {
+  const three = Build.membership({ voters: 3 })
+  const blocks = [Build.configuration({ index: 1, term: 2 }, { ...three, voters: three.voters.slice(1) })]
+  const removal = (commit: number) => Build.appendEntries({ term: 2, prev: Build.start, blocks, commit })
+  const knows = ({ state }: Subject) => [Removal.isLeaving(state), Removal.isRemoved(state)]
+
+  it("is leaving once it has the entry, and removed once that is committed", () => {
+    const node = follower({ term: 2 })
+    expect(knows(node)).toEqual([false, false])
+    expect(knows(node.receives("n2", removal(0)))).toEqual([true, false])
+    expect(knows(node.receives("n2", removal(1)))).toEqual([true, true])
+  })
+
+  it("is not removed if its leader has a later configuration with it", () => {
+    const configuration = { index: index(5), membership: three }
+    expect(knows(follower({ term: 2 }).receives("n2", { ...removal(1), configuration }))).toEqual([
+      false,
+      false
+    ])
+  })
+
+  it("is not removed after a restart, because it may have been added again", () => {
+    const node = follower({ term: 2 }).receives("n2", removal(1))
+    node.crashesAndRestarts()
+    expect([node.members, knows(node)]).toEqual(["n2 n3", [false, false]])
   })
 })
 

@@ -74,7 +74,7 @@ clientTest(
       yield* cluster.until("both are refused", () => answers.length === 2, { within: "10 millis" })
       assert.deepStrictEqual(
         answers.map((answer) => answer._tag === "Failed" && answer.reason._tag),
-        ["NotLeader", "NotLeader"]
+        ["NoLeader", "NoLeader"]
       )
     })
 )

@@ -193,6 +193,17 @@ if (includesSlow)
         assert.strictEqual(yield* others[0]!.counter.Total(), 7)
       }))
 
+    for (let turns = 0; turns < 8; turns++)
+      test(`ends for each node, ${turns} turns after a client has sent it a command`, () =>
+        Effect.gen(function* () {
+          const all = yield* startUsed(3)
+          for (const { close } of all.slice(0, 3)) {
+            yield* Effect.forkChild(Effect.exit(all[3]!.counter.Increment({}, { exactlyOnce: false })))
+            yield* Effect.replicateEffect(Effect.yieldNow, turns)
+            yield* close
+          }
+        }))
+
     /** Like one with sockets, it takes a while to close. Meanwhile its node still gets messages. */
     const slowListener = Layer.succeed(RaftClientListener, {
       address: null,

@@ -1,5 +1,6 @@
 /** A follower forwards the commands of a client that stays after a redirect. */
 import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
+import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { assert, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
@@ -11,6 +12,8 @@ import { Tally } from "../../support/Tally.ts"
 const command = encodeText("x")
 const propose = (id: number) => ({ _tag: "Propose", id, command }) as const
 const many = (count: number) => Array.from({ length: count }, (_, id) => propose(id))
+/** A command takes four milliseconds, so a few are always in progress. */
+const network = { ...LinkFaults.reliable, requestDelayMillis: [2, 2], replyDelayMillis: [2, 2] } as const
 const three = { size: 3, trace: false }
 
 /** Connects to a follower, and is redirected once. */
@@ -108,5 +111,46 @@ clientTest(
       yield* cluster.kill(leader)
       const outcomes = (yield* send()).map((answer) => answer._tag === "Failed" && answer.reason.outcome)
       expect(outcomes).toEqual(many(2048).map(() => "unknown"))
+    })
+)
+
+for (const [silenceMillis, answer] of [
+  [500, "is forwarded"],
+  [1000, "is refused again"]
+] as const)
+  clientTest(
+    `a command that is redirected after the leader has been silent for ${silenceMillis} ms ${answer}`,
+    {
+      ...three,
+      config: { electionTimeoutMillis: 2000, heartbeatIntervalMillis: 100, requestTimeoutMillis: 6000 }
+    },
+    (cluster) =>
+      Effect.gen(function* () {
+        const leader = yield* cluster.awaitLeader()
+        cluster.network.pause(leader)
+        yield* cluster.advance(silenceMillis)
+        const { send } = yield* connect(cluster)
+        expect(yield* send(propose(2))).toMatchObject(
+          answer === "is forwarded" ? [] : [{ reason: { _tag: "NotLeader" } }]
+        )
+        cluster.network.resume(leader)
+        yield* cluster.advance(200)
+        expect((yield* send(propose(3))).at(-1)).toMatchObject({ _tag: "Done", id: 3 })
+      })
+  )
+
+clientTest(
+  "commands with failFast outlast a transfer of the leadership",
+  { ...three, network },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const client = yield* remote.client()
+      const calls = many(100).map(({ id }) =>
+        Effect.delay(client.Append({ text: "x" }, { failFast: true }), id)
+      )
+      const transfer = Effect.delay(cluster.raftNode(leader).transferLeadership(), 50)
+      yield* cluster.drive(Effect.all([transfer, ...calls], { concurrency: "unbounded" }))
+      expect(cluster.leaders()).not.toEqual([leader])
     })
 )

@@ -43,7 +43,7 @@ export class Deadline {
   withTotalWait(error: RaftError): RaftError {
     const { reason } = error
     const waitedMillis = Math.max(1, Math.round(this.timeoutMillis - this.remainingMillis))
-    if (reason._tag === "NoLeader" && waitedMillis > reason.waitedMillis)
+    if (reason._tag === "NoLeader" && reason.isRemoved !== true && waitedMillis > reason.waitedMillis)
       return fromReason(new NoLeader({ waitedMillis }))
     return reason._tag === "Unreachable" && reason.isRetryable
       ? fromReason(new Unreachable({ waitedMillis, detail: reason.detail }))

@@ -10,8 +10,9 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import type { Reason } from "../errors/Reason.ts"
-import { NoLeader, NotLeader } from "../errors/Unavailable.ts"
+import { NoLeader, NotLeader, removed } from "../errors/Unavailable.ts"
 import * as NodeState from "../consensus/NodeState.ts"
+import * as Removal from "../consensus/Removal.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import type { AnnouncedStatus } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
@@ -97,6 +98,7 @@ export const atLeader = <A, Failure>(
      * interval.
      */
     const tryLater = (tried: NodeId | null): Effect.Effect<A, Failure | NoLeader> => {
+      if (Removal.isRemoved(node.state())) return Effect.fail(removed)
       const nowMillis = node.nowMillis()
       if (nowMillis >= deadlineMillis)
         return Effect.fail(new NoLeader({ waitedMillis: requestTimeoutMillis }))

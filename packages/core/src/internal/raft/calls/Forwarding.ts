@@ -108,6 +108,8 @@ export const make = (options: {
   readonly dedup: ForwardDedup
   readonly currentTerm: () => Term
   readonly isLeader: () => boolean
+  /** Whether this node is being removed. The leader would disconnect before it has replied. */
+  readonly isLeaving: () => boolean
   /** Whether a node is a member. Commands are only accepted from members. */
   readonly isMember: (id: NodeId) => boolean
   /** Starts a fiber in the Scope of the node. */
@@ -128,7 +130,8 @@ export const make = (options: {
    */
   let progressMillis = Number.NEGATIVE_INFINITY
   let reportedMillis = Number.NEGATIVE_INFINITY
-  let hasStopped = false
+  /** Set once this node forwards nothing more. */
+  let refusal: Reason | undefined
 
   /**
    * Forwards a command to the leader of `term`, and waits for the outcome or the timeout. That node must
@@ -141,9 +144,9 @@ export const make = (options: {
     const outcome = yield* Deferred.make<Applied<Uint8Array>, Reason>()
     // The node may have stopped since the caller last checked, and then nothing would ever complete this
     // call.
-    if (hasStopped) {
+    if (refusal !== undefined || options.isLeaving()) {
       options.admission.reset()
-      return yield* notAccepted
+      return yield* Effect.fail(refusal ?? notAccepted)
     }
     // Registered first, because with an in-memory transport the reply may arrive before `send` returns.
     const requestId = waiting.add({
@@ -171,6 +174,8 @@ export const make = (options: {
       Effect.sync(() => {
         waiting.take(requestId)
         abandon()
+        // `finish` may be waiting for a command whose caller has left.
+        Deferred.doneUnsafe(outcome, Effect.interrupt)
       })
     )
   })
@@ -294,9 +299,18 @@ export const make = (options: {
     onFailover: (next: NodeId) => waiting.takeWhere(({ leader }) => leader !== next).forEach(failUnknown),
     /** The leader has fallen silent. This node may be cut off, and remote callers can try another. */
     onLeaderSilent: () => waiting.takeWhere(({ hasRemoteCaller }) => hasRemoteCaller).forEach(failUnknown),
+    /** Refuses further commands for this reason, and waits for the outcomes of those that were sent. */
+    finish: (reason: Reason): Effect.Effect<void> =>
+      Effect.suspend(() => {
+        refusal ??= reason
+        options.admission.reset()
+        return Effect.forEach(waiting.values(), ({ outcome }) => Effect.exit(Deferred.await(outcome)), {
+          discard: true
+        })
+      }),
     /** Called when the node stops: fails all calls, and stops forwarding. */
     failAll: () => {
-      hasStopped = true
+      refusal = notAccepted
       options.admission.reset()
       waiting.takeWhile(() => true).forEach(failUnknown)
     },

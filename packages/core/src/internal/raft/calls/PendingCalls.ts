@@ -76,6 +76,11 @@ export class PendingCalls<A> {
     return this.count === 0 ? undefined : this.places[this.head]
   }
 
+  /** The items, in the order of their ids. */
+  values(): Array<A> {
+    return this.places.filter((item) => item !== undefined)
+  }
+
   /** Removes items in order of id, stopping at the first for which `predicate` is false. */
   takeWhile(predicate: (item: A) => boolean): Array<A> {
     const taken: Array<A> = []

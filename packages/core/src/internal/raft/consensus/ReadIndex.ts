@@ -25,6 +25,7 @@ import type {
 } from "./NodeState.ts"
 import * as Lease from "./Lease.ts"
 import * as Quorum from "./Quorum.ts"
+import * as Removal from "./Removal.ts"
 
 /** Read requests from clients of this node. */
 export const onReadsRequested = (
@@ -38,7 +39,7 @@ export const onReadsRequested = (
     return state
   }
   if (role._tag === "Leader") return begin(state, role, { _tag: "Local", readIds }, context)
-  if (role._tag !== "Follower" || role.leader === null) {
+  if (role._tag !== "Follower" || role.leader === null || Removal.isRemoved(state)) {
     context.emit({ _tag: "ReadsRefused", readIds })
     return state
   }

@@ -34,14 +34,20 @@ export class NotLeader extends Temporary<NotLeader>()("NotLeader", {
  * @category errors
  */
 export class NoLeader extends Temporary<NoLeader>()("NoLeader", {
-  waitedMillis: Schema.Finite
+  waitedMillis: Schema.Finite,
+  /** This node was removed from its cluster, so only another node can serve the call. */
+  isRemoved: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {
+    if (this.isRemoved === true)
+      return "The node was removed from its cluster. Call another node, and stop the removed one"
     return this.waitedMillis === 0
       ? "No leader can accept the call now: this node has lost its leader, or is not connected to a majority of the voters"
       : `No leader accepted the call within ${this.waitedMillis} ms; is a majority of the members up and connected?`
   }
 }
+
+export const removed = new NoLeader({ waitedMillis: 0, isRemoved: true })
 
 /**
  * A stream ended because its node, although in contact with a leader, has not applied entries that were

@@ -17,7 +17,7 @@ import * as Raft from "../Raft.ts"
 import * as Administration from "./Administration.ts"
 import * as NodeMetrics from "./NodeMetrics.ts"
 import * as NodeOptions from "./NodeOptions.ts"
-import * as TransferOnShutdown from "./TransferOnShutdown.ts"
+import * as GracefulStop from "./GracefulStop.ts"
 
 export interface Kind<Found extends number | undefined, Reply, Methods> {
   readonly readsWaitUntil: Reads.ReadsWait
@@ -59,7 +59,7 @@ export const start = Effect.fnUntraced(function* <Found extends number | undefin
     const queued = () => raft.calls.admission.queue.size
     const metrics = { appliedIndex, snapshotBytes: raft.snapshotter.sizeBytes, queued }
     yield* NodeMetrics.register(raft, metrics)
-    yield* Effect.addFinalizer((exit) => TransferOnShutdown.run(raft, exit))
+    yield* Effect.addFinalizer((exit) => GracefulStop.transferLeadership(raft, exit))
     return { ...Administration.make(raft, metrics, options.attributes, yield* Effect.context()), ...methods }
   })
   return yield* NodeMetrics.withAttributes(options, run)

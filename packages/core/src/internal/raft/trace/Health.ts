@@ -9,9 +9,10 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import { Lagging, NoLeader } from "../errors/Unavailable.ts"
+import { Lagging, NoLeader, removed } from "../errors/Unavailable.ts"
 import type { Event } from "../consensus/Event.ts"
 import { countsAsVoter, type NodeState } from "../consensus/NodeState.ts"
+import * as Removal from "../consensus/Removal.ts"
 import * as SlowDisk from "../consensus/SlowDisk.ts"
 import * as StepDown from "../consensus/StepDown.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
@@ -100,6 +101,7 @@ export const make = (node: Sources) => {
   }
 
   const lagProblem = (): NoLeader | Lagging | undefined => {
+    if (Removal.isRemoved(node.state())) return removed
     const nowMillis = node.nowMillis()
     const ageMillis = ranSince(upToDateMillis(nowMillis), nowMillis)
     // Hysteresis: otherwise a node whose lag is near the limit would keep accepting streams and then closing

@@ -163,8 +163,8 @@ export class Endpoints {
     this.refusals = 0
     this.lastProblem = problem
     if (state === "Leaderless") this.leaderless = endpoint
+    else if (this.leaderless === endpoint) this.leaderless = undefined
     if (state !== "Down") return
-    if (this.leaderless === endpoint) this.leaderless = undefined
     // If it is the next one in the cycle, skip it.
     if (this.configured[this.at % this.configured.length] === endpoint) this.at += 1
     if (this.ignoredUntil.size > this.configured.length * 4) this.ignoredUntil.clear()

@@ -5,6 +5,7 @@
  * passed on in batches, by one fiber for each direction, so that client and node do not call each other
  * synchronously. Tests can cut the connections to an address.
  */
+import type * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -22,7 +23,8 @@ import {
   type ConnectOptions,
   RaftClientListener,
   RaftClientTransport,
-  checkHello
+  checkHello,
+  isCall
 } from "./RaftClientTransport.ts"
 
 /** A network of clients and nodes in one process. */
@@ -43,6 +45,8 @@ export interface MemoryClientTransport {
 interface Connection {
   readonly address: string
   readonly disconnect: ConnectionHandler["onLost"]
+  /** The node has stopped. */
+  readonly end: () => void
 }
 
 export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
@@ -62,7 +66,7 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
         () =>
           Effect.sync(() => {
             if (services.get(address) === clientService) services.delete(address)
-            cut(address)
+            for (const connection of connections) if (connection.address === address) connection.end()
           })
       )
     )
@@ -78,8 +82,11 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
       const refusal = checkHello(options, handshake)
       if (refusal !== undefined) return yield* refuse(refusal, true)
       const requests = yield* Queue.unbounded<ClientRequest>() // bounded by `maxClientRequests` of the handshake
-      const answers = yield* Queue.unbounded<ClientAnswer>()
+      const answers = yield* Queue.unbounded<ClientAnswer, Cause.Done>()
       let isOpen = true
+      let hasStopped = false
+      /** The calls that the node has taken, and whose answers the client has not got. */
+      let unanswered = 0
       const accepted = clientService.accept({
         machineName: options.machineName,
         answer: (answer) => {
@@ -88,20 +95,39 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
       })
       const close = () => {
         isOpen = false
-        connections.delete(connection)
-        accepted.end()
+        if (connections.delete(connection)) accepted.end()
       }
       const connection: Connection = {
         address: endpoint,
         disconnect: (detail, options) => {
           close()
           handler.onLost(detail, options)
+        },
+        end: () => {
+          hasStopped = true
+          Queue.endUnsafe(answers)
+          connections.delete(connection)
+          accepted.end()
         }
       }
       connections.add(connection)
       yield* Effect.addFinalizer(() => Effect.sync(() => isOpen && close()))
-      yield* deliverBatches(requests, (batch) => isOpen && accepted.take(batch))
-      yield* deliverBatches(answers, (batch) => isOpen && handler.onAnswers(batch))
+      yield* deliverBatches(requests, (batch) => {
+        if (!isOpen || hasStopped) return
+        unanswered += batch.filter(isCall).length
+        accepted.take(batch)
+      }).pipe(Effect.forkScoped)
+      yield* deliverBatches(answers, (batch) => {
+        unanswered -= batch.filter(({ _tag }) => _tag === "Done" || _tag === "Failed").length
+        if (isOpen) handler.onAnswers(batch)
+      }).pipe(
+        Effect.catch(() =>
+          Effect.sync(
+            () => isOpen && connection.disconnect("the node has stopped", { isEvicted: unanswered === 0 })
+          )
+        ),
+        Effect.forkScoped
+      )
       return { handshake, send: (request) => isOpen && Queue.offerUnsafe(requests, request) }
     })
 
@@ -113,12 +139,11 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
   }
 })
 
-const deliverBatches = <A>(queue: Queue.Queue<A>, deliver: (batch: ReadonlyArray<A>) => unknown) =>
+const deliverBatches = <A, E>(queue: Queue.Queue<A, E>, deliver: (batch: ReadonlyArray<A>) => void) =>
   Queue.takeAll(queue).pipe(
     Effect.map(deliver),
     Effect.forever,
-    Effect.annotateLogs({ fiber: "memory client connection" }),
-    Effect.forkScoped
+    Effect.annotateLogs({ fiber: "memory client connection" })
   )
 
 /**

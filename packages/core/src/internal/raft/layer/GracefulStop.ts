@@ -1,11 +1,16 @@
 /**
- * A leader that is being stopped transfers its leadership first, so that the other nodes do not wait for an
- * election timeout (thesis, section 3.10).
+ * What a node does before it stops, so that no call fails.
+ *
+ * A leader transfers its leadership first, so that the other nodes do not wait for an election timeout
+ * (thesis, section 3.10).
  *
  * The successor may be stopping too, as when a whole cluster is closed. If it has not begun its election, it
  * declines, and the leader tries the next one. If it has, it finishes that election and then hands over in
  * turn. So the remaining nodes have a leader for as long as they form a quorum, and no step waits for a
  * timer.
+ *
+ * A node with state machines then refuses new commands, and waits for those that are in its log or on their
+ * way to the leader. Otherwise its clients could not know whether it is safe to send them to another node.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -14,17 +19,32 @@ import * as NodeState from "../consensus/NodeState.ts"
 import type { Raft } from "../Raft.ts"
 
 /**
- * A node's finalizer. Takes at most one election timeout, and gives up as soon as the node is no longer
- * connected to a quorum. A Scope that closes with a defect stops the node like a crash.
+ * A step of a node's finalizer. It takes at most one election timeout, and ends as soon as the node is no
+ * longer connected to a quorum. A Scope that closes with a defect stops the node like a crash.
  */
-export const run = (raft: Raft, exit: Exit.Exit<unknown, unknown>): Effect.Effect<void> =>
+const bounded = (
+  { node, peers }: Raft,
+  exit: Exit.Exit<unknown, unknown>,
+  step: Effect.Effect<void>
+): Effect.Effect<void> =>
   Exit.hasDies(exit)
     ? Effect.void
-    : handOver(raft).pipe(
-        Effect.raceFirst(raft.peers.reachability.unavailable),
-        Effect.timeoutOption(raft.node.config.electionTimeoutMillis),
+    : step.pipe(
+        Effect.raceFirst(peers.reachability.unavailable),
+        Effect.timeoutOption(node.config.electionTimeoutMillis),
         Effect.asVoid
       )
+
+/** The first step, on every kind of node. */
+export const transferLeadership = (raft: Raft, exit: Exit.Exit<unknown, unknown>) =>
+  bounded(raft, exit, handOver(raft))
+
+/**
+ * The second step. It is not for `Raft` and `OnDiskRaft`, whose commands wait for the application's code:
+ * that may be sleeping on a `TestClock` that stands still. Storage in memory suggests such a test, too.
+ */
+export const finishCommands = (raft: Raft, exit: Exit.Exit<unknown, unknown>) =>
+  raft.node.store.isVolatile === true ? Effect.void : bounded(raft, exit, raft.calls.finishProposals)
 
 const handOver = Effect.fnUntraced(function* (raft: Raft) {
   const { state, supervisor } = raft.node
