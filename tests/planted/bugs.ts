@@ -15,6 +15,7 @@ import { nodeBugs } from "./NodeBugs.ts"
 import { databaseBugs } from "./DatabaseBugs.ts"
 import { overloadBugs } from "./OverloadBugs.ts"
 import { pageBugs } from "./PageBugs.ts"
+import { plannedBugs } from "./PlannedBugs.ts"
 import { repairBugs } from "./RepairBugs.ts"
 import { replayBugs } from "./ReplayBugs.ts"
 import { ruleBugs } from "./RuleBugs.ts"
@@ -44,6 +45,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...pageBugs,
   ...overloadBugs,
   ...slowLinkBugs,
+  ...plannedBugs,
   ...replayBugs,
   ...archiveBugs
 ]

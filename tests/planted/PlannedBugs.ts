@@ -1,0 +1,72 @@
+/** Bugs by which a planned operation fails a call, although nothing is lost or applied twice. */
+import type { Bug } from "./Bug.ts"
+
+const common = {
+  claim: "a planned operation fails no call (docs/guides/operate/run-a-cluster.md)",
+  unseen: "the simulator accepts a call whose outcome is unknown",
+  test: "node/test/planned-operations"
+}
+
+export const plannedBugs: ReadonlyArray<Bug> = [
+  {
+    ...common,
+    name: "planned: a node stops while its forwarded commands have no reply",
+    file: "raft/node/RaftCalls.ts",
+    find: "yield* forwarder.finish(refusal)",
+    replace: "",
+    title: "a restart of the follower"
+  },
+  {
+    ...common,
+    name: "planned: a stopped node closes its connections without evicting its clients",
+    file: "service/ports/MemoryClientTransport.ts",
+    find: "isEvicted: unanswered === 0",
+    replace: "isEvicted: false",
+    title: "a restart of the follower"
+  },
+  {
+    ...common,
+    name: "planned: a leader accepts commands after its own removal",
+    file: "raft/consensus/Replication.ts",
+    find: "!countsAsVoter(state, state.self)",
+    replace: "false",
+    title: "the removal of the leader"
+  },
+  {
+    ...common,
+    name: "planned: a removed node keeps trying to report its jobs",
+    file: "machines/schedule/Attempts.ts",
+    find: "!Removal.isRemoved(node.state())",
+    replace: "true",
+    title: "the removal of the leader"
+  },
+  {
+    ...common,
+    name: "planned: a follower forwards commands after its own removal",
+    file: "raft/calls/Forwarding.ts",
+    find: " || options.isLeaving()",
+    replace: "",
+    test: "core/test/service/layers/removed-node",
+    title: "a removed follower"
+  },
+  {
+    ...common,
+    name: "planned: a leader stops right after its transfer",
+    package: "node",
+    file: "Launch.ts",
+    find: "Effect.sleep(timeoutMillis / 5)",
+    replace: "Effect.void",
+    title: "a restart of the leader"
+  },
+  {
+    ...common,
+    name: "planned: a follower begins to forward to a silent leader",
+    claim:
+      "a command that begins during a failover waits for the next leader (docs/reference/client-protocol.md)",
+    file: "service/server/PendingRequests.ts",
+    find: "isSilent || ",
+    replace: "",
+    test: "core/test/service/server/forwarding",
+    title: "is refused again"
+  }
+]
