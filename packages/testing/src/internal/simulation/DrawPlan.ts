@@ -1,9 +1,9 @@
 /** Derives the plan of a run from its seed. */
-import type { MembershipChange } from "@effect-raft/core/Membership"
 import { NodeId } from "@effect-raft/core/Identity"
 import { type Rng, makeRng } from "../Rng.ts"
+import { withBackups, withOperators } from "./DrawOperators.ts"
 import * as DrawOverload from "./DrawOverload.ts"
-import type { Fault, Plan, ScheduledFault, Victim } from "./Plan.ts"
+import { type Fault, namesOf, type Plan, type ScheduledFault, type Victim, withFaults } from "./Plan.ts"
 import { defaultPreemptAfterSteps } from "../time/VirtualRuntime.ts"
 
 /** Values that the caller fixes. The others are derived from the seed. */
@@ -58,7 +58,7 @@ const drawOverloadPlan = (seed: string, bounds: Bounds): Plan => {
 const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
   const rng = makeRng(`${seed}/plan`)
   const size = bounds.size ?? rng.oneOf([1, 2, 3, 3, 3, 4, 5, 5, 7])
-  const nodes = Array.from({ length: size }, (_, i) => NodeId.make(`n${i + 1}`))
+  const nodes = namesOf(size)
   const durationMillis = bounds.durationMillis ?? rng.within([5_000, 20_000])
   const isRough = rng.happens(0.6)
   const plan: Plan = {
@@ -93,7 +93,7 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
     notifyLost: rng.happens(0.5),
     faults: drawFaults(rng, nodes, durationMillis)
   }
-  return withWrongClocks(withBackups(withRestarts(withOutsiders(withOperators(plan, bounds)))), bounds)
+  return withWrongClocks(withBackups(withRestarts(withOutsiders(withOperators(plan, bounds.spares)))), bounds)
 }
 
 /**
@@ -309,75 +309,6 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
   faults: []
 })
 
-// --- operators -----------------------------------------------------------------------------------------
-
-/**
- * Adds an operator's actions to the plan: in some runs membership changes and leadership transfers, in some
- * reads by lease. They are drawn separately, so that the rest of the plan does not change.
- */
-const withOperators = (plan: Plan, bounds: Bounds): Plan => {
-  const rng = makeRng(`${plan.seed}/operators`)
-  const leases =
-    plan.config.checkQuorum && rng.happens(0.5) ? { leaseReads: true, maxClockDriftPercent: drift } : {}
-  const isBusy = rng.happens(0.4)
-  const spares = bounds.spares ?? (isBusy ? rng.within([0, 3]) : 0)
-  const lag = isBusy ? { maxPromotionLagBytes: rng.oneOf([0, 100, 1_000_000]) } : {}
-  const actions = isBusy ? drawActions(rng, namesOf(plan.size + spares), plan.durationMillis) : []
-  const faults = [...plan.faults, ...actions].sort((one, other) => one.atMillis - other.atMillis)
-  return { ...plan, spares, config: { ...plan.config, ...leases, ...lag }, faults }
-}
-
-/** The clocks of a plan run from 2 % slow to 10 % fast, so two of them differ by up to 10.9 %. */
-const drift = 12
-
-const namesOf = (count: number): ReadonlyArray<NodeId> =>
-  Array.from({ length: count }, (_, position) => NodeId.make(`n${position + 1}`))
-
-const drawActions = (
-  rng: Rng,
-  nodes: ReadonlyArray<NodeId>,
-  durationMillis: number
-): Array<ScheduledFault> => {
-  const everyMillis = rng.oneOf([100, 400, 1_500])
-  const actions: Array<ScheduledFault> = []
-  for (let at = rng.within([200, 1_500]); at < durationMillis; at += rng.within([1, 2 * everyMillis])) {
-    actions.push({ atMillis: at, forMillis: 0, fault: drawAction(rng, nodes) })
-  }
-  return actions
-}
-
-const drawAction = (rng: Rng, nodes: ReadonlyArray<NodeId>): Fault =>
-  rng.happens(0.2)
-    ? { _tag: "Transfer", to: rng.happens(0.5) ? rng.oneOf(nodes) : null }
-    : { _tag: "ChangeMembership", change: drawChange(rng, nodes) }
-
-const drawChange = (rng: Rng, nodes: ReadonlyArray<NodeId>): MembershipChange => {
-  const nodeId = rng.oneOf(nodes)
-  const address = `memory:${nodeId}`
-  return rng.oneOf<MembershipChange>([
-    { _tag: "AddLearner", nodeId, address },
-    { _tag: "AddLearner", nodeId, address, autoPromote: true },
-    { _tag: "Promote", nodeId },
-    { _tag: "Demote", nodeId },
-    { _tag: "Remove", nodeId },
-    { _tag: "ReplaceVoters", voters: nodes.filter(() => rng.happens(0.6)), mayRemove: nodes },
-    { _tag: "Move", nodeId, address: `${address}/elsewhere` }
-  ])
-}
-
-/** In a quarter of the runs, adds one or two backups. */
-const withBackups = (plan: Plan): Plan => {
-  const rng = makeRng(`${plan.seed}/backups`)
-  if (!rng.happens(0.25)) return plan
-  const backups = Array.from({ length: rng.within([1, 2]) }, (): ScheduledFault => ({
-    atMillis: rng.within([0, plan.durationMillis]),
-    forMillis: rng.oneOf([100, 3_000, 3_000]),
-    fault: { _tag: "Backup", node: rng.happens(0.5) ? "leader" : rng.oneOf(namesOf(plan.size)) }
-  }))
-  const faults = [...plan.faults, ...backups].sort((one, other) => one.atMillis - other.atMillis)
-  return { ...plan, faults }
-}
-
 // --- wrong clocks --------------------------------------------------------------------------------------
 
 const hourMillis = 3_600_000
@@ -404,8 +335,7 @@ const withWrongClocks = (plan: Plan, { wrongClocks }: Bounds): Plan => {
       const correction = jump(rng.within([atMillis, plan.durationMillis]), -byMillis)
       return rng.happens(0.5) ? [jump(atMillis, byMillis), correction] : [jump(atMillis, byMillis)]
     })
-  const faults = [...plan.faults, ...jumps].sort((one, other) => one.atMillis - other.atMillis)
-  return { ...plan, faults }
+  return withFaults(plan, jumps)
 }
 
 // --- outsiders -----------------------------------------------------------------------------------------
@@ -423,8 +353,7 @@ const withOutsiders = (plan: Plan): Plan => {
     const fault = { _tag: "Outsider", to, seed: rng.within([0, 1_000_000]) } as const
     messages.push({ atMillis: at, forMillis: rng.within([10, 1_000]), fault })
   }
-  const faults = [...plan.faults, ...messages].sort((one, other) => one.atMillis - other.atMillis)
-  return { ...plan, faults }
+  return withFaults(plan, messages)
 }
 
 // --- restarts with other data --------------------------------------------------------------------------
@@ -434,7 +363,7 @@ const withOutsiders = (plan: Plan): Plan => {
  * restarts with an empty disk. Half of the replaced disks come back.
  */
 const withRestarts = (plan: Plan): Plan => {
-  const nodes = Array.from({ length: plan.size }, (_, i) => NodeId.make(`n${i + 1}`))
+  const nodes = namesOf(plan.size)
   const restarts = [
     ...drawRestarts(plan, "members", (rng) => ({
       _tag: "OtherMembers",
@@ -448,9 +377,7 @@ const withRestarts = (plan: Plan): Plan => {
       return { _tag: "Wipe", nodes: nodes.filter((_, at) => at === first || rng.happens(share)) }
     }).flatMap((wipe) => [wipe, ...drawOldDisks(plan, wipe)])
   ]
-  if (restarts.length === 0) return plan
-  const faults = [...plan.faults, ...restarts].sort((one, other) => one.atMillis - other.atMillis)
-  return { ...plan, faults }
+  return withFaults(plan, restarts)
 }
 
 const drawOldDisks = (

@@ -228,3 +228,11 @@ export const Plan = Schema.Struct({
   expectations: Schema.optionalKey(Schema.Array(ScheduledExpectation))
 })
 export type Plan = typeof Plan.Type
+
+export const namesOf = (count: number): ReadonlyArray<NodeId> =>
+  Array.from({ length: count }, (_, position) => NodeId.make(`n${position + 1}`))
+
+export const withFaults = (plan: Plan, added: ReadonlyArray<ScheduledFault>): Plan => ({
+  ...plan,
+  faults: [...plan.faults, ...added].sort((one, other) => one.atMillis - other.atMillis)
+})
