@@ -1,8 +1,7 @@
 /**
  * A cluster without fibers, clocks or sockets: some nodes, and a list of the messages between them. Nothing
  * happens by itself: the test selects which message arrives next, which timer fires, which disk finishes a
- * write and which node loses its power. So a script can describe a case step by step, and a seed can try
- * unusual orders.
+ * write and which node loses its power. So a script can describe a case step by step.
  */
 import * as Election from "@effect-raft/core/internal/raft/consensus/Election"
 import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
