@@ -70,6 +70,13 @@ describe("at the leader (thesis, section 6.4)", () => {
     expect(settledLeader({ term: 4, voters: 1 }).reads(1).actions).toEqual([confirmed([1], 1)])
   })
 
+  it("a leader that has appended its own removal from two voters waits for a round with the other", () => {
+    const node = settledLeader({ term: 4, voters: 2 }).changes({ _tag: "Remove", nodeId: "n1" })
+    expect(node.state.membership.voters).toMatchObject([{ id: "n2" }])
+    expect(node.reads(1).actions).toEqual([])
+    expect(node.receives("n2", roundReply({ round: 1 })).actions).toEqual([confirmed([1], 1)])
+  })
+
   it("a rejected append of the current term is also a reply to its round", () => {
     const node = settledLeader({ term: 4, log: [1] }).reads(1)
     node.receives("n3", Build.rejected({ term: 4, prev: 1, conflict: { index: 1, term: 0 }, round: 1 }))
