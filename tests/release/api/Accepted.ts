@@ -24,7 +24,10 @@ export const accepted: Readonly<Record<string, ReadonlyArray<string>>> = {
     "core/RaftClientTransport.ServerHandshake was removed",
     "core/RaftClientTransport.checkHello was removed",
     "core/RaftNode.RaftNode.Service.clientService was removed",
-    // Two new counters of the simulator, which users only read.
+    // New counters of the simulator, which users only read.
+    "testing/RaftTest.SimulationFailed(report).counters.committedByOneVoter is new and required",
+    "testing/RaftTest.SimulationFailed(report).counters.committedByTwoVoters is new and required",
+    "testing/RaftTest.SimulationFailed(report).counters.jointElections is new and required",
     "testing/RaftTest.SimulationFailed(report).counters.partsAtFollowers is new and required",
     "testing/RaftTest.SimulationFailed(report).counters.partsAtLeaders is new and required",
     "transport-tcp/TcpClientServer.TcpClientServer was removed",

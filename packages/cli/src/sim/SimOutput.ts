@@ -81,4 +81,5 @@ export const summaryOf = (summary: Summary, realMillis: number): string => {
   ].join("\n")
 }
 
-const words = (name: string): string => name.replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
+const words = (name: string): string =>
+  name.replace(/^partsAt/, "slowLinksTo").replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)

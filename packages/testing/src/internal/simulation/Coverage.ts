@@ -9,6 +9,8 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   elections: number
   /** Terms with an elected leader. */
   leaders: number
+  /** Elections that began in a joint membership. */
+  jointElections: number
   /** Leaders that stepped down. */
   depositions: number
   /** Entries removed from a follower's log. */
@@ -17,7 +19,10 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   conflicts: number
   /** Starts of a node with data on its disk. */
   recoveries: number
+  /** Committed entries, and those of them that a cluster of one or two voters has committed. */
   committed: number
+  committedByOneVoter: number
+  committedByTwoVoters: number
   /** Reads confirmed by a quorum. */
   reads: number
   refusedReads: number
@@ -87,9 +92,7 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
   /** Parts of long messages that a leader, or a follower, counted as contact with their sender. */
   partsAtLeaders: number
   partsAtFollowers: number
-  /**
-   * Calls in a load spike that were answered in time and whose callers gave up, and the renewals of holders.
-   */
+  /** Calls in a load spike that were answered in time and whose callers gave up, and renewals of sessions. */
   rushCallsAnswered: number
   rushCallsAbandoned: number
   renewals: number
@@ -106,11 +109,14 @@ export interface Counters extends Record<DiskEvent | StateEvent, number> {
 export const zero = (): Counters => ({
   elections: 0,
   leaders: 0,
+  jointElections: 0,
   depositions: 0,
   truncations: 0,
   conflicts: 0,
   recoveries: 0,
   committed: 0,
+  committedByOneVoter: 0,
+  committedByTwoVoters: 0,
   reads: 0,
   refusedReads: 0,
   unknownOutcomes: 0,
@@ -194,6 +200,7 @@ export const makeTracer =
         const role = after.role._tag
         if (before.role._tag !== role || before.currentTerm !== after.currentTerm) {
           if (role === "Candidate") counters.elections += 1
+          if (role === "Candidate" && after.membership._tag === "Joint") counters.jointElections += 1
           if (role === "Leader") counters.leaders += 1
           if (before.role._tag === "Leader" && role !== "Leader") counters.depositions += 1
         }
@@ -205,7 +212,11 @@ export const makeTracer =
           if (event._tag === "Receiving" && after.role !== before.role)
             counters[role === "Leader" ? "partsAtLeaders" : "partsAtFollowers"] += 1
         }
-        if (after.role._tag === "Leader") counters.committed += after.commitIndex - before.commitIndex
+        const committed = role === "Leader" ? after.commitIndex - before.commitIndex : 0
+        const voters = after.membership._tag === "Simple" ? after.membership.voters.length : undefined
+        counters.committed += committed
+        if (voters === 1) counters.committedByOneVoter += committed
+        if (voters === 2) counters.committedByTwoVoters += committed
         for (const action of actions) count(counters, action, before)
       }
     }

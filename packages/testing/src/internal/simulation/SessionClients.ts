@@ -206,7 +206,11 @@ const atAnyNode = (
           if (name === last) counters.retries += 1
           last = name
         }
-        return Effect.mapError(select().sendRecord(record), asTransient)
+        const sent = Effect.mapError(select().sendRecord(record), asTransient)
+        if (record._tag !== "KeepAlive") return sent
+        return Effect.tap(sent, ({ _tag }) =>
+          Effect.sync(() => (counters.renewals += _tag === "Done" ? 1 : 0))
+        )
       })
   }
 }
