@@ -61,7 +61,11 @@ const drawPlan = (seed: number, rng: Rng): Plan => {
     operationsPerSecond: 20,
     wrongClocks: false
   }
-  const drawn = DrawPlan.draw(String(seed), { ...bounds, faults: isCalm(seed) ? "none" : "swarm" })
+  const drawn = DrawPlan.draw(String(seed), {
+    ...bounds,
+    replacesVoters: false,
+    faults: isCalm(seed) ? "none" : "swarm"
+  })
   const plan = { ...drawn, spares: bounds.spares, hasOperator: false }
   if (isCalm(seed)) return { ...plan, network: { ...plan.network, delayMillis: [1, 20] } }
   const disks = Array.from({ length: rng.within([0, 6]) }, (): ScheduledFault => {

@@ -1,6 +1,6 @@
 /**
- * The voters are replaced by joint consensus (paper, section 6) during partitions and crashes. An ordinary
- * plan seldom completes such a change, because most of its random requests are refused.
+ * The voters are replaced by joint consensus (paper, section 6) during partitions and crashes. Here the old
+ * and the new voters have no node in common, which is rare in an ordinary plan.
  */
 import { NodeId } from "@effect-raft/core/Identity"
 import * as StateMachine from "@effect-raft/core/StateMachine"

@@ -34,7 +34,9 @@ export interface LinkSettings {
    * Bandwidth in bytes per second. A message arrives when it has been transmitted completely, after the
    * messages before it. Meanwhile its receiver is told of each 32 KiB, as over TCP. Default: unlimited.
    */
-  readonly bytesPerSecond?: number
+  readonly bytesPerSecond?: number | undefined
+  /** Used instead of 32 KiB, so that short messages have parts too. A message then has at most 16 parts. */
+  readonly partBytes?: number | undefined
 }
 
 const range = (min: number, max: number) =>

@@ -266,16 +266,17 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
 
     /** Reports the parts of a long message to its receiver, at the times at which they arrive. */
     const reportParts = ({ link, message }: Transmission, dueMillis: number): void => {
-      const { bytesPerSecond } = link.settings
+      const { bytesPerSecond, partBytes } = link.settings
       if (bytesPerSecond === undefined) return
-      const { contactBytes } = RaftMessage
+      const size = raftMessageSize(message)
+      const contactBytes = partBytes === undefined ? RaftMessage.contactBytes : Math.max(partBytes, size / 16)
       const onPart = () => {
         const receiver = link.group.nodes.get(link.to)
         if (!link.cut && receiver !== undefined && !held.has(link.to) && isConnected(link, receiver))
           receiver.handler.onReceiving?.(link.from)
       }
       const waitMillis = dueMillis - clock.currentTimeMillisUnsafe()
-      for (let left = raftMessageSize(message) - contactBytes; left > 0; left -= contactBytes)
+      for (let left = size - contactBytes; left > 0; left -= contactBytes)
         setTimer(Math.ceil(waitMillis - (1000 * left) / bytesPerSecond), onPart)
     }
 

@@ -54,6 +54,46 @@ const drawChange = (rng: Rng, nodes: ReadonlyArray<NodeId>): MembershipChange =>
   ])
 }
 
+/**
+ * Most random changes are refused. So in a quarter of the runs an operator replaces the voters in a way that
+ * can succeed, often by only one or two, and the leader is often cut off before it can commit the change.
+ */
+export const withNewVoters = (drawn: Plan): Plan => {
+  const rng = makeRng(`${drawn.seed}/voters`)
+  const nodes = namesOf(drawn.size + (drawn.spares ?? 0))
+  if (nodes.length === 1 || !rng.happens(0.25)) return drawn
+  // Among other faults few changes complete, so most of these runs do without them.
+  const calm = { ...drawn, ...calmNodes, network: { ...drawn.network, ...calmLinks } }
+  const plan = rng.happens(0.3) ? drawn : calm
+  const faults: Array<ScheduledFault> = []
+  let voters = namesOf(plan.size)
+  for (let at = rng.within([600, 1_200]); at + 600 < plan.durationMillis; at += 800) {
+    const add = (afterMillis: number, fault: Fault, forMillis = 0) =>
+      faults.push({ atMillis: at + afterMillis, forMillis, fault })
+    const request = (afterMillis: number, change: MembershipChange) =>
+      add(afterMillis, { _tag: "ChangeMembership", change })
+    const leader = rng.oneOf(voters)
+    const others = (all: ReadonlyArray<NodeId>) => all.filter((node) => node !== leader)
+    const pair = [leader, rng.oneOf(others(nodes))]
+    if (voters.length === 2 && rng.happens(0.7)) voters = others(voters)
+    else voters = rng.oneOf(voters.length === 1 ? [pair, nodes] : [[leader], pair, others(nodes)])
+    add(0, { _tag: "Transfer", to: leader })
+    for (const [position, nodeId] of voters.entries())
+      request(100 + 50 * position, { _tag: "AddLearner", nodeId, address: `memory:${nodeId}` })
+    request(600, { _tag: "ReplaceVoters", voters, mayRemove: nodes })
+    if (rng.happens(voters === pair ? 0.8 : 0.2)) continue
+    // Either the change reaches no follower, or the leader never learns that it has reached the new voters.
+    const sendsMillis = rng.happens(0.3) ? 0 : 100 + plan.network.delayMillis[1]
+    for (const from of others(voters)) add(600, { _tag: "OneWay", from, to: leader }, sendsMillis)
+    add(600 + sendsMillis, { _tag: "Isolate", node: leader }, 2_000)
+    at += 2_000
+  }
+  return withFaults(plan, faults)
+}
+
+const calmNodes = { diskMillis: [], faults: [], requestTimeoutMillis: 100 }
+const calmLinks = { delayMillis: [1, 10], loss: 0, heldRequests: 0, heldReplies: 0 } as const
+
 /** In a quarter of the runs, adds one or two backups. */
 export const withBackups = (plan: Plan): Plan => {
   const rng = makeRng(`${plan.seed}/backups`)

@@ -1,7 +1,7 @@
 /** Derives the plan of a run from its seed. */
 import { NodeId } from "@effect-raft/core/Identity"
 import { type Rng, makeRng } from "../Rng.ts"
-import { withBackups, withOperators } from "./DrawOperators.ts"
+import { withBackups, withNewVoters, withOperators } from "./DrawOperators.ts"
 import * as DrawOverload from "./DrawOverload.ts"
 import { type Fault, namesOf, type Plan, type ScheduledFault, type Victim, withFaults } from "./Plan.ts"
 import { defaultPreemptAfterSteps } from "../time/VirtualRuntime.ts"
@@ -27,6 +27,8 @@ export interface Bounds {
   readonly wrongClocks?: boolean | undefined
   /** The number of nodes that are in no cluster until an operator adds them. */
   readonly spares?: number | undefined
+  /** If false, no operator replaces the voters step by step. Default: one does in a quarter of the runs. */
+  readonly replacesVoters?: false
 }
 
 /** The plan for a seed. The same seed and bounds give the same plan. */
@@ -84,7 +86,8 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
       duplication: isRough ? rng.oneOf([0, 0.05, 0.3]) : 0,
       heldRequests: isRough ? rng.oneOf([0, 0, 0.05, 0.2]) : 0,
       heldReplies: isRough ? rng.oneOf([0, 0, 0.1, 0.5]) : 0,
-      inOrder: rng.happens(0.3)
+      inOrder: rng.happens(0.3),
+      ...drawBandwidth(seed)
     },
     config: { ...drawConfig(rng), ...drawRetention(seed) },
     driftPerMille: nodes.map(() => rng.oneOf([0, 0, 0, -20, 20, 100])),
@@ -93,7 +96,9 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
     notifyLost: rng.happens(0.5),
     faults: drawFaults(rng, nodes, durationMillis)
   }
-  return withWrongClocks(withBackups(withRestarts(withOutsiders(withOperators(plan, bounds.spares)))), bounds)
+  const operated = withOperators(plan, bounds.spares)
+  const changed = bounds.replacesVoters === false ? operated : withNewVoters(operated)
+  return withWrongClocks(withBackups(withRestarts(withOutsiders(changed))), bounds)
 }
 
 /**
@@ -123,6 +128,12 @@ export const drawRetention = (seed: string): Partial<Plan["config"]> => {
     }),
     ...(rng.happens(0.25) && { maxRetainedBytes: rng.oneOf([1, 1_000, 10_000]) })
   }
+}
+
+/** A fifth of the runs have slow links. Most workloads have small commands, so the parts are small too. */
+const drawBandwidth = (seed: string): Partial<Plan["network"]> => {
+  const rng = makeRng(`${seed}/bandwidth`)
+  return rng.happens(0.2) ? { bytesPerSecond: rng.oneOf([2_000, 5_000, 20_000]), partBytes: 50 } : {}
 }
 
 /**

@@ -32,6 +32,7 @@ export const draw = (
     operationsPerSecond: bounds.operationsPerSecond ?? drawn.operationsPerSecond,
     // The clerks know only the first nodes, so the members change among those.
     spares: 0,
+    replacesVoters: false,
     withDatabase: false
   })
 
@@ -50,7 +51,7 @@ export const draw = (
     faults,
     sessions: null,
     network: {
-      ...plan.network,
+      ...Struct.omit(plan.network, ["bytesPerSecond", "partBytes"]),
       delayMillis: [delayMillis[0], Math.min(delayMillis[1], 26)],
       loss: Math.min(loss, 0.1),
       heldRequests: Math.min(heldRequests, 0.02),

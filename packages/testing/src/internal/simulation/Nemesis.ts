@@ -92,7 +92,7 @@ export const healAll = (target: Target): Effect.Effect<void, RaftNode.StartError
     for (const nodeId of cluster.nodeIds) {
       if (cluster.stopReason(nodeId) !== undefined) yield* restart(cluster, nodeId, Effect.void)
     }
-    cluster.network.configure(reliable)
+    cluster.network.configure({ ...reliable, bytesPerSecond: undefined })
   })
 
 /**

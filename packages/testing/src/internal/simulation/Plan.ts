@@ -188,7 +188,9 @@ export const Plan = Schema.Struct({
     heldReplies: Schema.Finite,
     inOrder: Schema.Boolean,
     /** Default: unlimited. */
-    bytesPerSecond: Schema.optionalKey(Schema.Int)
+    bytesPerSecond: Schema.optionalKey(Schema.Int),
+    /** So many bytes of a message count as contact. Default: 32 KiB. */
+    partBytes: Schema.optionalKey(Schema.Int)
   }),
   /** Settings of every node, as in `RaftConfig`. */
   config: Schema.Struct({

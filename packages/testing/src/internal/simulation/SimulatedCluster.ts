@@ -143,6 +143,7 @@ const linkSettings = ({ network }: Plan): LinkFaults.LinkSettings => ({
   heldRequests: network.heldRequests,
   heldReplies: network.heldReplies,
   inOrder: network.inOrder,
+  partBytes: network.partBytes,
   ...(network.bytesPerSecond !== undefined && { bytesPerSecond: network.bytesPerSecond })
 })
 
