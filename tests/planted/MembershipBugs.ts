@@ -42,6 +42,32 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     aim: Aims.reconfigured
   },
   {
+    name: "an election in a joint membership counts only the new voters",
+    seed: 9,
+    claim: "an election needs separate majorities of the old and the new configuration (paper, 6)",
+    file: "raft/consensus/Quorum.ts",
+    find: "Membership.votingSets(membership).every((set) => {",
+    replace: "[membership.voters].every((set) => {"
+  },
+  {
+    name: "an election in a joint membership asks only the new voters",
+    seed: 359,
+    claim: "an election needs separate majorities of the old and the new configuration (paper, 6)",
+    file: "raft/consensus/Election.ts",
+    find: "  const configuration = Configurations.attachedFor(",
+    replace:
+      '  if (state.membership._tag === "Joint" && !state.membership.voters.some(({ id }) => id === peer)) return undefined\n' +
+      "  const configuration = Configurations.attachedFor("
+  },
+  {
+    name: "a leader confirms reads without a round if there is one voter, even another node",
+    seed: 102,
+    claim: "a leader that is removing itself does not count itself in majorities (thesis, 4.2.2 and 6.4)",
+    file: "raft/consensus/ReadIndex.ts",
+    find: "  Quorum.reachedByMajority(state, (voter) =>",
+    replace: "  state.membership.voters.length === 1 ? Infinity : Quorum.reachedByMajority(state, (voter) =>"
+  },
+  {
     name: "a configuration that is cut away stays in force",
     seed: 26,
     claim: "a server falls back to the configuration before, where an entry is removed (thesis, 4.1)",
