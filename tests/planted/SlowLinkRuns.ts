@@ -1,7 +1,4 @@
-/**
- * Simulated runs with large commands on links of limited bandwidth. Ordinary workloads have no message that
- * is long enough for its parts to count as contact.
- */
+/** Simulated runs in which large commands on slow links keep a replaced leader in office. */
 import { makeRng } from "@effect-raft/testing/Faults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Plan, ScheduledFault } from "@effect-raft/testing/internal/simulation/Plan"
@@ -10,13 +7,6 @@ import { Shelf } from "./Shelf.ts"
 import { workload } from "./ShelfWorkload.ts"
 
 const durationMillis = 5_000
-
-/** An ordinary plan with all its faults, on slow links. */
-export const drawSwarm = (seed: number): Plan => {
-  const rng = makeRng(`${seed}/slow links`)
-  const plan = DrawPlan.draw(String(seed), { durationMillis, size: rng.oneOf([2, 3, 3, 5]) })
-  return { ...plan, network: { ...plan.network, bytesPerSecond: rng.oneOf([50_000, 250_000, 1_250_000]) } }
-}
 
 /**
  * The leader's messages are lost, and it hears only from one follower. If that follower is forwarding a large

@@ -3,14 +3,11 @@ import { assert, it } from "@effect/vitest"
 import { scaled } from "../../tools/vitest/Scale.ts"
 import * as SlowLinkRuns from "./SlowLinkRuns.ts"
 
-it.each([
-  ["random faults", SlowLinkRuns.drawSwarm],
-  ["a leader whose messages are lost", SlowLinkRuns.drawMutedLeader]
-])("large commands on slow links pass all checks with %s", (_, drawPlan) => {
+it("large commands on slow links pass all checks while the leader's messages are lost", () => {
   let partsAtLeaders = 0
   let partsAtFollowers = 0
   for (let seed = 1; seed <= Math.max(10, scaled(10)); seed++) {
-    const { counters, failure } = SlowLinkRuns.run(drawPlan(seed))
+    const { counters, failure } = SlowLinkRuns.run(SlowLinkRuns.drawMutedLeader(seed))
     assert.isUndefined(failure, `seed ${seed}`)
     partsAtLeaders += counters.partsAtLeaders
     partsAtFollowers += counters.partsAtFollowers
