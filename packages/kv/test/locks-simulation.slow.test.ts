@@ -3,7 +3,7 @@ import { assert, describe, it } from "@effect/vitest"
 import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as LockRuns from "./support/LockRuns.ts"
 
-const seeds = scaled(3)
+const seeds = scaled(4)
 
 describe("under faults", () => {
   it(`a lock has one holder at a time, and all leases end at last, with seeds 1 to ${seeds}`, () => {
