@@ -37,7 +37,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "two writes made one lose a truncation",
-    seed: 41,
+    seed: 64,
     claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
     file: "raft/node/LogWriter.ts",
     find: "mayCutStoredEntries && cut < (first.truncateFrom ?? Infinity) ? cut : first.truncateFrom",
