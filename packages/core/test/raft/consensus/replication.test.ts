@@ -351,3 +351,22 @@ describe("a peer whose disk was emptied, or replaced by an old copy", () => {
     expect(returned(node, "n2").state).toBe(before)
   })
 })
+
+describe("a heartbeat that is due together with new entries (thesis, section 6.2)", () => {
+  const afterSilence = (heartbeats: number) => {
+    const node = matched(leader({ term: 4 }), "n2")
+    node.waits(heartbeats * node.state.config.heartbeatIntervalMillis).heartbeatDue()
+    return appends(node.proposes("a").replicatesTo("n2"))
+  }
+
+  it("carries them to a peer that has answered since the previous one", () => {
+    expect(afterSilence(1)).toEqual([[1, [4], 1]])
+  })
+
+  it("goes ahead of them to a silent peer, so that the answer does not wait for its disk", () => {
+    expect(afterSilence(2)).toEqual([
+      [1, [], 1],
+      [1, [4], 1]
+    ])
+  })
+})
