@@ -99,8 +99,8 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a leader with a slow disk steps down although no other disk is faster",
     claim: "evenly slow disks cause no election (docs/decisions/pauses-and-slow-disks.md)",
     file: "raft/consensus/StepDown.ts",
-    find: "!isStalled || !isOvertaken(state)",
-    replace: "!isStalled",
+    find: "isMoving || !isOvertaken(state)",
+    replace: "isMoving",
     aim: Aims.overloaded("slow disks")
   },
   {

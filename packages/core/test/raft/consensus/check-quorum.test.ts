@@ -148,10 +148,11 @@ describe("a leader whose own disk hangs", () => {
     }
   })
 
-  it("keeps its role as long as no other voter has stored more, and hands over when one has", () => {
+  it("keeps its role as long as no other voter has stored more, and hands over a timeout after one has", () => {
     const node = leader({ term: 4, learners: 1 }).withSlowDisk().proposes("a")
     node.receives("n4", Build.accepted({ term: 4, match: 2 }))
     expect(leadsFor(node, 5000, 1).role).toBe("Leader")
+    expect(leadsFor(node, 80).role).toBe("Leader")
     expect(leadsFor(node, 20).sent).toEqual([["n2", { _tag: "TimeoutNow", term: 4 }]])
   })
 

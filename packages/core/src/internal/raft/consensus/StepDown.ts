@@ -58,7 +58,7 @@ export const checkDisk = (state: NodeState, context: StepContext): NodeState => 
   const disk = diskProgress(state, context)
   const stalledMillis = context.nowMillis - disk.sinceMillis
   const isStalled = stalledMillis >= SlowDisk.stallTimeoutMillis(state, context.nowMillis)
-  if (!isStalled || !isOvertaken(state)) return { ...state, role: { ...state.role, disk } }
+  if (!isStalled) return { ...state, role: { ...state.role, disk } }
   LeadershipTransfer.nominateSuccessor(state, context)
   return Election.stepDown(state, { _tag: "DiskStalled", forMillis: stalledMillis }, context)
 }
@@ -73,9 +73,11 @@ const isOvertaken = (state: LeaderState): boolean =>
 
 /**
  * The disk's progress. The stall timer restarts whenever a write has become durable or none is outstanding.
+ * It runs only while another disk is ahead: when all get slow together, one of them still finishes first.
  */
-const diskProgress = ({ durability, role }: LeaderState, context: Readings): Leader["disk"] => {
+const diskProgress = (state: LeaderState, context: Readings): Leader["disk"] => {
+  const { durability, role } = state
   const { durableTicket, lastTicket } = durability
   const isMoving = durableTicket === lastTicket || durableTicket > role.disk.durableTicket
-  return isMoving ? { durableTicket, sinceMillis: context.nowMillis } : role.disk
+  return isMoving || !isOvertaken(state) ? { durableTicket, sinceMillis: context.nowMillis } : role.disk
 }
