@@ -1,9 +1,6 @@
 /** Clusters with the default timeouts on links of 10 Mbit/s, on virtual time. */
 import * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { Kv } from "@effect-raft/kv/Kv"
-import { KvMachine } from "@effect-raft/kv/KvMachine"
-import * as Lock from "@effect-raft/kv/Lock"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import type { AnyNodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import * as OnDiskCluster from "@effect-raft/testing/internal/cluster/OnDiskCluster"
@@ -12,8 +9,6 @@ import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { describe, expect, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
-import * as Context from "effect/Context"
-import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
@@ -21,15 +16,13 @@ import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import { drainApplyCh, virtually } from "../support/ClusterTest.ts"
-import * as KvFixture from "../support/fixtures/KvFixture.ts"
 import { ListEngine } from "../support/fixtures/ListEngine.ts"
 import * as TestStopwatch from "../support/TestStopwatch.ts"
 
 class Latest extends StateMachine.Service<Latest>()("test/Latest", {
   state: Schema.Uint8Array,
   initial: new Uint8Array(0),
-  commands: { Put: { payload: { value: Schema.Uint8Array }, apply: (_, { value }) => ({ state: value }) } },
-  queries: { Size: { success: Schema.Int, read: (state) => state.byteLength } }
+  commands: { Put: { payload: { value: Schema.Uint8Array }, apply: (_, { value }) => ({ state: value }) } }
 }) {}
 
 class Texts extends SqlMachine.Service<Texts>()("test/Texts", {
@@ -82,20 +75,19 @@ const start = Effect.fnUntraced(function* (changed: Partial<TestCluster.Options>
   return { cluster, put, drive, ...(yield* settle(cluster)) }
 })
 
-/** Each caller repeats `call` for eight seconds. Fails if any call does. */
+/** Each caller repeats `call` for eight seconds. Returns the calls per second, or the first failure. */
 const repeat = Effect.fnUntraced(function* <E>(callers: number, call: Effect.Effect<unknown, E>) {
   const endMillis = (yield* Clock.currentTimeMillis) + 8000
-  const seen = { perSecond: 0, slowestMillis: 0 }
+  let calls = 0
   const caller = Effect.gen(function* () {
     while (true) {
-      const [took] = yield* Effect.timed(call)
-      seen.slowestMillis = Math.max(seen.slowestMillis, Duration.toMillis(took))
+      yield* call
       if ((yield* Clock.currentTimeMillis) > endMillis) return
-      seen.perSecond += 1 / 8
+      calls += 1
     }
   })
   yield* Effect.replicateEffect(caller, callers, { concurrency: callers })
-  return seen
+  return calls / 8
 })
 
 const together = { concurrency: "unbounded" } as const
@@ -142,42 +134,6 @@ describe.each(["leader", "follower"] as const)(
 )
 
 describe("an import", () => {
-  for (const roles of [["leader"], ["follower", "other"], ["leader", "follower"]] as const)
-    test(`through ${roles.join(" and ")} fills the links, and small calls beside it stay quick`, function* () {
-      const { cluster, drive, put, ...nodes } = yield* start()
-      const at = nodes[roles[0]]
-      const imports = Effect.forEach(
-        roles,
-        (role) => repeat(32 / roles.length, put(nodes[role], 200_000)),
-        together
-      )
-      const [bulk, writes, reads] = yield* drive(
-        Effect.all([imports, repeat(1, put(at, 10)), repeat(1, cluster.methods(at).Size())], together)
-      )
-      nodes.expectNoElection()
-      for (const { perSecond } of bulk)
-        expect(perSecond * 200_000).toBeGreaterThan(
-          roles.length === 1 ? 0.9 * bytesPerSecond : bytesPerSecond / 4
-        )
-      expect(writes.slowestMillis).toBeLessThan(2000)
-      expect(reads.slowestMillis).toBeLessThan(1500)
-    })
-
-  test("of many small commands through the only follower causes no election", function* () {
-    const { cluster, drive, expectNoElection, follower, other, put } = yield* start()
-    yield* cluster.kill(other)
-    yield* drive(Effect.replicateEffect(put(follower, 7000), 800, together))
-    expectNoElection()
-  })
-
-  test("is not slowed down by one slow follower", function* () {
-    const { cluster, drive, leader, other, put } = yield* start()
-    cluster.network.configureLink({ from: leader, to: other }, { bytesPerSecond: bytesPerSecond / 10 })
-    const { perSecond } = yield* drive(repeat(16, put(leader, 200_000)))
-    expect(perSecond * 200_000).toBeGreaterThan(0.9 * bytesPerSecond)
-    yield* cluster.kill(other)
-  })
-
   test("that waits at a follower continues at the next leader", function* () {
     const { cluster, drive, leader, other, put } = yield* start()
     const calls = yield* Effect.forkChild(
@@ -187,27 +143,6 @@ describe("an import", () => {
     yield* cluster.kill(leader)
     // Only two commands were on the link.
     expect((yield* drive(Fiber.join(calls))).filter(Boolean)).toHaveLength(8)
-  })
-
-  test("costs nobody a lock", function* () {
-    const cluster = yield* TestCluster.make(KvMachine, { ...options, isDeterministic: false })
-    const { expectNoElection, follower } = yield* settle(cluster)
-    const context = yield* Layer.build(Layer.provide(Kv.layer, KvFixture.layerOn(cluster, follower)))
-    const writes = repeat(32, Context.get(context, Kv).put("key", large.subarray(0, 200_000)))
-    const locked = Effect.provideContext(
-      Lock.withLock("import", { ttl: "4 seconds" })(() => writes),
-      context
-    )
-    expect((yield* cluster.drive(locked, { within: "1 minute" })).slowestMillis).toBeGreaterThan(4000)
-    expectNoElection()
-  })
-
-  test("through a follower gets no more of its link than many small commands do", function* () {
-    const { drive, follower, put } = yield* start()
-    const [, small] = yield* drive(
-      Effect.all([repeat(16, put(follower, 100_000)), repeat(100, put(follower, 10))], together)
-    )
-    expect(small.slowestMillis).toBeLessThan(1500)
   })
 
   for (const [role, bytes] of [
@@ -225,65 +160,6 @@ describe("an import", () => {
       expect(warnings).toMatch(/network/)
       expect(warnings).not.toMatch(/CPU/)
     })
-})
-
-describe("a follower that the majority needs causes no election while it catches up", () => {
-  const snapshots = {
-    snapshotEveryEntries: 2,
-    snapshotAtLeastBytes: 1,
-    snapshotTrailingEntries: 0,
-    snapshotChunkBytes: 900_000
-  }
-  for (const [source, changed] of [
-    ["the log", {}],
-    ["a snapshot", snapshots]
-  ] as const)
-    for (const absence of ["restart", "partition"])
-      test(`from ${source}, after a ${absence}`, function* () {
-        const { cluster, drive, expectNoElection, follower, leader, other, put } = yield* start({
-          config: { ...config, ...changed }
-        })
-        if (absence === "restart") yield* cluster.kill(follower)
-        else cluster.network.isolate(follower)
-        yield* drive(Effect.replicateEffect(put(leader, 900_000), 4))
-        yield* cluster.advance("10 seconds")
-        if (absence === "restart") yield* cluster.start(follower)
-        else cluster.network.heal()
-        yield* cluster.kill(other)
-        yield* cluster.until(
-          "it has caught up",
-          () => cluster.appliedIndex(follower) >= cluster.appliedIndex(leader)
-        )
-        yield* drive(put(leader, 1))
-        expectNoElection()
-        expect(cluster.network.traffic({ tag: "InstallSnapshot" }).messages > 0).toBe(changed === snapshots)
-      })
-})
-
-test("a follower that loses an append gets the window again only once", function* () {
-  const sentBytes = new Map<string, number>()
-  const { cluster, drive, follower, leader, put } = yield* start({
-    config: { ...config, maxAppendBytes: 100_000 },
-    observeNetwork: (event) => {
-      if (event._tag !== "Sent" || event.message._tag !== "AppendEntries") return
-      for (const { bytes } of event.message.blocks)
-        sentBytes.set(event.to, (sentBytes.get(event.to) ?? 0) + bytes.byteLength)
-    }
-  })
-  yield* cluster.kill(follower)
-  yield* drive(Effect.replicateEffect(put(leader, 90_000), 40))
-  sentBytes.clear()
-  yield* cluster.start(follower)
-  yield* cluster.until("the window is sent", () => sentBytes.get(follower)! > 1_000_000)
-  yield* cluster.advance("500 millis")
-  cluster.network.cut({ from: leader, to: follower })
-  yield* cluster.advance("150 millis")
-  cluster.network.heal()
-  yield* cluster.until(
-    "it has caught up",
-    () => cluster.appliedIndex(follower) >= cluster.appliedIndex(leader)
-  )
-  expect(sentBytes.get(follower)! / 3_600_000).toBeCloseTo(2, 0)
 })
 
 test("a rebuilt follower stays in contact with its leader while it catches up", function* () {
@@ -365,7 +241,7 @@ describe.each(["leader", "follower"] as const)(
         for (const slow of slowDisks) yield* cluster.disk.setWriteLatency(cluster.ownerOf(nodes[slow]), 300)
         // As in TCP, the window needs a few round trips to open.
         yield* drive(Effect.replicateEffect(put(nodes[role], 32 * 1024), 32, together))
-        const { perSecond } = yield* drive(repeat(64, put(nodes[role], 32 * 1024)))
+        const perSecond = yield* drive(repeat(64, put(nodes[role], 32 * 1024)))
         expect(perSecond).toBeGreaterThan(0.85 * before[role])
       })
   }

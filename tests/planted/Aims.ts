@@ -5,9 +5,9 @@
 import type { MembershipChange } from "@effect-raft/core/internal/raft/model/Membership"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { Rng, hashText } from "@effect-raft/testing/internal/Rng"
-import * as DrawOverload from "@effect-raft/testing/internal/simulation/DrawOverload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Fault, Plan, ScheduledFault, Victim } from "@effect-raft/testing/internal/simulation/Plan"
+import * as MildPlans from "../support/MildPlans.ts"
 
 export type Aim = (drawn: Plan) => Plan
 
@@ -347,6 +347,6 @@ export const powerCuts: Aim = (plan) => {
 
 /** A healthy cluster goes through one kind of overload, and must serve well during it and afterwards. */
 export const overloaded =
-  (scenario: DrawOverload.Scenario): Aim =>
+  (name: MildPlans.Name): Aim =>
   ({ seed }) =>
-    DrawOverload.withScenario(DrawPlan.faultFreePlan(seed, { size: 3 }), scenario)
+    MildPlans.planOf(name, seed)

@@ -9,7 +9,7 @@ export interface Bug {
   /** The rule that it breaks, and its source: sections of the Raft paper, of the thesis, or of docs/. */
   readonly claim: string
   /** The package that it is in. The core unless told; the write-ahead log is hunted on itself. */
-  readonly package?: "archive" | "core" | "node" | "sqlite" | "storage-file" | "web"
+  readonly package?: "archive" | "core" | "kv" | "node" | "sqlite" | "storage-file" | "web"
   /** The source file, below the package's `src/internal`. */
   readonly file: string
   /** Stands in the file exactly once. */
@@ -27,6 +27,7 @@ export interface Bug {
     | "Journals"
     | "SqlJournals"
     | "Autopilot"
+    | "OverloadedStore"
     | "SlowLinks"
   /** Whether the nodes keep their state in simulated files. */
   readonly withDatabase?: true

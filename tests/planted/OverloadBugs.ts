@@ -11,8 +11,8 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     replace:
       "admission.onTaken(turn.nowMillis)\n      settle(turn, applier.appliedIndex())\n" +
       'if (admission.queue.size > 10) refuse(turn.proposed.flat(), new Overloaded({ bound: "maxQueuedRequests", limit: 10 }))',
-    // Without the expectations, so that the oracle must find it.
-    aim: Aims.all(Aims.overloaded("a rush at the followers"), (plan) => ({ ...plan, expectations: [] }))
+    // Without the checks of progress, so that the oracle must find it.
+    aim: Aims.all(Aims.overloaded("a spike at the followers"), (plan) => ({ ...plan, checksProgress: false }))
   },
   {
     name: "a leader appends all commands that arrive",
@@ -20,7 +20,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/node/LogAdmission.ts",
     find: "(queue.size === 0 && hasRoom(state))",
     replace: "queue.size === 0",
-    aim: Aims.overloaded("a rush at the leader, with a session")
+    aim: Aims.overloaded("a spike at the leader, with a session")
   },
   {
     name: "a queue serves its oldest calls although their callers give up",
@@ -28,7 +28,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/calls/AdmissionQueue.ts",
     find: "this.turnsOfNewest > 0 ? this.newest : this.oldest",
     replace: "this.oldest",
-    aim: Aims.overloaded("a rush of a remote client")
+    aim: Aims.overloaded("a spike of a remote client")
   },
   {
     name: "a queue that moves refuses its calls after one request timeout",
@@ -36,7 +36,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/calls/ProposalQueue.ts",
     find: "export const maxWaitTimeouts = 4",
     replace: "export const maxWaitTimeouts = 1",
-    aim: Aims.overloaded("patient and impatient callers")
+    aim: Aims.overloaded("callers with and without a deadline")
   },
   {
     name: "a follower gives up on a command that still waits at the leader",
@@ -44,15 +44,15 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/node/RaftCalls.ts",
     find: "forwarder.reportQueued(turn.nowMillis)",
     replace: "",
-    aim: Aims.overloaded("patient and impatient callers")
+    aim: Aims.overloaded("callers with and without a deadline")
   },
   {
     name: "renewals wait behind the ordinary commands",
-    claim: "a rush costs nobody a lease (docs/concepts/overload.md)",
+    claim: "a load spike costs nobody a lease (docs/concepts/overload.md)",
     file: "raft/calls/ProposalQueue.ts",
     find: "cost.hasOwnQueue ? cost : ",
     replace: "",
-    aim: Aims.overloaded("a rush at the leader")
+    aim: Aims.overloaded("a spike at the leader")
   },
   {
     name: "a leader leaves no room for a member that catches up",
@@ -60,7 +60,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/node/LogAdmission.ts",
     find: " && !(catchUp.isNeeded && catchUp.isResting())",
     replace: "",
-    aim: Aims.overloaded("a rush in which a follower catches up")
+    aim: Aims.overloaded("a follower that catches up during a spike")
   },
   {
     name: "a leader rests for a member that stays slow",
@@ -68,7 +68,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/node/CatchUpRoom.ts",
     find: "speed > 1 / tolerance && ",
     replace: "",
-    aim: Aims.overloaded("a rush with a slow follower")
+    aim: Aims.overloaded("a slow follower during a spike")
   },
   {
     name: "a leader keeps a forwarded command whose caller has given up",
@@ -77,7 +77,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/calls/Forwarding.ts",
     find: "queued.get(from)!.set(requestId, abandon)",
     replace: "void abandon",
-    aim: Aims.overloaded("a rush at the followers")
+    aim: Aims.overloaded("a spike at the followers")
   },
   {
     name: "a pause lengthens the leader's lease",
@@ -85,7 +85,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/Pauses.ts",
     find: "contactMillis: moved(known.contactMillis)",
     replace: "contactMillis: moved(known.contactMillis), confirmedMillis: moved(known.confirmedMillis)",
-    aim: Aims.overloaded("pauses of the leader")
+    aim: Aims.overloaded("a pause of the leader")
   },
   {
     name: "a node counts its own pause as silence of the others",
@@ -101,7 +101,32 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/StepDown.ts",
     find: "isMoving || !isOvertaken(state)",
     replace: "isMoving",
-    aim: Aims.overloaded("slow disks")
+    aim: Aims.overloaded("disks that get slow under a busy leader")
+  },
+  {
+    name: "a busy leader's heartbeats all wait for its followers' disks",
+    claim: "evenly slow disks cause no election (docs/decisions/pauses-and-slow-disks.md)",
+    file: "raft/consensus/Replication.ts",
+    find: "isDue && needsEmptyHeartbeat(state, progress) ? [] : ",
+    replace: "",
+    aim: Aims.overloaded("disks that get slow under a busy leader")
+  },
+  {
+    name: "a large command costs a leader no more than its handler, however slow the links are",
+    claim: "small commands pass the large ones (docs/concepts/timeouts.md)",
+    file: "raft/node/LogAdmission.ts",
+    find: "links.transferMillis(payload.byteLength, node.state())",
+    replace: "0",
+    aim: Aims.overloaded("slow small writes beside an import")
+  },
+  {
+    name: "a leader answers each acknowledgement with another heartbeat",
+    claim:
+      "an idle leader sends one message to each follower in a heartbeat interval (docs/concepts/timeouts.md)",
+    file: "raft/consensus/Replication.ts",
+    find: "appliedIndex: message.appliedIndex,",
+    replace: "appliedIndex: message.appliedIndex, sentRound: -1,",
+    aim: Aims.overloaded("pauses of all nodes")
   },
   {
     name: "a leader sends entries to a follower that is full",
@@ -109,7 +134,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/Replication.ts",
     find: "if (isFull || nextIndex > log.lastIndex)",
     replace: "if (nextIndex > log.lastIndex)",
-    aim: Aims.overloaded("a slow follower")
+    aim: Aims.overloaded("a follower that applies a fraction of the commands")
   },
   {
     name: "a follower that was full never gets entries again",
@@ -117,6 +142,6 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/Replication.ts",
     find: "isFull: message.isFull,",
     replace: "isFull: progress.isFull || message.isFull,",
-    aim: Aims.overloaded("a slow follower")
+    aim: Aims.overloaded("a follower that applies a fraction of the commands")
   }
 ]

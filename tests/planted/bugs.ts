@@ -16,6 +16,7 @@ import { databaseBugs } from "./DatabaseBugs.ts"
 import { overloadBugs } from "./OverloadBugs.ts"
 import { pageBugs } from "./PageBugs.ts"
 import { plannedBugs } from "./PlannedBugs.ts"
+import { progressBugs } from "./ProgressBugs.ts"
 import { repairBugs } from "./RepairBugs.ts"
 import { replayBugs } from "./ReplayBugs.ts"
 import { ruleBugs } from "./RuleBugs.ts"
@@ -44,6 +45,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...liveQueryBugs,
   ...pageBugs,
   ...overloadBugs,
+  ...progressBugs,
   ...slowLinkBugs,
   ...plannedBugs,
   ...replayBugs,

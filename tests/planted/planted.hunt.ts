@@ -10,7 +10,7 @@ import { bugs } from "./bugs.ts"
 import * as Hunters from "./Hunters.ts"
 import * as TypeCheck from "./TypeCheck.ts"
 
-it.each(["archive", "core", "node", "sqlite", "storage-file", "web"] as const)(
+it.each(["archive", "core", "kv", "node", "sqlite", "storage-file", "web"] as const)(
   "%s has no type error with a planted bug",
   async (name) => {
     const ofPackage = bugs.filter((bug) => (bug.package ?? "core") === name)

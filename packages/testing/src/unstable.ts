@@ -1,6 +1,6 @@
 /**
- * The internals that the command needs: `sim` runs seeds on threads of its own, and `chaos` reports
- * operations as JSON.
+ * The internals that the command needs: `sim` runs seeds on threads of its own and takes leases, and `chaos`
+ * reports operations as JSON.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *
@@ -9,3 +9,4 @@
 export { FromLine as KvOperationFromJson } from "./internal/linearizability/KvModel.ts"
 export { simulateSeed } from "./internal/simulation/Simulate.ts"
 export { addToSummary, emptySummary } from "./internal/simulation/Sweep.ts"
+export { withLeases } from "./internal/simulation/Workload.ts"

@@ -55,7 +55,7 @@ const flags = {
   ),
   faults: Flag.Literals("faults", SimSettings.faultKinds).pipe(
     Flag.withDescription(
-      "swarm: faults that depend on the seed; overload: load spikes, slow handlers, slow disks and pauses; " +
+      "swarm: faults that depend on the seed; overload: load spikes, imports, slowness and pauses, with checks of progress; " +
         "none: no faults, to measure the speed of the simulator; swarm by default"
     ),
     Flag.withDefault("swarm" as const)

@@ -7,6 +7,10 @@
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import type { Rng } from "@effect-raft/testing/Faults"
+import { withLeases } from "@effect-raft/testing/unstable"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import { Kv } from "@effect-raft/kv/Kv"
 import * as PairRequests from "./PairRequests.ts"
 import type { Found } from "./PairRequests.ts"
 import * as Text from "./Text.ts"
@@ -181,4 +185,8 @@ export const calls: RaftTest.Workload<KvState, KvCommand, KvMachine["Service"]> 
   }
 }
 
-export const workload = RaftTest.workload(machine, calls)
+export const workload = withLeases(RaftTest.workload(machine, calls), (methods, ttlMillis) =>
+  Kv.use((kv) => Effect.flatMap(kv.lease(ttlMillis), ({ lost }) => lost)).pipe(
+    Effect.provide(Layer.provide(Kv.layer, Layer.succeed(KvMachine, methods)), { local: true })
+  )
+)

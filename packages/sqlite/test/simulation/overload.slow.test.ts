@@ -2,12 +2,11 @@
  * A SQL machine keeps serving under overload. Its commands wait for the evaluator, and not for room in the
  * log.
  */
-import * as DrawOverload from "@effect-raft/testing/internal/simulation/DrawOverload"
-import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
+import * as MildPlans from "../../../../tests/support/MildPlans.ts"
 import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
 
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
@@ -22,10 +21,10 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   }
 }) {}
 
-it.each<DrawOverload.Scenario>(["a rush at the leader", "a rush at the followers, with sessions"])(
-  "a SQL machine serves during %s, and is back to normal afterwards",
-  (scenario) => {
-    const plan = DrawOverload.withScenario(DrawPlan.faultFreePlan(scenario, { size: 3 }), scenario)
+it.each<MildPlans.Name>(["a spike at the leader", "a spike at the followers, with sessions"])(
+  "a SQL machine serves during %s",
+  (name) => {
+    const plan = MildPlans.planOf(name)
     const { counters, failure } = TestStopwatch.whileStopped(() =>
       Simulation.run(
         Notes,

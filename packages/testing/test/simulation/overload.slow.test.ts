@@ -4,12 +4,12 @@
  */
 import * as DrawOverload from "@effect-raft/testing/internal/simulation/DrawOverload"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
-import type { Counters } from "@effect-raft/testing/internal/simulation/Coverage"
 import type { Plan } from "@effect-raft/testing/internal/simulation/Plan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
+import * as MildPlans from "../../../../tests/support/MildPlans.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 class Register extends StateMachine.Service<Register>()("test/Register", {
@@ -37,40 +37,11 @@ const run = (plan: Plan) =>
     plan
   )
 
-const drawScenario = (scenario: DrawOverload.Scenario, seed: number) =>
-  DrawOverload.withScenario(DrawPlan.faultFreePlan(`${scenario} ${seed}`, { size: 3 }), scenario)
-
-/** What must have happened, or else the scenario has tested nothing. */
-const coverageOf = (scenario: DrawOverload.Scenario): ReadonlyArray<keyof Counters> => {
-  switch (scenario) {
-    case "pauses of all nodes":
-      return ["commonPauses"]
-    case "pauses of the leader":
-      return ["pauses", "depositions", "leaseReads"]
-    case "slow disks":
-      return ["slowDisks", "rushCallsAnswered"]
-    case "a slow follower":
-      return ["slowHandlers", "fullFollowers"]
-    default:
-      return [
-        "slowHandlers",
-        "rushCallsAnswered",
-        "rushCallsAbandoned",
-        ...(scenario.includes("rush at") ? ["renewals" as const] : [])
-      ]
-  }
-}
-
-it.each(DrawOverload.scenarios)(
-  "a cluster serves during %s, and is back to normal afterwards",
-  (scenario) => {
-    for (let seed = 1; seed <= scaled(1); seed++) {
-      const { counters, failure } = run(drawScenario(scenario, seed))
-      assert.isUndefined(failure, `seed ${seed}`)
-      for (const name of coverageOf(scenario)) assert.isAbove(counters[name], 0, `${name} with seed ${seed}`)
-    }
-  }
-)
+it.each(MildPlans.names)("a cluster makes progress with %s", (name) => {
+  const { counters, failure } = run(MildPlans.planOf(name))
+  assert.isUndefined(failure?.message)
+  assert.isAbove(counters.committed, 0)
+})
 
 it("a cluster stays correct and recovers if it is overloaded among other faults", () => {
   for (let seed = 1; seed <= scaled(3); seed++) {
@@ -79,18 +50,18 @@ it("a cluster stays correct and recovers if it is overloaded among other faults"
   }
 })
 
+// The checks don't allow for these faults, so they look like faults of the code.
 it.each([
-  [{ _tag: "NoElection" }, "the term rose"],
-  [{ _tag: "Goodput", perSecond: 5 }, "0 commands were answered"],
-  [{ _tag: "NormalService", withinMillis: 400 }, "no call began|expected an answer within"]
-] as const)("a cluster that is down for a while misses the expectation %j", (expectation, message) => {
+  ["Stable leader", { _tag: "Stall", node: "leader" }],
+  ["Catching up", { _tag: "Partition", groups: [["n1", "n2"], ["n3"]] }]
+] as const)("the check %j notices %j", (property, fault) => {
   const { failure } = run({
-    ...DrawPlan.faultFreePlan("1", { size: 3, durationMillis: 3_000, operationsPerSecond: 10 }),
-    faults: [{ atMillis: 1_000, forMillis: 1_000, fault: { _tag: "Blackout" } }],
-    expectations: [
-      { atMillis: 1_001, forMillis: expectation._tag === "NoElection" ? 3_000 : 990, expectation }
+    ...DrawPlan.faultFreePlan("1", { size: 3, durationMillis: 14_000, operationsPerSecond: 10 }),
+    checksProgress: true,
+    faults: [
+      { atMillis: 1_000, forMillis: 0, fault: { _tag: "Transfer", to: "n1" } },
+      { atMillis: 6_000, forMillis: 8_000, fault }
     ]
   })
-  assert.strictEqual(failure?.property, "Recovery")
-  assert.match(failure!.message, new RegExp(message))
+  assert.strictEqual(failure?.property, property)
 })

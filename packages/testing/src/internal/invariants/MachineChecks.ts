@@ -33,6 +33,8 @@ export interface Options {
   readonly invariants?: ReadonlyArray<Invariant> | undefined
   /** Whether a handler that throws fails the test. Otherwise only its call fails. */
   readonly mustNotThrow: boolean
+  /** The name of a machine that is not checked. */
+  readonly except?: string
 }
 
 /** A mistake of the state machine, not of Raft. Its message needs no name of a property. */
@@ -70,6 +72,7 @@ export const make = (
       throw new Error(`an invariant is for ${machine.key}, which is not in the list`)
   return {
     withChecks: (machine, nodeId) => {
+      if (machine.name === options.except) return machine
       const checks = byName.get(machine.name)
       if (checks === undefined)
         throw new Error(`${nodeId} would run ${machine.name}, which is not in the cluster's list`)

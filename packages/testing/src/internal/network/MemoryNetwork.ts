@@ -272,12 +272,12 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       const contactBytes = partBytes === undefined ? RaftMessage.contactBytes : Math.max(partBytes, size / 16)
       const onPart = () => {
         const receiver = link.group.nodes.get(link.to)
-        if (!link.cut && receiver !== undefined && !held.has(link.to) && isConnected(link, receiver))
+        if (!link.cut && receiver !== undefined && isConnected(link, receiver))
           receiver.handler.onReceiving?.(link.from)
       }
       const waitMillis = dueMillis - clock.currentTimeMillisUnsafe()
       for (let left = size - contactBytes; left > 0; left -= contactBytes)
-        setTimer(Math.ceil(waitMillis - (1000 * left) / bytesPerSecond), onPart)
+        setTimer(Math.ceil(waitMillis - (1000 * left) / bytesPerSecond), () => unlessPaused(link.to, onPart))
     }
 
     const dispatch = (link: Link, message: RaftMessage.RaftMessage) => {
@@ -413,10 +413,10 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       settingsOf,
       hasOwnSettings: (direction) => ownSettings.has(keyOf(direction)),
       unlessPaused,
-      traffic: ({ from, tag } = {}) => {
+      traffic: ({ from, tag, to } = {}) => {
         const sum = { messages: 0, bytes: 0 }
         eachLink((link) => {
-          if (from === undefined || from === link.from) link.traffic.addTo(sum, tag)
+          if ((from ?? link.from) === link.from && (to ?? link.to) === link.to) link.traffic.addTo(sum, tag)
         })
         return sum
       },

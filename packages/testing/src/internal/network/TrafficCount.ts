@@ -8,9 +8,10 @@ export interface Traffic {
   readonly bytes: number
 }
 
-/** Selects messages by sender and kind. Default: all. */
+/** Selects messages by sender, receiver and kind. Default: all. */
 export interface TrafficFilter {
   readonly from?: NodeId
+  readonly to?: NodeId
   readonly tag?: RaftMessage.RaftMessage["_tag"]
 }
 

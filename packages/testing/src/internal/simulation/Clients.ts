@@ -19,13 +19,14 @@ import { makeRng } from "../Rng.ts"
 import type * as Coverage from "./Coverage.ts"
 import type { Plan } from "./Plan.ts"
 import * as SessionClients from "./SessionClients.ts"
-import { type Answer, isRead, type Read, type Turn, type Workload } from "./Workload.ts"
+import { type Answer, isRead, type Read, type Turn, type Workload, type WorkloadFor } from "./Workload.ts"
 
 /** A workload, and the history of its calls. */
 export interface Load {
   readonly internals: Internals
   readonly workload: Workload<unknown, Tagged>
   readonly recorder: Recorder<Tagged | Read<unknown>, Answer>
+  readonly holdLease?: WorkloadFor<never>["holdLease"]
 }
 
 export interface Options {

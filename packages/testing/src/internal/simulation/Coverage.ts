@@ -1,164 +1,107 @@
 /** Counts the critical situations of a run. A run without any of them proves nothing. */
 import { type Action, type NodeState, RaftLog, type RaftTrace } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"
-import type { DiskEvent } from "../disk/FaultyDisk.ts"
-import type { StateEvent } from "../disk/DatabaseDisk.ts"
 
-/** Number of occurrences of each situation. */
-export interface Counters extends Record<DiskEvent | StateEvent, number> {
-  elections: number
+const none = {
+  elections: 0,
   /** Terms with an elected leader. */
-  leaders: number
+  leaders: 0,
   /** Elections that began in a joint membership. */
-  jointElections: number
+  jointElections: 0,
   /** Leaders that stepped down. */
-  depositions: number
+  depositions: 0,
   /** Entries removed from a follower's log. */
-  truncations: number
+  truncations: 0,
   /** Appends rejected because the logs did not match. */
-  conflicts: number
+  conflicts: 0,
   /** Starts of a node with data on its disk. */
-  recoveries: number
+  recoveries: 0,
   /** Committed entries, and those of them that a cluster of one or two voters has committed. */
-  committed: number
-  committedByOneVoter: number
-  committedByTwoVoters: number
+  committed: 0,
+  committedByOneVoter: 0,
+  committedByTwoVoters: 0,
   /** Reads confirmed by a quorum. */
-  reads: number
-  refusedReads: number
+  reads: 0,
+  refusedReads: 0,
   /** Commands whose outcome is unknown to the client. */
-  unknownOutcomes: number
+  unknownOutcomes: 0,
   /** Snapshots that a node took of its own state machine. */
-  snapshotsTaken: number
+  snapshotsTaken: 0,
   /** Snapshots received from a leader that replaced a follower's log. */
-  snapshotsInstalled: number
+  snapshotsInstalled: 0,
   /** Pages of compacted entries that a leader read from its disk for a follower. */
-  pagesRead: number
+  pagesRead: 0,
   /** Snapshots of a service that were compared with an earlier one for the same index. */
-  snapshotsCompared: number
+  snapshotsCompared: 0,
   /** Reads confirmed by a lease. */
-  leaseReads: number
+  leaseReads: 0,
   /** Committed membership changes, completed joint ones, and started leadership transfers. */
-  membershipChanges: number
-  jointChanges: number
-  transfers: number
+  membershipChanges: 0,
+  jointChanges: 0,
+  transfers: 0,
   /** Messages that waited for a write to become durable. */
-  heldBack: number
-  sessionsOpened: number
+  heldBack: 0,
+  sessionsOpened: 0,
   /** Commands and keep-alives that reached an expired session. */
-  sessionsExpired: number
+  sessionsExpired: 0,
   /** Repeated attempts at a session's command. */
-  retries: number
+  retries: 0,
   /** Commands that were in the log more than once and were not applied again. */
-  repeatsSuppressed: number
+  repeatsSuppressed: 0,
   /** Messages that a node dropped because no member would send them. */
-  messagesDropped: number
+  messagesDropped: 0,
   /** Commands that arrived after their client had given up, and were not applied. */
-  lateCopies: number
+  lateCopies: 0,
   /**
    * Members whose disk was replaced by an empty one, those that joined again with it, and those that got an
    * earlier disk back.
    */
-  wipedDisks: number
-  wipedNodesAdded: number
-  oldDisks: number
+  wipedDisks: 0,
+  wipedNodesAdded: 0,
+  oldDisks: 0,
   /** Scheduled commands that ran, and jobs that were removed after their success. */
-  timersFired: number
-  jobsDone: number
+  timersFired: 0,
+  jobsDone: 0,
   /** Entries for a scheduled item that had no effect, because it was gone or not due. */
-  firingsSuppressed: number
+  firingsSuppressed: 0,
   /**
    * Commands of a SQL machine whose entry had no effect, because they were not evaluated on the state before
    * it.
    */
-  staleEvaluations: number
+  staleEvaluations: 0,
   /**
    * Starts at which a database was ahead of the snapshot, so that the log was replayed for the other
    * machines.
    */
-  replays: number
+  replays: 0,
   /** Of `snapshotsInstalled`, those with several machines. */
-  mixedSnapshotsInstalled: number
-  backupsRestored: number
+  mixedSnapshotsInstalled: 0,
+  backupsRestored: 0,
   /** Pauses of one node, and of all nodes together. */
-  pauses: number
-  commonPauses: number
+  pauses: 0,
+  commonPauses: 0,
   /** Periods in which a disk was slow. */
-  slowDisks: number
+  slowDisks: 0,
   /** Commands whose handler held up a node. */
-  slowHandlers: number
+  slowHandlers: 0,
   /** Acknowledgements in which a follower asked for no more entries. */
-  fullFollowers: number
+  fullFollowers: 0,
   /** Parts of long messages that a leader, or a follower, counted as contact with their sender. */
-  partsAtLeaders: number
-  partsAtFollowers: number
-  /** Calls in a load spike that were answered in time and whose callers gave up, and renewals of sessions. */
-  rushCallsAnswered: number
-  rushCallsAbandoned: number
-  renewals: number
+  partsAtLeaders: 0,
+  partsAtFollowers: 0,
+  /** Calls in a load spike that were answered in time and whose callers gave up, and all renewals. */
+  rushCallsAnswered: 0,
+  rushCallsAbandoned: 0,
+  renewals: 0,
   /**
    * Crashes and power failures that hit a node in this call of its `OnDiskStateMachine`. An export lasts
    * until its Scope closes.
    */
-  crashesInApply: number
-  crashesInFlush: number
-  crashesInExport: number
-  crashesInInstall: number
-}
-
-export const zero = (): Counters => ({
-  elections: 0,
-  leaders: 0,
-  jointElections: 0,
-  depositions: 0,
-  truncations: 0,
-  conflicts: 0,
-  recoveries: 0,
-  committed: 0,
-  committedByOneVoter: 0,
-  committedByTwoVoters: 0,
-  reads: 0,
-  refusedReads: 0,
-  unknownOutcomes: 0,
-  snapshotsTaken: 0,
-  snapshotsInstalled: 0,
-  pagesRead: 0,
-  snapshotsCompared: 0,
-  heldBack: 0,
-  leaseReads: 0,
-  membershipChanges: 0,
-  jointChanges: 0,
-  transfers: 0,
-  sessionsOpened: 0,
-  sessionsExpired: 0,
-  retries: 0,
-  repeatsSuppressed: 0,
-  messagesDropped: 0,
-  lateCopies: 0,
-  wipedDisks: 0,
-  wipedNodesAdded: 0,
-  oldDisks: 0,
-  timersFired: 0,
-  jobsDone: 0,
-  firingsSuppressed: 0,
-  staleEvaluations: 0,
-  replays: 0,
-  mixedSnapshotsInstalled: 0,
-  backupsRestored: 0,
-  pauses: 0,
-  commonPauses: 0,
-  slowDisks: 0,
-  slowHandlers: 0,
-  fullFollowers: 0,
-  partsAtLeaders: 0,
-  partsAtFollowers: 0,
-  rushCallsAnswered: 0,
-  rushCallsAbandoned: 0,
-  renewals: 0,
   crashesInApply: 0,
   crashesInFlush: 0,
   crashesInExport: 0,
   crashesInInstall: 0,
+  /** What has happened to the simulated files: see `DiskEvent` and `StateEvent`. */
   tornWrites: 0,
   failedFsyncs: 0,
   failedWrites: 0,
@@ -173,7 +116,12 @@ export const zero = (): Counters => ({
   statesInstalled: 0,
   installsCutOff: 0,
   stateFailures: 0
-})
+}
+
+/** Number of occurrences of each situation. */
+export type Counters = typeof none
+
+export const zero = (): Counters => ({ ...none })
 
 /** Adds one run's counters to a sum. */
 export const add = (sum: Counters, run: Counters): Counters => {

@@ -1,31 +1,16 @@
 /**
  * Derives plans in which a cluster is overloaded or slow, and not broken.
  *
- * A _scenario_ does one such thing to a cluster that is otherwise healthy, so the plan can say how well the
- * cluster must serve during it and after it. Among other faults nothing like that is certain, and a run
- * checks only safety and liveness.
+ * A _mild_ plan combines conditions that a cluster meets on ordinary days, so its run can also be judged on
+ * its progress. Among other faults nothing like that is certain, and a run checks only safety and liveness.
  */
 import { NodeId } from "@effect-raft/core/Identity"
+import type { MembershipChange } from "@effect-raft/core/Membership"
 import { makeRng, type Rng } from "../Rng.ts"
-import type { Expectation, Fault, Plan, ScheduledExpectation, ScheduledFault } from "./Plan.ts"
+import { type Callers, type Fault, type Plan, type ScheduledFault, withFaults } from "./Plan.ts"
 
-/** What a scenario adds to a healthy plan. */
-interface Script extends Pick<Plan, "faults"> {
-  readonly expectations: ReadonlyArray<ScheduledExpectation>
-  /** When the overload has ended. */
-  readonly endMillis: number
-  readonly config?: Partial<Plan["config"]>
-}
-
-/** The first leader is elected by then. */
-const startMillis = 1_500
-
-/** How soon after the end of an overload all must be normal, and for how long that is checked. */
-const recoveryMillis = 3_000
-const normalMillis = 1_500
-
-/** The share of its capacity that an overloaded cluster must answer in time. */
-const leastGoodput = 0.6
+/** The first leader is elected before the holders take their leases, and those are taken before the load. */
+const [holdMillis, loadMillis, endMillis] = [2_000, 5_000, 20_000]
 
 const during = (atMillis: number, untilMillis: number, fault: Fault): ScheduledFault => ({
   atMillis,
@@ -33,245 +18,137 @@ const during = (atMillis: number, untilMillis: number, fault: Fault): ScheduledF
   fault
 })
 
-const expect = (atMillis: number, untilMillis: number, expectation: Expectation): ScheduledExpectation => ({
-  atMillis,
-  forMillis: untilMillis - atMillis,
-  expectation
-})
+const nameOf = (position: number) => NodeId.make(`n${position + 1}`)
 
-const noElection = (endMillis: number) =>
-  expect(startMillis, endMillis + recoveryMillis, { _tag: "NoElection" })
-
-type Rush = Extract<Fault, { readonly _tag: "Rush" }>
-
-/** Callers arrive at two or three times the rate that the handlers allow. */
-const rush =
-  (at: Rush["at"], hasSessions: boolean) =>
-  (rng: Rng): Script => {
-    // A forwarded command waits for a handler at each step, so a caller must wait for some dozens of them.
-    const [handlerMillis, timeoutMillis] = rng.oneOf([
-      [20, 1_000],
-      [20, 2_000],
-      [40, 2_000]
-    ] as const)
-    const capacity = 1_000 / handlerMillis
-    const perSecond = rng.oneOf([2, 3, 3]) * capacity
-    // Any queue answers its first callers, so the goodput counts from when those would have given up.
-    const steadyMillis = startMillis + 1.5 * timeoutMillis
-    const endMillis = steadyMillis + 4_000
-    return {
-      endMillis,
-      faults: [
-        withHandlers(endMillis + recoveryMillis + normalMillis, handlerMillis),
-        during(startMillis, endMillis, { _tag: "Holders", at, count: 30, withinMillis: 600 }),
-        during(startMillis, endMillis, { _tag: "Rush", at, hasSessions, perSecond, timeoutMillis })
-      ],
-      expectations: [
-        noElection(endMillis),
-        expect(steadyMillis, endMillis, { _tag: "Goodput", perSecond: leastGoodput * capacity }),
-        expect(steadyMillis, steadyMillis + 1_000, { _tag: "TimersRun" })
-      ]
-    }
-  }
-
-const withHandlers = (untilMillis: number, handlerMillis: number): ScheduledFault =>
-  during(0, untilMillis, { _tag: "SlowHandler", node: "all", handlerMillis })
-
-/**
- * Callers without a deadline at every entry point, who wait for longer than the request timeout, and a few
- * others who keep giving up.
- */
-const mixedCallers = (rng: Rng): Script => {
-  const untilMillis = startMillis + 8_000
-  const workers = (
-    at: Rush["at"],
-    hasSessions: boolean,
-    count: number,
-    timeoutMillis: number | null = null
-  ) => during(startMillis, untilMillis, { _tag: "Workers", at, hasSessions, count, timeoutMillis })
-  const anywhere = () => rng.oneOf(["leader", "followers", "client"] as const)
-  const endMillis = untilMillis + 4_000
+/** Adds mild conditions to a plan without faults that has at least three nodes. */
+export const withMildFaults = (healthy: Plan): Plan => {
+  const rng = makeRng(`${healthy.seed}/mild`)
+  const { size } = healthy
+  const { bytesPerSecond, delayMillis } = drawLink(rng)
+  const links: Array<Fault> = []
+  const ownShare = rng.oneOf([0, 0.3, 0.6])
+  for (let other = 1; other < size; other++)
+    for (let one = 0; one < other; one++)
+      if (rng.happens(ownShare))
+        links.push({ _tag: "SlowLink", one: nameOf(one), other: nameOf(other), ...drawLink(rng) })
+  // With all conditions at once, the bounds would be so loose that they hide any fault.
+  const [handlerMillis, diskMillis] = [
+    rng.oneOf([0, 0, 0, 0, 0, 20, 40]),
+    rng.oneOf([0, 0, 0, 0, 0, 0, 600, 1_800, 1_800])
+  ]
+  const isFast = handlerMillis + diskMillis === 0
+  const imports = rng.oneOf(isFast ? [0, 1, 1, 1, 1, 2] : [0, 0, 1])
   return {
-    endMillis,
+    ...healthy,
+    checksProgress: true,
+    spares: 1,
+    durationMillis: endMillis,
+    clients: 2,
+    operationsPerSecond: 5,
+    requestTimeoutMillis: 10_000,
+    interleave: rng.happens(0.5),
+    network: { ...healthy.network, delayMillis: [delayMillis, delayMillis], bytesPerSecond },
+    config: {
+      ...healthy.config,
+      leaseReads: rng.happens(0.3),
+      ...(rng.happens(0.3) && { snapshotEveryEntries: 500, snapshotTrailingEntries: 500 })
+    },
+    diskMillis: Array.from({ length: size }, () => rng.oneOf([0, 2, 10, 50])),
     faults: [
-      withHandlers(endMillis, 20),
-      workers("leader", false, rng.within([60, 100])),
-      workers("client", true, rng.within([40, 70])),
-      // Nothing but the leader's notices keeps a single forwarded command from its timeout.
-      workers("followers", rng.happens(0.25), 2),
-      ...[10, 300, rng.within([1_000, 3_000])].map((timeoutMillis) =>
-        workers(anywhere(), rng.happens(0.5), 2, timeoutMillis)
-      )
-    ],
-    expectations: [noElection(endMillis)]
+      ...links.map((link) => during(0, 0, link)),
+      ...drawSlowness(rng, handlerMillis, diskMillis),
+      ...drawCallers(rng, isFast, { handlerMillis, imports, bytesPerSecond }),
+      ...drawEvents(rng, size)
+    ]
   }
 }
 
-/**
- * During a long load spike, a follower is cut off for a while. It must catch up if it is as fast as the
- * others, and else be left behind.
- */
-const followerInRush =
-  (isSlow: boolean) =>
-  (rng: Rng): Script => {
-    const backMillis = startMillis + rng.within([2_000, 3_000])
-    const endMillis = backMillis + 13_000
-    const rushing = during(startMillis, endMillis, lightRush("leader", 75))
-    const lagging = isSlow
-      ? during(startMillis, endMillis, {
-          _tag: "SlowHandler",
-          node: "follower",
-          handlerMillis: rng.oneOf([26, 40])
-        })
-      : during(startMillis, backMillis, { _tag: "Isolate", node: "follower" })
-    return {
-      endMillis: endMillis + (isSlow ? 2_000 : 0),
-      faults: [withHandlers(endMillis, 20), rushing, lagging],
-      expectations: [
-        noElection(endMillis),
-        expect(endMillis - 3_000, endMillis, { _tag: "Goodput", perSecond: 0.7 * 50 }),
-        ...(isSlow ? [] : [expect(endMillis - 1_000, endMillis, { _tag: "CaughtUp" })])
-      ]
-    }
+const drawLink = (rng: Rng) => ({
+  delayMillis: rng.oneOf([1, 1, 10, 35, 75]),
+  bytesPerSecond: 125_000 * rng.oneOf([5, 5, 10, 10, 20])
+})
+
+const drawSlowness = (rng: Rng, handlerMillis: number, diskMillis: number): ReadonlyArray<ScheduledFault> => {
+  const faults: Array<ScheduledFault> = []
+  const add = (atMillis: number, fault: Fault) => faults.push(during(atMillis, endMillis, fault))
+  if (handlerMillis > 0) add(0, { _tag: "SlowHandler", node: "all", handlerMillis })
+  else if (rng.happens(0.1)) add(loadMillis, { _tag: "SlowHandler", node: "follower", handlerMillis: 60 })
+  // Disks get slow in two steps, because a leader whose disk stalls all of a sudden may hand over.
+  for (const [step, latencyMillis] of (diskMillis > 0 ? [470, diskMillis] : []).entries())
+    add(loadMillis + 1_000 * (step + 1), { _tag: "SlowDisk", node: "all", latencyMillis })
+  return faults
+}
+
+const drawCallers = (
+  rng: Rng,
+  isFast: boolean,
+  { bytesPerSecond, handlerMillis, imports }: Record<"bytesPerSecond" | "handlerMillis" | "imports", number>
+): ReadonlyArray<ScheduledFault> => {
+  const drawPlace = () => rng.oneOf<Callers["at"]>(["leader", "follower", "follower", "followers", "client"])
+  // Callers get in each other's way mostly if they share a process.
+  const home = drawPlace()
+  const from = () => ({ at: rng.happens(0.75) ? home : drawPlace(), hasSessions: rng.happens(0.5) })
+  const workers = (count: number, everyMillis: number, writeBytes: number): Fault => ({
+    _tag: "Workers",
+    ...from(),
+    count,
+    everyMillis,
+    writeBytes
+  })
+  const small = (writeBytes: number) => workers(rng.oneOf(isFast ? [4, 100] : [4, 32]), 1_000, writeBytes)
+  const load = [small(rng.oneOf([20, 1_000])), ...(rng.happens(0.3) ? [small(0)] : [])]
+  for (let left = imports; left > 0; left--) {
+    const [count, bytes] = [rng.oneOf([1, 8, 8, 16]), 1_000 * rng.oneOf([10, 30, 100, 100, 300, 900])]
+    const everyMillis = (1_000 * count * bytes) / (bytesPerSecond * rng.oneOf([0.5, 2, 2, 2]))
+    load.push(workers(count, Math.max(Math.ceil(everyMillis), 10 * count), bytes))
   }
+  if (handlerMillis > 0 && rng.happens(0.7)) {
+    const perSecond = (rng.oneOf([2, 3]) * 1_000) / handlerMillis
+    load.push({ _tag: "Rush", ...from(), perSecond, timeoutMillis: rng.oneOf([1_000, 2_000]) })
+  }
+  const count = rng.oneOf(isFast ? [30, 30, 200] : [20])
+  const holders = during(holdMillis, endMillis, { _tag: "Holders", at: from().at, count, ttlMillis: 10_000 })
+  return [
+    ...(rng.happens(0.6) ? [holders] : []),
+    ...load.map((fault) => during(loadMillis, endMillis, fault))
+  ]
+}
+
+/** A follower that falls behind, and then brief losses, absences and planned operations, one at a time. */
+const drawEvents = (rng: Rng, size: number): ReadonlyArray<ScheduledFault> => {
+  const events: Array<ScheduledFault> = []
+  const missedMillis = rng.oneOf([0, 0, 4_000])
+  if (missedMillis > 0)
+    events.push(during(loadMillis, loadMillis + missedMillis, { _tag: "Isolate", node: "follower" }))
+  let atMillis = loadMillis + missedMillis + rng.within([1_000, 4_000])
+  for (let left = rng.within([0, 3]); left > 0 && atMillis < endMillis - 2_000; left--) {
+    const node = rng.oneOf(["leader", "follower", "follower"] as const)
+    const change = rng.oneOf<MembershipChange>([
+      { _tag: "AddLearner", nodeId: nameOf(size), address: `memory:${nameOf(size)}`, autoPromote: true },
+      { _tag: rng.oneOf(["Demote", "Remove"] as const), nodeId: nameOf(rng.within([0, size - 1])) }
+    ])
+    const fault = rng.oneOf<Fault>([
+      ...Array.from({ length: 3 }, (): Fault => ({ _tag: "OneWay", from: "leader", to: "follower" })),
+      { _tag: "OneWay", from: "follower", to: "leader" },
+      { _tag: "Isolate", node: "follower" },
+      { _tag: "Crash", node, keepsUnsynced: false },
+      { _tag: rng.oneOf(["Pause", "Restart", "Restart", "Backup"] as const), node },
+      commonPause(rng, size, 100),
+      { _tag: "Transfer", to: null },
+      { _tag: "ChangeMembership", change }
+    ])
+    const forMillis = rng.oneOf(fault._tag === "OneWay" ? [100, 500, 1_000] : [300, 1_500, 5_000])
+    events.push({ atMillis, forMillis, fault })
+    atMillis += forMillis + rng.within([1_500, 4_000])
+  }
+  return events
+}
 
 /** A pause of the host, from which the nodes return one after the other. */
 const commonPause = (rng: Rng, size: number, spreadMillis: number): Fault => ({
   _tag: "CommonPause",
   laterMillis: Array.from({ length: size }, () => rng.within([0, spreadMillis]))
 })
-
-const commonPauses = (rng: Rng, size: number): Script => {
-  const faults: Array<ScheduledFault> = []
-  let atMillis = startMillis
-  while (faults.length < 6) {
-    const forMillis = rng.within(rng.oneOf([[300, 700] as const, [700, 4_000] as const]))
-    faults.push({ atMillis, forMillis, fault: commonPause(rng, size, 200) })
-    atMillis += forMillis + rng.within([400, 800])
-  }
-  return { faults, endMillis: atMillis, expectations: [noElection(atMillis)] }
-}
-
-/**
- * The others replace a paused leader. When it returns it may not hear of that at once, and must not trust its
- * lease.
- */
-const pausedLeader = (rng: Rng): Script => {
-  const faults: Array<ScheduledFault> = []
-  const expectations: Array<ScheduledExpectation> = []
-  let atMillis = startMillis
-  while (expectations.length < 3) {
-    const untilMillis = atMillis + rng.within([2_500, 3_500])
-    faults.push(
-      during(atMillis, untilMillis, { _tag: "Pause", node: "leader" }),
-      during(atMillis, untilMillis + rng.oneOf([0, 300]), { _tag: "Isolate", node: "leader" }),
-      during(atMillis + 1_200, untilMillis, lightRush("leader", 5))
-    )
-    expectations.push(expect(atMillis + 1_200, untilMillis, { _tag: "Goodput", perSecond: 3 }))
-    atMillis = untilMillis + rng.within([600, 1_200])
-  }
-  return { faults, expectations, endMillis: atMillis, config: { leaseReads: true } }
-}
-
-/**
- * Callers that the cluster has the capacity for. Unlike the plan's clients, they are not held up by a slow
- * node.
- */
-const lightRush = (at: Rush["at"], perSecond: number, timeoutMillis = 1_000): Fault => ({
-  _tag: "Rush",
-  at,
-  hasSessions: false,
-  perSecond,
-  timeoutMillis
-})
-
-/** All disks become slower than the election timeout, as when they share a busy device. */
-const slowDisks = (rng: Rng): Script => {
-  const latencyMillis = rng.oneOf([600, 900])
-  const endMillis = startMillis + 8_000
-  return {
-    endMillis,
-    faults: [
-      during(startMillis, endMillis, { _tag: "SlowDisk", node: "all", latencyMillis }),
-      during(startMillis, endMillis, lightRush("leader", 10, 3_000))
-    ],
-    expectations: [
-      noElection(endMillis),
-      expect(startMillis + 3_000, endMillis, { _tag: "Goodput", perSecond: leastGoodput * 10 })
-    ]
-  }
-}
-
-/** One follower applies a fraction of what the others commit. */
-const slowFollower = (rng: Rng): Script => {
-  const maxUncommittedBytes = 1_000
-  const endMillis = startMillis + 5_000
-  return {
-    endMillis,
-    faults: [
-      during(startMillis, endMillis, {
-        _tag: "SlowHandler",
-        node: "follower",
-        handlerMillis: rng.oneOf([60, 120])
-      }),
-      during(startMillis, endMillis, lightRush("leader", 60))
-    ],
-    expectations: [
-      noElection(endMillis),
-      expect(startMillis, endMillis, { _tag: "Goodput", perSecond: 0.9 * 60 }),
-      expect(startMillis, endMillis, { _tag: "BoundedMemory", unappliedBytes: 2 * maxUncommittedBytes })
-    ],
-    config: { maxUncommittedBytes, maxInflightEntries: 16, snapshotEveryEntries: rng.oneOf([50, 1_000_000]) }
-  }
-}
-
-const scripts = {
-  "a rush at the leader": rush("leader", false),
-  "a rush at the leader, with a session": rush("leader", true),
-  "a rush at the followers": rush("followers", false),
-  "a rush at the followers, with sessions": rush("followers", true),
-  "a rush of a remote client": rush("client", false),
-  "a rush of a remote client, with a session": rush("client", true),
-  "patient and impatient callers": mixedCallers,
-  "a rush in which a follower catches up": followerInRush(false),
-  "a rush with a slow follower": followerInRush(true),
-  "pauses of all nodes": commonPauses,
-  "pauses of the leader": pausedLeader,
-  "slow disks": slowDisks,
-  "a slow follower": slowFollower
-} satisfies Record<string, (rng: Rng, size: number) => Script>
-
-export type Scenario = keyof typeof scripts
-
-export const scenarios = Object.keys(scripts) as ReadonlyArray<Scenario>
-
-/**
- * Adds a scenario to a plan without faults that has at least three nodes. The scenario decides its duration
- * and its load.
- */
-export const withScenario = (healthy: Plan, scenario: Scenario): Plan => {
-  const rng = makeRng(`${healthy.seed}/scenario`)
-  const { config, endMillis, expectations, faults } = scripts[scenario](rng, healthy.size)
-  const durationMillis = endMillis + recoveryMillis + normalMillis
-  const normal = expect(endMillis + recoveryMillis, durationMillis, {
-    _tag: "NormalService",
-    withinMillis: 400
-  })
-  return {
-    ...healthy,
-    durationMillis,
-    clients: 4,
-    operationsPerSecond: 10,
-    requestTimeoutMillis: 2_000,
-    interleave: rng.happens(0.5),
-    // A SQL machine waits for a commit after each slow handler, so longer delays would lower its capacity.
-    network: { ...healthy.network, delayMillis: rng.oneOf([[1, 1] as const, [0, 4] as const]) },
-    config: { ...healthy.config, leaseReads: rng.happens(0.5), ...config },
-    diskMillis: Array<number>(healthy.size).fill(rng.oneOf([0, 2])),
-    faults,
-    expectations: [...expectations, normal]
-  }
-}
 
 /** Adds load spikes, slow handlers, slow disks and common pauses to a plan with other faults. */
 export const amongFaults = (plan: Plan): Plan => {
@@ -298,9 +175,6 @@ export const amongFaults = (plan: Plan): Plan => {
         latencyMillis: rng.within([300, 1_500])
       })
   }
-  return {
-    ...plan,
-    config: { ...plan.config, ...(rng.happens(0.5) && { maxUncommittedBytes: rng.oneOf([500, 5_000]) }) },
-    faults: [...plan.faults, ...added].sort((one, other) => one.atMillis - other.atMillis)
-  }
+  const limit = rng.happens(0.5) && { maxUncommittedBytes: rng.oneOf([500, 5_000]) }
+  return withFaults({ ...plan, config: { ...plan.config, ...limit } }, added)
 }

@@ -48,12 +48,14 @@ const timing = (heartbeatIntervalMillis: number) => ({
   electionTimeoutMillis: Math.max(500, 5 * heartbeatIntervalMillis)
 })
 
-/** Half of the runs are scenarios, which need a majority without the slow node, and the default timeouts. */
+/**
+ * Three quarters of the runs are mild. They need a majority without the slow node, and the default timeouts.
+ */
 const drawOverloadPlan = (seed: string, bounds: Bounds): Plan => {
   const rng = makeRng(`${seed}/kind`)
   const size = bounds.size ?? rng.oneOf([3, 3, 5])
-  return rng.happens(0.5) && size >= 3 && bounds.heartbeatIntervalMillis === undefined
-    ? DrawOverload.withScenario(faultFreePlan(seed, { ...bounds, size }), rng.oneOf(DrawOverload.scenarios))
+  return rng.happens(0.75) && size >= 3 && bounds.heartbeatIntervalMillis === undefined
+    ? DrawOverload.withMildFaults(faultFreePlan(seed, { ...bounds, size }))
     : DrawOverload.amongFaults(drawSwarmPlan(seed, bounds))
 }
 

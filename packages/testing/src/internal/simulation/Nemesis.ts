@@ -13,8 +13,7 @@ import { Rng } from "../Rng.ts"
 import type { Counters } from "./Coverage.ts"
 import type { NodeProcess } from "./NodeProcess.ts"
 import * as Outsider from "./Outsider.ts"
-import type { Fault, ScheduledFault, Victim } from "./Plan.ts"
-import type { Rush } from "./Rush.ts"
+import type { Callers, Fault, FaultOf, ScheduledFault, Victim } from "./Plan.ts"
 import type { Stores } from "./Stores.ts"
 
 export type Operated = Pick<RaftNode.RaftNode["Service"], "changeMembership" | "transferLeadership">
@@ -42,7 +41,11 @@ export interface Target {
    * Takes a backup at a node, as soon as that is possible. Only state machines have backups and load spikes.
    */
   readonly backUp?: (nodeId: NodeId) => Effect.Effect<void>
-  readonly rush?: (rush: Rush, millis: number) => Effect.Effect<void>
+  readonly call?: (callers: Callers, millis: number) => Effect.Effect<void>
+  /**
+   * Is told of a fault and its nodes when it begins. The result is called when it has ended.
+   */
+  readonly onFault?: ((fault: Fault, nodes: ReadonlyArray<NodeId>) => (() => unknown) | undefined) | undefined
   /** Waits until a node begins this call of its storage engine, if the nodes have one. */
   readonly awaitCall?: (call: EngineCall) => Effect.Effect<NodeId>
   readonly counters: Counters
@@ -77,8 +80,12 @@ const injectWithNotes = (target: Target, { fault, forMillis, groupId }: Schedule
     return [_tag, ...group, ...details].join(" ")
   }
   testbed.trace.note("fault", describe)
-  if (forMillis === 0) return injected
-  return Effect.map(injected, () => testbed.trace.note("fault", () => `end of ${describe()}`))
+  const ends = fault._tag === "OneWay" && [fault.from, fault.to].map((end) => find(target.cluster, end))
+  const onEnd = target.onFault?.(fault, ends || (node === undefined ? target.cluster.nodeIds : [node]))
+  return Effect.map(injected, () => {
+    onEnd?.()
+    if (forMillis > 0) testbed.trace.note("fault", () => `end of ${describe()}`)
+  })
 }
 
 /** Ends all faults and starts all stopped nodes. */
@@ -147,7 +154,7 @@ const awaitCallMillis = 2_000
 
 const crashInCall = Effect.fnUntraced(function* (
   { awaitCall, cluster }: Target,
-  { afterMillis, call, keepsUnsynced }: Extract<Fault, { readonly _tag: "CrashInCall" }>,
+  { afterMillis, call, keepsUnsynced }: FaultOf<"CrashInCall">,
   whileDown: Effect.Effect<void>
 ) {
   const caller = yield* Effect.timeoutOption(awaitCall?.(call) ?? Effect.never, awaitCallMillis)
@@ -180,7 +187,7 @@ const inject = (
         () => network.partition([cluster.nodeIds])
       )
     case "OneWay": {
-      const direction = { from: find(cluster, fault.from), to: fault.to }
+      const direction = { from: find(cluster, fault.from), to: find(cluster, fault.to) }
       return between(
         () => network.cut(direction),
         () => network.repair(direction)
@@ -198,6 +205,16 @@ const inject = (
     }
     case "Flap":
       return flap(network, fault, time)
+    case "SlowLink": {
+      const { bytesPerSecond, delayMillis, one, other } = fault
+      const delay = [delayMillis, delayMillis] as const
+      const settings = { bytesPerSecond, requestDelayMillis: delay, replyDelayMillis: delay }
+      const both = [
+        { from: one, to: other },
+        { from: other, to: one }
+      ]
+      return Effect.sync(() => both.forEach((direction) => network.configureLink(direction, settings)))
+    }
     case "Crash":
       return crash(cluster, node, fault.keepsUnsynced, time)
     case "CrashInCall":
@@ -251,7 +268,7 @@ const inject = (
     case "Rush":
     case "Workers":
     case "Holders":
-      return target.rush?.(fault, forMillis)
+      return target.call?.(fault, forMillis)
     case "SlowDisk":
       counters.slowDisks += nodes.length
       return during(
@@ -357,7 +374,7 @@ const outsiderMillis = 5
 
 const sendFromOutsider = (
   cluster: Target["cluster"],
-  { seed, to }: Extract<Fault, { readonly _tag: "Outsider" }>,
+  { seed, to }: FaultOf<"Outsider">,
   time: Effect.Effect<void>
 ): Effect.Effect<void> => {
   const rng = new Rng()
@@ -378,7 +395,7 @@ const sendFromOutsider = (
 
 const flap = (
   network: Target["cluster"]["network"],
-  { one, other, periodMillis }: Extract<Fault, { readonly _tag: "Flap" }>,
+  { one, other, periodMillis }: FaultOf<"Flap">,
   time: Effect.Effect<void>
 ): Effect.Effect<void> => {
   const both = [

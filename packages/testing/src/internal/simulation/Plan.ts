@@ -17,8 +17,8 @@ export type Victim = typeof Victim.Type
 
 const VictimOrAll = Schema.Union([Victim, Schema.Literal("all")])
 
-/** The processes in which further callers run. */
-const Processes = Schema.Literals(["leader", "followers", "client"])
+/** The processes in which further callers run, by their roles when the callers start. */
+const Processes = Schema.Literals(["leader", "follower", "followers", "client"])
 
 /** A fault. Each ends by itself, except those that a restart of the node ends. */
 export const Fault = Schema.TaggedUnion({
@@ -28,11 +28,13 @@ export const Fault = Schema.TaggedUnion({
    */
   Partition: { groups: Schema.Array(Schema.Array(Schema.String)) },
   /** Messages in one direction are lost; the other direction works. */
-  OneWay: { from: Victim, to: NodeId },
+  OneWay: { from: Victim, to: Victim },
   /** A node is cut off from all others, and unless `onlyFromPeers` also from the callers of its service. */
   Isolate: { node: Victim, onlyFromPeers: Schema.optionalKey(Schema.Boolean) },
   /** A link breaks and recovers every `periodMillis`. */
   Flap: { one: NodeId, other: NodeId, periodMillis: Schema.Int },
+  /** From now on, both directions of a link have this delay and this bandwidth. */
+  SlowLink: { one: NodeId, other: NodeId, delayMillis: Schema.Int, bytesPerSecond: Schema.Int },
   /** The machine loses its power and restarts. `keepsUnsynced`: unsynced writes are not lost. */
   Crash: { node: Victim, keepsUnsynced: Schema.Boolean },
   /**
@@ -81,21 +83,17 @@ export const Fault = Schema.TaggedUnion({
     perSecond: Schema.Finite,
     timeoutMillis: Schema.Int
   },
-  /**
-   * A fixed number of further callers, each with one command at a time. If they never give up, all their
-   * commands must succeed.
-   */
+  /** Further callers each make a call at most once in `everyMillis`, and wait for its answer. */
   Workers: {
     at: Processes,
     hasSessions: Schema.Boolean,
     count: Schema.Int,
-    timeoutMillis: Schema.NullOr(Schema.Int)
+    everyMillis: Schema.Int,
+    /** With 0, they read. */
+    writeBytes: Schema.Int
   },
-  /**
-   * Further callers renew a session once a second, as holders of a lease do. Each renewal must succeed in
-   * this time.
-   */
-  Holders: { at: Processes, count: Schema.Int, withinMillis: Schema.Int },
+  /** Further callers each hold a lease of this duration. */
+  Holders: { at: Processes, count: Schema.Int, ttlMillis: Schema.Int },
   /** Every write takes this long. */
   SlowDisk: { node: VictimOrAll, latencyMillis: Schema.Int },
   /** Writes do not return. */
@@ -116,6 +114,8 @@ export const Fault = Schema.TaggedUnion({
   Outsider: { to: Victim, seed: Schema.Int }
 })
 export type Fault = typeof Fault.Type
+export type FaultOf<Tag extends Fault["_tag"]> = Extract<Fault, { readonly _tag: Tag }>
+export type Callers = FaultOf<"Holders" | "Rush" | "Workers">
 
 export const ScheduledFault = Schema.Struct({
   atMillis: Schema.Int,
@@ -125,33 +125,6 @@ export const ScheduledFault = Schema.Struct({
   fault: Fault
 })
 export type ScheduledFault = typeof ScheduledFault.Type
-
-/** How well the cluster must serve in a period. */
-const Expectation = Schema.TaggedUnion({
-  /** No node begins a new term. */
-  NoElection: {},
-  /** So many commands are answered before their callers give up, on average. */
-  Goodput: { perSecond: Schema.Finite },
-  /** Every call succeeds in this time. */
-  NormalService: { withinMillis: Schema.Int },
-  /** The timers that are due at the start have run at the end. */
-  TimersRun: {},
-  /** At the end, every node has applied what any node had applied at the start. */
-  CaughtUp: {},
-  /**
-   * At the end, no node holds more entries that it has not applied, besides those that the leader may have
-   * had in flight.
-   */
-  BoundedMemory: { unappliedBytes: Schema.Int }
-})
-export type Expectation = typeof Expectation.Type
-
-const ScheduledExpectation = Schema.Struct({
-  atMillis: Schema.Int,
-  forMillis: Schema.Int,
-  expectation: Expectation
-})
-export type ScheduledExpectation = typeof ScheduledExpectation.Type
 
 /** A run from its start until all faults have ended. */
 export const Plan = Schema.Struct({
@@ -226,8 +199,9 @@ export const Plan = Schema.Struct({
   hasOperator: Schema.optionalKey(Schema.Boolean),
   /** Whether peers are notified of a broken connection. */
   notifyLost: Schema.Boolean,
-  faults: Schema.Array(ScheduledFault),
-  expectations: Schema.optionalKey(Schema.Array(ScheduledExpectation))
+  /** If true, the faults are mild, and the run must also pass the checks of `ProgressChecks`. */
+  checksProgress: Schema.optionalKey(Schema.Boolean),
+  faults: Schema.Array(ScheduledFault)
 })
 export type Plan = typeof Plan.Type
 

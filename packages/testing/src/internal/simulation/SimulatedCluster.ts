@@ -88,7 +88,8 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
     startDown: true,
     isCreated: false,
     config: { ...plan.config, ...plan.sessions },
-    disk: (run.disks ?? MemoryDisk.make)({
+    // The bounds on progress assume that a write takes one fsync. On simulated files it often takes five.
+    disk: ((plan.checksProgress ? undefined : run.disks) ?? MemoryDisk.make)({
       seed: groupId === undefined ? plan.seed : `${groupId}/${plan.seed}`,
       onEvent: (event) => void (counters[event] += 1)
     }),

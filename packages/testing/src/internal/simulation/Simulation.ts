@@ -22,15 +22,15 @@ import { DatabaseDisk } from "../disk/DatabaseDisk.ts"
 import * as History from "../linearizability/History.ts"
 import { makeRng } from "../Rng.ts"
 import * as Backups from "./Backups.ts"
+import * as Callers from "./Callers.ts"
 import * as Clients from "./Clients.ts"
-import * as Expectations from "./Expectations.ts"
 import * as Nemesis from "./Nemesis.ts"
 import { NodeClock } from "./NodeProcess.ts"
 import * as Oracle from "./Oracle.ts"
 import type * as Plan from "./Plan.ts"
+import * as ProgressChecks from "./ProgressChecks.ts"
 import * as Run from "./Run.ts"
 import { recoveryMillis } from "./Run.ts"
-import * as Rush from "./Rush.ts"
 import { ScheduleCheck } from "./ScheduleCheck.ts"
 import * as SessionClients from "./SessionClients.ts"
 import * as SimulatedCluster from "./SimulatedCluster.ts"
@@ -96,15 +96,18 @@ export const runApplication = (
 /** Runs clients and faults, ends the faults, waits for recovery, and checks the results. */
 const simulate = Effect.fnUntraced(function* (
   run: Run.Run<MachineCall<unknown, unknown>>,
-  { app, machines, releaseOf, workloads }: Application,
+  { app, releaseOf, workloads, ...application }: Application,
   checksHandlers: boolean,
   alongside: Alongside<unknown, unknown, unknown> | undefined
 ) {
   const { counters, plan, testbed } = run
   const worldClock = yield* Clock.Clock
   const failWith = (property: string) => (detail: string) => void testbed.failures.fail({ property, detail })
-  const hasOtherClients = alongside !== undefined || app !== undefined
-  const hasRush = plan.faults.some(({ fault }) => fault._tag === "Rush" || fault._tag === "Workers")
+  const checksProgress = plan.checksProgress === true
+  const hasRush = checksProgress || plan.faults.some(({ fault }) => fault._tag === "Rush")
+  const machines = hasRush ? [...application.machines, Callers.Ballast] : application.machines
+  const hasLeases = checksProgress && workloads[0]?.holdLease !== undefined
+  const hasOtherClients = alongside !== undefined || app !== undefined || hasLeases
   const sessions = new Map(
     machines.map(({ internals: { machine }, key }) => [
       key,
@@ -140,8 +143,10 @@ const simulate = Effect.fnUntraced(function* (
           around: (machine, nodeId) => processOf(nodeId).withSlowEvaluation(schedules.around(machine)),
           configOf,
           states,
-          checks: checksHandlers ? { invariants, mustNotThrow: true } : undefined,
-          ...(hasRush && { attributesOf: Rush.attributesOf })
+          checks: checksHandlers
+            ? { invariants, mustNotThrow: true, except: Callers.Ballast.key }
+            : undefined,
+          ...(hasRush && { attributesOf: Callers.attributesOf })
         },
         (nodeId) => releaseOf?.(nodeId, worldClock.currentTimeMillisUnsafe()) ?? machines
       ),
@@ -149,11 +154,12 @@ const simulate = Effect.fnUntraced(function* (
     tracers: [...Array.from(sessions.values(), ({ makeTracer }) => makeTracer), schedules.makeTracer]
   })
   const cluster: TestCluster.Cluster<unknown, unknown> = simulated.cluster
-  const loads = yield* Effect.forEach(workloads, ({ machine, workload }) =>
+  const loads = yield* Effect.forEach(workloads, ({ holdLease, machine, workload }) =>
     Effect.map(History.make<Tagged | Read<unknown>, Answer>(), (recorder): Clients.Load => ({
       internals: machine.internals,
       workload: workload as never,
-      recorder
+      recorder,
+      holdLease
     }))
   )
   run.history = () =>
@@ -162,10 +168,12 @@ const simulate = Effect.fnUntraced(function* (
     )
 
   const backups: Array<Backups.Backup> = []
+  const progress = checksProgress ? ProgressChecks.make(simulated, plan) : undefined
   const target: Nemesis.Target = {
     ...simulated,
+    onFault: progress?.onFault,
     backUp: (nodeId) => Effect.map(Backups.take(cluster, nodeId), (taken) => void backups.push(taken)),
-    rush: Rush.make({ loads, cluster, plan, counters, onUnmet: failWith(Expectations.property) })
+    call: Callers.make({ loads, cluster, plan, counters, checks: progress })
   }
 
   const work = Effect.gen(function* () {
@@ -176,14 +184,10 @@ const simulate = Effect.fnUntraced(function* (
     const subscriberChecks = yield* Effect.forEach(loads, (load) =>
       startSubscribers(machines, load, plan, cluster)
     )
-    const expectations = Expectations.run(
-      { cluster, history: run.history, watchDue: () => schedules.watchDue() },
-      plan.expectations ?? [],
-      failWith(Expectations.property)
-    )
-    yield* Effect.all([Effect.sleep(plan.durationMillis), Nemesis.run(target, plan.faults), expectations], {
+    const faults = Effect.all([Effect.sleep(plan.durationMillis), Nemesis.run(target, plan.faults)], {
       concurrency: "unbounded"
     })
+    yield* progress?.during(faults) ?? faults
     yield* Nemesis.healAll(target)
     // Without a majority of its stores a cluster remains safe, but cannot recover.
     if (!target.stores.haveQuorum()) return yield* Effect.sleep(recoveryMillis)
@@ -208,7 +212,7 @@ const simulate = Effect.fnUntraced(function* (
     const { unwrap } = sessions.get(machine.name)!
     const applied: Oracle.AppliedAt = (index) => {
       const entry = unwrap(cluster.appliedAt(index))
-      return hasRush && !isDatabase && entry !== undefined ? Rush.withoutCaller(entry) : entry
+      return hasRush && !isDatabase && entry !== undefined ? Callers.withoutCaller(entry) : entry
     }
     const wrong = Oracle.check(attempts, isDatabase ? Oracle.withNames(applied) : applied, hasOtherClients)
     yield* Run.failIf(run, wrong, "Oracle")

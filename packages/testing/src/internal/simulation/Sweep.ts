@@ -3,7 +3,6 @@ import * as Effect from "effect/Effect"
 import type { Failed } from "../cluster/Failures.ts"
 import type { Operation } from "../linearizability/History.ts"
 import * as Coverage from "./Coverage.ts"
-import * as Expectations from "./Expectations.ts"
 import type * as Plan from "./Plan.ts"
 import type * as Run from "./Run.ts"
 import { shrink } from "./Shrink.ts"
@@ -79,8 +78,7 @@ export const sweep = Effect.fnUntraced(function* <Entry extends Operation<unknow
     const { failure, plan } = result
     if (failure !== undefined) {
       const stillFails = (smaller: Plan.Plan) => run(smaller, false).failure?.property === failure.property
-      // Expectations fit only their own plan: without its load spike, any cluster would miss the goodput.
-      const shrunk = failure.property === Expectations.property ? plan : shrink(plan, stillFails)
+      const shrunk = shrink(plan, stillFails)
       const again = run(shrunk, true)
       // Code that is not deterministic may pass this time.
       const last = again.failure ?? failure

@@ -114,7 +114,21 @@ export interface WorkloadFor<M extends Any> {
   readonly machine: M
   /** @internal Type-erased, so that one list can hold the workloads of several machines. */
   readonly workload: Workload<never, never, never>
+  /** @internal See {@link withLeases}. */
+  readonly holdLease?: HoldLease<never>
 }
+
+/** Takes a lease and renews it. Fails when it is lost. */
+type HoldLease<Methods> = (
+  methods: Methods,
+  ttlMillis: number
+) => Effect.Effect<never, { readonly message: string }, Scope.Scope>
+
+/** Lets the holders of a plan take the machine's own leases. Otherwise they renew a session. */
+export const withLeases = <M extends Any>(
+  calls: WorkloadFor<M>,
+  holdLease: NoInfer<HoldLease<M["Service"]>>
+): WorkloadFor<M> => ({ ...calls, holdLease })
 
 /**
  * Describes the calls to one machine, for `simulate`.

@@ -1,0 +1,35 @@
+/**
+ * Bugs that we have had, which left the cluster correct but made something many times slower. The hunt must
+ * find them in the plans that `effect-raft sim --faults overload` draws, without an aim.
+ */
+import type { Bug } from "./Bug.ts"
+
+export const progressBugs: ReadonlyArray<Bug> = [
+  {
+    name: "an import and small commands take turns on a follower's link",
+    seed: 7,
+    claim: "small commands pass the large ones (docs/concepts/timeouts.md)",
+    file: "raft/calls/ForwardAdmission.ts",
+    find: "workOf: ({ payload }) => headerBytes + payload.byteLength",
+    replace: "",
+    machine: "OverloadedStore"
+  },
+  {
+    name: "after a lost append, each rejection has the window sent again",
+    seed: 72,
+    claim: "a node gets only the entries that it has missed (docs/concepts/catching-up.md)",
+    file: "raft/consensus/Progress.ts",
+    find: " && round >= progress.probeRound",
+    replace: " && round >= 0",
+    machine: "OverloadedStore"
+  },
+  {
+    name: "a slow renewal is interrupted by the next one",
+    claim: "a renewal counts if its answer comes in time (docs/guides/store/locks.md)",
+    package: "kv",
+    file: "LeaseHolder.ts",
+    find: "Math.max(attemptTimeoutMillis, marginMillis)",
+    replace: "Math.max(attemptTimeoutMillis, renewalPart * ttlMillis)",
+    machine: "OverloadedStore"
+  }
+]
