@@ -115,8 +115,8 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a large command costs a leader no more than its handler, however slow the links are",
     claim: "small commands pass the large ones (docs/concepts/timeouts.md)",
     file: "raft/node/LogAdmission.ts",
-    find: "links.transferMillis(payload.byteLength, node.state())",
-    replace: "0",
+    find: "fullSinceMillis ??= turnMillis",
+    replace: "fullSinceMillis = turnMillis",
     aim: Aims.overloaded("slow small writes beside an import")
   },
   {

@@ -25,6 +25,7 @@ export const progressBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a slow renewal is interrupted by the next one",
+    seed: 78,
     claim: "a renewal counts if its answer comes in time (docs/guides/store/locks.md)",
     package: "kv",
     file: "LeaseHolder.ts",

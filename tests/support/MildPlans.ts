@@ -137,11 +137,11 @@ const conditions = {
   },
   "an import with one slow follower": {
     faults: [
-      [0, 0, { _tag: "SlowLink", one: "n1", other: "n3", delayMillis: 1, bytesPerSecond: 125_000 }],
+      [0, 0, { _tag: "SlowLink", one: "n1", other: "n3", delayMillis: 1, bytesPerSecond: 250_000 }],
       [1_000, 1_000, { _tag: "Transfer", to: "n1" }],
-      [2_000, 14_000, anImport("leader", 16, 30_000)]
+      [2_000, 18_000, anImport("leader", 32, 100_000)]
     ],
-    mbitPerSecond: 5
+    mbitPerSecond: 10
   },
   "a follower that the majority needs, and that loses an append while it catches up": {
     faults: [...catchingUp, [11_500, 12_000, { _tag: "OneWay", from: "n1", to: "n2" }]],

@@ -355,6 +355,17 @@ describe("what keeps the system alive", () => {
     expect(run(scenario)).toBe("Answered")
   })
 
+  it("a large command waits for no more than its share in a rush, if the links are fast", () => {
+    const scenario = Effect.fnUntraced(function* (world: World) {
+      const mill = world.cluster.methods(world.leader)
+      yield* Effect.forkScoped(arrive(work(mill), { perSecond: 300, seconds: 6, timeoutMillis: 2000 }))
+      const store = (id: number) => mill.Store({ id, millis: 1, replyBytes: 0, text: "x".repeat(900_000) })
+      const stores = Effect.forEach([-1, -2, -3, -4], store)
+      return yield* Effect.delay(Effect.timeoutOption(stores, 1500), 1000)
+    })
+    expect(run(scenario)._tag).toBe("Some")
+  })
+
   it("timers get half of the time in a rush", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = world.cluster.methods(world.leader)

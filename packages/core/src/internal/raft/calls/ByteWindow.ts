@@ -32,11 +32,6 @@ export class ByteWindow {
     this.bytes -= bytes
   }
 
-  /** About how long the links need for so many bytes, if they are full. */
-  transferMillis(bytes: number, state: NodeState): number {
-    return (bytes * periodMillis(state)) / (minWindowBytes + this.recentBytes)
-  }
-
   /** Whether another command may be sent, whatever its size. */
   hasRoom(): boolean {
     return this.bytes < minWindowBytes + this.recentBytes
