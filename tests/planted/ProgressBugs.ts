@@ -7,7 +7,7 @@ import type { Bug } from "./Bug.ts"
 export const progressBugs: ReadonlyArray<Bug> = [
   {
     name: "an import and small commands take turns on a follower's link",
-    seed: 7,
+    seed: 23,
     claim: "small commands pass the large ones (docs/concepts/timeouts.md)",
     file: "raft/calls/ForwardAdmission.ts",
     find: "workOf: ({ payload }) => headerBytes + payload.byteLength",

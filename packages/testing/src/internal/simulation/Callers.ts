@@ -193,11 +193,13 @@ const withSession = (channel: () => Session.NodeChannel, counters: Coverage.Coun
     ({ end }) => end
   ).pipe(Effect.map(({ propose }): Send => propose))
 
-const placesOf = ({ cluster, plan }: Options, { at }: Callers): ReadonlyArray<Place> => {
+const placesOf = ({ checks, cluster, plan }: Options, { at }: Callers): ReadonlyArray<Place> => {
   const [leader = cluster.nodeIds[0]!] = cluster.leaders()
   const followers = cluster.nodeIds.slice(0, plan.size).filter((nodeId) => nodeId !== leader)
-  const places = { client: ["client"], leader: [], follower: followers.slice(0, 1), followers }[at]
-  return places.length === 0 ? [leader] : places
+  const others = followers.length === 0 ? [leader] : followers
+  const places = { client: ["client"], leader: [leader], follower: others.slice(0, 1), followers: others }[at]
+  for (const place of places) checks?.callers.add(place)
+  return places
 }
 
 const addressOf = (nodeId: NodeId) => `clients:${nodeId}`

@@ -48,6 +48,7 @@ export const make = (target: Nemesis.Target, plan: Plan) => {
   const logBytes = [0]
   /** A call is judged at the next tick, when the fault that may have ended it is known. */
   const ended: Array<Check> = []
+  const callers = new Set<Outages.Place>()
   let [answers, lastTerm, isCaughtUp] = [0, 0, false]
 
   const fail = (property: Property, what: string): void => {
@@ -101,11 +102,8 @@ export const make = (target: Nemesis.Target, plan: Plan) => {
   }
 
   // A leader slows down for a node that catches up, but not for a slow one, where only its own callers wait.
-  const avoidsFollowers = plan.faults.every(
-    ({ fault }) => !("at" in fault && fault.at.startsWith("follower"))
-  )
   const isAtFullSpeed = ({ behind, isSlow, isStalled, mayElect, members }: Outages.View) =>
-    !isStalled && !mayElect && behind.every((id) => !members.includes(id) || (isSlow(id) && avoidsFollowers))
+    !isStalled && !mayElect && behind.every((id) => !callers.has(id) && (isSlow(id) || !members.includes(id)))
 
   /** Compares the growth of `total` with the expected rate per second, in periods of some seconds. */
   const keepsUp = (
@@ -134,7 +132,8 @@ export const make = (target: Nemesis.Target, plan: Plan) => {
   const importSpeed = keepsUp(
     "Import speed",
     () => logBytes.at(-1)!,
-    ({ quorumRate }, bounds) => Math.min(bounds.importGoodput, quorumRate / 3)
+    ({ quorumRate, rateTo }, { importGoodput }) =>
+      Math.min(importGoodput, Math.min(quorumRate, ...Array.from(callers, rateTo)) / 3)
   )
 
   const deadlines = new Map<NodeId, { readonly index: number; readonly atMillis: number }>()
@@ -209,5 +208,5 @@ export const make = (target: Nemesis.Target, plan: Plan) => {
       Effect.forever(Effect.delay(tick, Outages.tickMillis))
     )
 
-  return { ofCall, ofLease, onAnswer: () => void (answers += 1), onFault: outages.onFault, during }
+  return { callers, ofCall, ofLease, onAnswer: () => void (answers += 1), onFault: outages.onFault, during }
 }
