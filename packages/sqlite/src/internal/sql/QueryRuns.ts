@@ -8,8 +8,9 @@ import { isBuiltIn, Starvation } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Fiber from "effect/Fiber"
 import type { SQLInputValue, StatementSync } from "node:sqlite"
+import { countBlocks } from "./DiskReads.ts"
 import { needsGuard } from "./QuerySpace.ts"
-import type { RowBudget } from "./RowBudget.ts"
+import { clockRows, type RowBudget } from "./RowBudget.ts"
 import type { Handler, Prepared } from "./Statements.ts"
 import type { StatementStats } from "./StatementStats.ts"
 import { fromRows, get, type Step } from "./Steps.ts"
@@ -19,6 +20,12 @@ import * as Values from "./Values.ts"
 
 /** A statement is slow when it has visited this many rows, which takes a millisecond or two. */
 const slowRows = 5_000
+
+/**
+ * It is also slow if it still reads from the disk after this time, because each cold row can take a
+ * millisecond. The time alone would move warm statements on a busy host too.
+ */
+const coldMillis = 50
 
 /** Each one costs another run, and its rows stay in memory. */
 const maxSlowStatements = 8
@@ -135,8 +142,16 @@ export class QueryRuns {
       if (obstacle === undefined) {
         if (prepared.readsVirtualTable || (prepared.isBareCount && isSlowCount(connection, prepared)))
           abandon()
-        budget.alarmRows = slowAt
-        budget.onAlarm = abandon
+        let dueMillis: number | undefined
+        let blocks: number | undefined
+        budget.alarmRows = budget.path === undefined ? slowAt : budget.rows + clockRows
+        budget.onAlarm = () => {
+          if (budget.rows > slowAt) abandon()
+          budget.alarmRows = Math.min(slowAt, budget.rows + clockRows)
+          const nowMillis = stopwatch.now()
+          if (nowMillis < (dueMillis ??= nowMillis + coldMillis)) return
+          if ((blocks ??= countBlocks()) < countBlocks()) abandon()
+        }
       } else if (this.giveUpAtMillis < Infinity) budget.watchClock(this.giveUpAtMillis, abandon)
       return step(prepared.isBareCount ? runCount(connection, prepared) : metered, values, prepared)
     } catch (cause) {

@@ -9,25 +9,31 @@
 import { type Difference, ErrorText } from "@effect-raft/core/unstable"
 import type { Database } from "./Database.ts"
 import * as DeferredKeys from "./DeferredKeys.ts"
+import { leastWaitMillis } from "./DiskReads.ts"
 import * as Errors from "./Errors.ts"
+import { stopwatch } from "./Stopwatch.ts"
 import * as Writes from "./Writes.ts"
 
 type OnDifference = (difference: Difference) => void
 
 /** Without a savepoint, rules or limits, because the leader has checked these statements. */
 export const replay = (database: Database, bytes: Uint8Array, onDifference: OnDifference): void => {
-  const { statements, tracker, transaction } = database
+  const { diskReads, statements, tracker, transaction } = database
   database.checkFault()
   database.maintain((db) => {
     const command = Writes.decode(bytes)
     const guards = database.useGuards(command.isOverQuota)
     transaction.begin()
     tracker.beforeReplay(command.writes)
+    const beganMillis = stopwatch.now()
+    if (transaction.isFile && beganMillis > diskReads.staleAtMillis) diskReads.refresh(beganMillis)
     try {
       replayStatements(database, command, onDifference)
     } finally {
       tracker.capture.listener = undefined
     }
+    const tookMillis = stopwatch.now() - beganMillis
+    if (transaction.isFile && tookMillis > leastWaitMillis) diskReads.charge(beganMillis, tookMillis)
     // Even if all rows are equal: the leader may have seen a parent row that does not exist here.
     if (guards.hasDeferredViolation?.() === true) {
       DeferredKeys.forgetViolations(db)

@@ -12,6 +12,8 @@ import { type Machine, intercept } from "../definition/Machine.ts"
 const quietMillis = 60_000
 
 const lessWork = "do less work in it"
+const fewerColdRows =
+  "it was reading rows from the disk, so let it read fewer of them, give the node enough memory for its database"
 
 /**
  * The library chooses the size of a step of a snapshot, restore or digest, but cannot divide some values of a
@@ -51,10 +53,11 @@ export const make = (
       report(
         lastHandler.name === undefined ? name : `${lastHandler.machine}: ${lastHandler.name}`,
         millis,
-        cure
+        2 * lastHandler.diskMillis >= millis ? fewerColdRows : cure
       )
     }
     lastHandler.name = undefined
+    lastHandler.diskMillis = 0
   }
   const time: Timer = (name, step, cure) => {
     const outer = lastHandler.name
