@@ -53,7 +53,11 @@ describe("a follower whose disk fails, or a leader whose disk is full,", () => {
           first,
           /the disk reports an error \(EIO\); check the disk. What to do: .*Start the node again/
         ],
-        ["ENOSPC", victim, /the disk is full \(ENOSPC\); free up space. What to do: .*Start the node again/]
+        [
+          "ENOSPC",
+          victim,
+          /the disk is full \(ENOSPC\); free up space or inodes. What to do: .*Start the node again/
+        ]
       ] as const) {
         const fault = NodePath.join(yield* temporaryDirectory, "fault")
         const onFailingDisk = {

@@ -178,3 +178,19 @@ it.effect.each([
     expect(message).not.toContain("secret")
   })
 )
+
+it.effect("a directory on a file system without hard links is refused with that reason", () =>
+  Effect.gen(function* () {
+    const { store } = yield* openDirectory
+    const link = vi
+      .spyOn(Fs.promises, "link")
+      .mockRejectedValue(Object.assign(new Error("link"), { code: "EPERM" }))
+    syncBuiltinESMExports()
+    onTestFinished(() => {
+      link.mockRestore()
+      syncBuiltinESMExports()
+    })
+    const { message, reason } = yield* Effect.flip(store.put("a", Stream.make(new Uint8Array(10))))
+    expect([reason, message]).toEqual(["Misconfigured", expect.stringContaining("has no hard links")])
+  })
+)

@@ -2,7 +2,7 @@
 import { inspect } from "node:util"
 import * as Vm from "node:vm"
 import { describeViolation } from "@effect-raft/sqlite/internal/sql/Errors"
-import * as FileErrors from "@effect-raft/storage-file/internal/fs/FileErrors"
+import { errnoOf } from "../../src/internal/raft/ports/SyncDirectory.ts"
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -29,7 +29,7 @@ it("an error of another realm keeps its message, cause, stack trace and code", (
   expect(ErrorText.messageOf(error)).toBe("fetch failed")
   expect(ErrorText.describeError(error)).toBe("Error: fetch failed; caused by: Error: ECONNREFUSED")
   expect(ErrorText.listFrames(error)).not.toHaveLength(0)
-  expect(FileErrors.codeOf(error)).toBe("EEXIST")
+  expect(errnoOf(error)).toBe("EEXIST")
   const violation = inOtherRealm("UNIQUE constraint failed: users.name", { errcode: 2067 })
   expect(describeViolation(violation)).toEqual({ kind: "Unique", constraint: "users.name" })
 })

@@ -9,8 +9,8 @@ import { assert, describe, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { segmentBytes, temporaryDirectory, withStore } from "../support/Stores.ts"
 
-const { fdatasync, fdatasyncSync, rename } = Fs
-const original = { fdatasync, fdatasyncSync, rename }
+const { fdatasync, fdatasyncSync, rename, utimesSync, writevSync } = Fs
+const original = { fdatasync, fdatasyncSync, rename, utimesSync, writevSync }
 
 /** Other functions of `node:fs`, until the scope closes. */
 const replaceFs = (functions: Partial<typeof original>) => {
@@ -93,5 +93,35 @@ it.live("a slow fsync on the event loop is reported to the node", () =>
       { directory, segmentBytes }
     ).pipe(Effect.provideService(OnBlockingFsync, (millis) => void reported.push(millis)))
     assert.lengthOf(reported, blocked)
+  })
+)
+
+it.live("a write that blocks, as on a frozen volume, is reported to the node", () =>
+  Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const reported: Array<number> = []
+    let frozenMillis = 0
+    const now = performance.now.bind(performance)
+    const clock = vi.spyOn(performance, "now").mockImplementation(() => now() + frozenMillis)
+    yield* Effect.addFinalizer(() => Effect.sync(() => clock.mockRestore()))
+    yield* replaceFs({ writevSync: (...written) => ((frozenMillis += 60_000), writevSync(...written)) })
+    yield* Effect.provideService(
+      writeOnce(directory),
+      OnBlockingFsync,
+      (millis) => void reported.push(millis)
+    )
+    assert.isAtLeast(Math.max(...reported), 60_000)
+  })
+)
+
+it.live("a store whose lock file belongs to another user says how to change that", () =>
+  Effect.gen(function* () {
+    yield* replaceFs({
+      utimesSync: () => {
+        throw Object.assign(new Error("operation not permitted"), { code: "EPERM" })
+      }
+    })
+    const { message } = yield* Effect.flip(writeOnce(yield* temporaryDirectory))
+    assert.match(message, /belongs to another user.*chown/)
   })
 )

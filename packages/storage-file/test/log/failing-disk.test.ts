@@ -40,7 +40,7 @@ describe("a store on a failing disk", () => {
       assert.strictEqual(reason._tag, "IoFailed")
       assert.strictEqual(
         message,
-        `write failed on ${join("/store", "00000001.wal")}: the disk is full (ENOSPC); free up space`
+        `write failed on ${join("/store", "00000001.wal")}: the disk is full (ENOSPC); free up space or inodes`
       )
       const prefix = yield* withStore(files.layer, (store) => Effect.sync(() => prefixOf(batches, store)))
       assert.strictEqual(prefix, 1)

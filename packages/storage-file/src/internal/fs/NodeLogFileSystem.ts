@@ -7,13 +7,13 @@
 import * as Fs from "node:fs"
 import { join, resolve } from "node:path"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
-import { freeBytesOf, OnBlockingFsync } from "@effect-raft/core/unstable"
+import { errnoOf, freeBytesOf, OnBlockingFsync } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as DirectoryLock from "./DirectoryLock.ts"
-import { codeOf, errnoMessage, ioFailed } from "./FileErrors.ts"
+import { errnoMessage, ioFailed } from "./FileErrors.ts"
 import { FsyncPolicy, slowMillis } from "./FsyncPolicy.ts"
 import * as LargeFiles from "./LargeFiles.ts"
 import {
@@ -175,6 +175,9 @@ interface LogFileOptions {
   readonly expectLock: () => void
 }
 
+/** Longer than it takes to copy the largest write, or than a CPU limit stops the process. */
+const blockedWriteMillis = 200
+
 const toLogFile = (path: string, descriptor: number, options: LogFileOptions): LogFile => {
   const { expectLock, allocated } = options
   const { sizeBytes } = allocated
@@ -185,7 +188,11 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
     const bytes = lengthOf(parts)
     const end = position + bytes
     const zeros = zerosAfter({ allocatedBytes, sizeBytes }, end, bytes)
+    const startMillis = performance.now()
     writeAll(descriptor, zeros.byteLength === 0 ? parts : [...parts, zeros], position)
+    // A write usually ends in the page cache, but on a frozen volume it blocks.
+    const millis = performance.now() - startMillis
+    if (millis >= blockedWriteMillis) Fiber.getCurrent()?.getRef(OnBlockingFsync)(millis)
     allocatedBytes = Math.max(allocatedBytes, end + zeros.byteLength)
     unsyncedBytes += bytes + zeros.byteLength
   }
@@ -348,7 +355,7 @@ export const zerosAfter = (
 const codes: ReadonlyArray<string | undefined> = ["EMFILE", "ENFILE", "ENOMEM"]
 
 const isShortage = (cause: unknown): boolean =>
-  codes.includes(codeOf(cause)) && (cause as NodeJS.ErrnoException).syscall !== "fsync"
+  codes.includes(errnoOf(cause)) && (cause as NodeJS.ErrnoException).syscall !== "fsync"
 
 /** It retries for a minute. */
 export const backoffMillis = 100

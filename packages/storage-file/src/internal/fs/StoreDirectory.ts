@@ -12,7 +12,7 @@ import {
   UnsupportedFormat
 } from "@effect-raft/core/RaftStorage"
 import { StoredIdentity } from "@effect-raft/core/Identity"
-import { isDatabaseFile, syncDirectory } from "@effect-raft/core/unstable"
+import { errnoOf, isDatabaseFile, syncDirectory } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SegmentHeader from "../log/SegmentHeader.ts"
@@ -173,7 +173,7 @@ export const make = async (directory: string): Promise<void> => {
 
 /** The parent exists, so the system's message would be wrong. */
 const inWords = (cause: unknown): unknown =>
-  FileErrors.codeOf(cause) === "ENOENT"
+  errnoOf(cause) === "ENOENT"
     ? new Error("its file system does not allow a new directory there (ENOENT)", { cause })
     : cause
 
@@ -182,7 +182,7 @@ const syncIfAllowed = async (directory: string): Promise<void> => {
   try {
     await sync(directory)
   } catch (cause) {
-    if (!["EACCES", "EPERM"].includes(FileErrors.codeOf(cause) ?? "")) throw cause
+    if (!["EACCES", "EPERM"].includes(errnoOf(cause) ?? "")) throw cause
   }
 }
 
