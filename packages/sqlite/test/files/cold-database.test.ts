@@ -3,43 +3,15 @@ import { lastHandler } from "@effect-raft/core/unstable"
 import { describe, expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import * as NodeFs from "node:fs"
 import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
 import { databasePort } from "../../src/internal/files/Files.ts"
 import { defaultLimits } from "../../src/internal/files/Generation.ts"
-import * as Prewarm from "../../src/internal/files/Prewarm.ts"
 import { QueryRuns } from "../../src/internal/sql/QueryRuns.ts"
+import type { ReadSql } from "../../src/SqlMachine.ts"
 import { evaluate, execute, replay } from "../support/Commands.ts"
 import { temporaryDirectory, withSchema } from "../support/Files.ts"
 
 const restoreAtEnd = (spy: { mockRestore(): void }) => onTestFinished(() => spy.mockRestore())
-
-describe("a start", () => {
-  const sizeBytes = 2_500_000
-
-  /** Returns the offsets of the reads, once there are so many. */
-  const prewarm = Effect.fnUntraced(function* (availableBytes: number, reads: number) {
-    const path = `${yield* temporaryDirectory}/state.0.db`
-    NodeFs.writeFileSync(path, new Uint8Array(sizeBytes))
-    const handle = yield* Effect.promise(() => NodeFs.promises.open(path))
-    const read = vi.spyOn(handle, "read")
-    restoreAtEnd(vi.spyOn(NodeFs.promises, "open").mockResolvedValueOnce(handle))
-    restoreAtEnd(vi.spyOn(process, "availableMemory").mockReturnValue(availableBytes))
-    yield* Prewarm.start(path)
-    expect(read).not.toHaveBeenCalled()
-    yield* Effect.promise(() => handle.stat())
-    yield* Effect.promise(() => vi.waitFor(() => expect(read).toHaveBeenCalledTimes(reads), { interval: 1 }))
-    return read.mock.calls.map((call: ReadonlyArray<unknown>) => call[3])
-  }, Effect.scoped)
-
-  it.effect("reads the whole file in the background, also while a TestClock stands still", () =>
-    Effect.map(prewarm(sizeBytes, 3), (offsets) => expect(offsets).toEqual([0, 2 ** 20, 2 ** 21]))
-  )
-
-  it.effect("reads nothing of a file that is larger than the available memory", () =>
-    Effect.map(prewarm(sizeBytes - 1, 0), (offsets) => expect(offsets).toEqual([]))
-  )
-})
 
 /** Each reading of the clock takes `stepMillis`, and each reading of the counter finds more blocks. */
 const slowDown = (stepMillis: number, stepBlocks: number) => {
@@ -98,3 +70,15 @@ describe("a statement of 1,000 rows", () => {
       )
   )
 })
+
+it.effect("cold statements don't use up the slow statements that a query may have", () =>
+  Effect.map(withRows, (state) => {
+    slowDown(10, 8)
+    const read = (sql: ReadSql) => {
+      for (let above = 0; above < 9; above++) sql.get`SELECT total(value) FROM rows WHERE value > ${above}`
+      return sql.get<{ n: number }>`SELECT count(a.value + b.value) AS n FROM rows a, rows b WHERE a.id <= 20`
+        ?.n
+    }
+    expect(state.query(read, 15_000)).toBe(20_000)
+  })
+)

@@ -5,9 +5,20 @@
  * It is bundled into a string (see `ProgramUrl.ts`), so neither it nor what it imports may use a value of
  * another package.
  */
+import { stopwatch } from "../sql/Stopwatch.ts"
 import { ResultTooLarge } from "../sql/Values.ts"
 import * as Reader from "./Reader.ts"
 import * as Writer from "./Writer.ts"
+
+/** Reads a file into the page cache. The log has the disk to itself for half of the time. */
+const prewarm = (path: string): void => {
+  const fs = process.getBuiltinModule("node:fs")
+  const [descriptor, buffer] = [fs.openSync(path, "r"), new Uint8Array(1024 * 1024)]
+  const neverNotified = new Int32Array(new SharedArrayBuffer(4))
+  for (let beganMillis = stopwatch.now(); fs.readSync(descriptor, buffer) > 0; beganMillis = stopwatch.now())
+    Atomics.wait(neverNotified, 0, 0, stopwatch.now() - beganMillis)
+  fs.closeSync(descriptor)
+}
 
 const { commit, migrate } = Writer.make()
 const calls = {
@@ -15,7 +26,8 @@ const calls = {
   compute: Reader.compute,
   closeSnapshot: Reader.close,
   migrate,
-  commit
+  commit,
+  prewarm
 }
 
 export type Calls = typeof calls

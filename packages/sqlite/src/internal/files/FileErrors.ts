@@ -11,6 +11,7 @@ const diskError = "the disk reports an error; check it, its free space and the l
 const explanations: Readonly<Record<string | number, string>> = {
   ENOSPC: "the disk is full; free up space or inodes",
   EROFS: "the file system is mounted read-only; the kernel's log says whether a disk error has caused that",
+  EACCES: "permission denied; check owner and permissions",
   EMFILE: "this process has too many open files; raise its limit",
   EDQUOT: "the disk quota is used up; free up space",
   EIO: diskError,
@@ -29,6 +30,7 @@ const diagnose = (database: string): string | undefined => {
   const directory = process.getBuiltinModule("node:path").dirname(database)
   try {
     fs.accessSync(directory, fs.constants.W_OK)
+    if (fs.existsSync(database)) fs.accessSync(database, fs.constants.W_OK)
     fs.opendirSync(directory).closeSync()
     const stats = fs.statfsSync(directory)
     if (stats.files > 0 && stats.ffree === 0) return "the file system has no free inodes; remove files"

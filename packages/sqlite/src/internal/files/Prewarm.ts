@@ -1,28 +1,34 @@
 /**
  * Reads a database into the page cache after a start, as PostgreSQL's autoprewarm does. SQLite reads on the
  * event loop, one page at a time, so on a cloud's volume a few thousand cold rows would cause an election.
+ *
+ * A child process does the reading, because closing any descriptor of a file releases all of this process's
+ * locks on it, also those of a connection that the application has opened.
  */
 import * as Effect from "effect/Effect"
-import * as Disk from "./Disk.ts"
+import * as Child from "../child/Child.ts"
 
-const stepBytes = 1024 * 1024
+/** A smaller file has too few pages to be worth a process. */
+const minBytes = 4 * 1024 * 1024
+
+/** Beyond this part of the memory, the end of a file would evict its beginning. */
+const maxShare = 0.8
 
 /**
- * Reads in the background until the Scope closes. Call it before SQLite opens the file, so that its
- * descriptor is closed after SQLite's: closing any descriptor releases all of the process's locks on a file.
+ * Under a container's limit, `availableMemory` counts the page cache as used, so the limit is used instead.
  */
-export const start = Effect.fnUntraced(function* (path: string) {
-  const file = yield* Disk.open(path, "r")
-  const sizeBytes = yield* file.sizeBytes
-  // The end of a larger file would only evict its beginning, and the pages that queries need.
-  if (sizeBytes > process.availableMemory()) return
-  const read = Effect.gen(function* () {
-    const buffer = new Uint8Array(Math.min(sizeBytes, stepBytes))
-    for (let offset = 0; offset < sizeBytes; offset += stepBytes) {
-      const [duration] = yield* Effect.timed(file.read(offset, buffer))
-      // The log has the disk to itself for half of the time.
-      yield* Effect.sleep(duration)
-    }
-  })
-  yield* Effect.forkScoped(Disk.orWarn(read))
-})
+const measureMemoryBytes = (): number => {
+  const limitBytes = process.constrainedMemory()
+  const isLimited = limitBytes > 0 && limitBytes < process.getBuiltinModule("node:os").totalmem()
+  return isLimited ? limitBytes - process.memoryUsage.rss() : process.availableMemory()
+}
+
+/** Ends when the file is read. If it is interrupted, the file is closed by the time it has ended. */
+export const run = (absolutePath: string, sizeBytes: number): Effect.Effect<void> =>
+  sizeBytes < minBytes || sizeBytes > maxShare * measureMemoryBytes()
+    ? Effect.void
+    : Effect.scoped(Effect.flatMap(Child.start, (child) => child.call("prewarm", absolutePath))).pipe(
+        Effect.catch(({ message }) =>
+          Effect.logWarning(`${absolutePath} was not read into memory: ${message}`)
+        )
+      )

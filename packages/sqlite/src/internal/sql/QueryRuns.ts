@@ -89,7 +89,14 @@ export class QueryRuns {
   private readonly staysBecause: string | undefined
   /** Why a slow statement of the last run has stayed on the event loop. */
   private stayedBecause: string | undefined
-  private readonly computed: Array<{ readonly key: string; readonly result: Computed; isAsked: boolean }> = []
+  private readonly computed: Array<{
+    readonly key: string
+    readonly result: Computed
+    readonly isCold: boolean
+    isAsked: boolean
+  }> = []
+  /** Whether the pending statement was only waiting for the disk. */
+  private isPendingCold = false
   private timeMillis: number | undefined
   private inPlaceMillis = 0
   private inPlaceCpuMillis = 0
@@ -150,7 +157,9 @@ export class QueryRuns {
           budget.alarmRows = Math.min(slowAt, budget.rows + clockRows)
           const nowMillis = stopwatch.now()
           if (nowMillis < (dueMillis ??= nowMillis + coldMillis)) return
-          if ((blocks ??= countBlocks()) < countBlocks()) abandon()
+          if (this.computed.filter(({ isCold }) => isCold).length >= maxSlowStatements) return
+          this.isPendingCold = (blocks ??= countBlocks()) < countBlocks()
+          if (this.isPendingCold) abandon()
         }
       } else if (this.giveUpAtMillis < Infinity) budget.watchClock(this.giveUpAtMillis, abandon)
       return step(prepared.isBareCount ? runCount(connection, prepared) : metered, values, prepared)
@@ -169,7 +178,8 @@ export class QueryRuns {
     const { key, prepared } = this.pending!
     if (prepared.isBareCount) connection.countMillis.set(prepared.text, tookMillis)
     for (const each of this.computed) each.isAsked = false
-    this.computed.push({ key, result, isAsked: false })
+    this.computed.push({ key, result, isCold: this.isPendingCold, isAsked: false })
+    this.isPendingCold = false
     this.pending = this.stayedBecause = undefined
   }
 
@@ -236,10 +246,13 @@ export class QueryRuns {
   private findObstacle({ calls }: Prepared): string | undefined {
     if (this.staysBecause !== undefined) return this.staysBecause
     if (calls.length > 0) return because.functions
+    if (this.computed.length === 0) return undefined
+    // Cold statements have a limit of their own, or a query could fail only because the cache is empty.
+    const slow = this.computed.filter(({ isCold }) => !isCold)
     // The previous run came to each computed statement before any other slow one, so a run that repeats it
     // does too.
-    if (this.computed.some(({ isAsked }) => !isAsked)) return because.changing
-    return this.computed.length >= maxSlowStatements ? because.tooMany : undefined
+    if (slow.some(({ isAsked }) => !isAsked)) return because.changing
+    return slow.length >= maxSlowStatements ? because.tooMany : undefined
   }
 }
 

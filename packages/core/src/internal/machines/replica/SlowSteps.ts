@@ -60,14 +60,16 @@ export const make = (
     lastHandler.diskMillis = 0
   }
   const time: Timer = (name, step, cure) => {
-    const outer = lastHandler.name
+    const { diskMillis, name: outer } = lastHandler
     lastHandler.name = undefined
+    lastHandler.diskMillis = 0
     const beganMillis = nowMillis()
     try {
       return step()
     } finally {
       check(name, beganMillis, nowMillis(), cure)
       lastHandler.name = outer
+      lastHandler.diskMillis = diskMillis
     }
   }
   return { time, check }
