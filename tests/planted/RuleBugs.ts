@@ -281,7 +281,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a new leader reads before its first commit",
-    seed: 134,
+    seed: 234,
     claim: "a leader must know which entries are committed, at the start of its term it may not (paper, 8)",
     file: "raft/consensus/ReadIndex.ts",
     find: "state.commitIndex < role.termStartIndex || ",

@@ -59,8 +59,8 @@ export const make = ({ cluster, processOf }: Nemesis.Target) => {
 
     const lacksMajority = (isOut: (id: NodeId) => boolean) => 2 * voters.filter(isOut).length >= voters.length
     // If all nodes pause together, none of them misses another.
-    const hasCause =
-      active.some(({ mayElect }) => mayElect) || (lacksMajority(isDown) && !voters.every(isDown))
+    const isCutOff = lacksMajority(isDown) && !voters.every(isDown)
+    const hasCause = isCutOff || !voters.includes(leader) || active.some(({ mayElect }) => mayElect)
     if (hasCause) mayElectUntilMillis = nowMillis() + aftermathMillis + 10 * roundMillis
     const mayElect = nowMillis() <= mayElectUntilMillis
     const isStalled =
