@@ -117,6 +117,29 @@ const conditions = {
       [3_000, 12_000, spike("follower", false, 75)]
     ]
   },
+  "leases on slow disks": {
+    faults: [
+      [2_000, 16_000, { _tag: "Holders", at: "client", count: 20, ttlMillis: 10_000 }],
+      [3_000, 16_000, workers("leader", 4, { everyMillis: 1_000 })],
+      [5_000, 16_000, { _tag: "SlowDisk", node: "all", latencyMillis: 1_800 }]
+    ]
+  },
+  "leases beside an import through a follower": {
+    faults: [
+      [2_000, 14_000, { _tag: "Holders", at: "follower", count: 200, ttlMillis: 10_000 }],
+      [5_000, 14_000, anImport("follower", 24, 30_000)]
+    ],
+    mbitPerSecond: 5
+  },
+  "brief losses beside an import and many reads": {
+    faults: [
+      [2_000, 15_000, workers("follower", 100, { everyMillis: 1_000, writeBytes: 0 })],
+      [2_000, 15_000, workers("followers", 8, { everyMillis: 640, writeBytes: 100_000 })],
+      [4_900, 5_000, { _tag: "OneWay", from: "leader", to: "follower" }],
+      [7_900, 8_200, { _tag: "Isolate", node: "follower" }]
+    ],
+    mbitPerSecond: 5
+  },
   "slow small writes beside an import": {
     faults: [
       handlers,
