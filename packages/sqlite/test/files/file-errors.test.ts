@@ -3,7 +3,10 @@ import NodeFs from "node:fs"
 import * as NodeOs from "node:os"
 import { toStorageError } from "../../src/internal/files/FileErrors.ts"
 
-const stats = NodeFs.statfsSync(NodeOs.tmpdir())
+const withStats = (changed: Partial<NodeFs.StatsFs>) => {
+  const stats = Object.assign(NodeFs.statfsSync(NodeOs.tmpdir()), changed)
+  return vi.spyOn(NodeFs, "statfsSync").mockReturnValue(stats)
+}
 const failWith = (code: string) => () => {
   throw Object.assign(new Error(code), { code })
 }
@@ -11,11 +14,8 @@ const failWith = (code: string) => () => {
 it.each([
   [/mounted read-only/, () => vi.spyOn(NodeFs, "accessSync").mockImplementation(failWith("EROFS"))],
   [/too many open files/, () => vi.spyOn(NodeFs, "opendirSync").mockImplementation(failWith("EMFILE"))],
-  [/no free inodes/, () => vi.spyOn(NodeFs, "statfsSync").mockReturnValue({ ...stats, files: 64, ffree: 0 })],
-  [
-    /the disk is full/,
-    () => vi.spyOn(NodeFs, "statfsSync").mockReturnValue({ ...stats, ffree: 1, bavail: 5 })
-  ],
+  [/no free inodes/, () => withStats({ files: 64, ffree: 0 })],
+  [/the disk is full/, () => withStats({ ffree: 1, bavail: 5 })],
   [/check owner and permissions/, () => vi.spyOn(NodeFs, "accessSync").mockImplementation(failWith("EACCES"))]
 ])("a file that SQLite cannot open is explained with %s", (expected, breakDisk) => {
   const spy = breakDisk()
