@@ -32,7 +32,7 @@ const notOptions = [
 /**
  * Options whose value is passed on as it is: a service, a class, a stored format, or a result of the library.
  */
-const opaque = new Set(["at", "disk", "meta", "model", "owner", "startWith", "state"])
+const opaque = new Set(["at", "disk", "meta", "model", "owner", "startWith", "state", "workload"])
 
 const found = findPublicOptions()
 
