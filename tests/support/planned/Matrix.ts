@@ -27,8 +27,8 @@ const spare = "n4"
 export const distances = {
   "in one zone": { usual: 2, ofN3: 2 },
   "between regions": { usual: 70, ofN3: 70 },
-  // The simulated network reports a closed connection without a delay, so a former leader's wait of 200 ms
-  // must cover one and a half round trips.
+  // The simulated network reports a closed connection without a delay, so the previous leader's wait of 200
+  // ms must cover one and a half round trips.
   "with a far follower": { usual: 2, ofN3: 110 }
 }
 

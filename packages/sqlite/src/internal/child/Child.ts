@@ -1,6 +1,6 @@
 /**
- * Starts a child process for long SQL. `node:sqlite` cannot interrupt a statement, and a thread cannot be
- * stopped within one, but a process can be killed.
+ * Starts a child process for long SQL, or to prewarm a database. `node:sqlite` cannot interrupt a statement,
+ * and a thread cannot be stopped within one, but a process can be killed.
  */
 import { ErrorText } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
