@@ -24,7 +24,7 @@ store: false
 # there. 0 if it has none.
 webPort: 0
 
-# Further options of NodeRaft.layer, such as config or http.allowedHosts. They are merged into RAFT_OPTIONS, and checked when a pod starts.
+# Further options of NodeRaft.layer, such as config, preferredLeader or http.allowedHosts. They are merged into RAFT_OPTIONS, and checked when a pod starts.
 options: {}
 
 # Further arguments of the image's entry point. For the store, these are flags of `effect-raft serve`, such as --quota.

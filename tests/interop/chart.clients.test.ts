@@ -96,11 +96,12 @@ Command.scenario("a node accepts RAFT_OPTIONS, in which only the store gets time
   Effect.gen(function* () {
     for (const store of [true, false]) {
       const env = yield* renderEnv(
-        `store=${store},options.config.requestTimeout=9000,options.http.allowedHosts={db}`
+        `store=${store},options.config.requestTimeout=9000,options.http.allowedHosts={db},options.preferredLeader={shop-2,shop-0}`
       )
       const options = yield* NodeRaft.optionsFromEnv().parse(ConfigProvider.fromEnv({ env }))
       expect(options).toMatchObject({
         members: { "shop-2": "shop-2.shop:7001" },
+        preferredLeader: ["shop-2", "shop-0"],
         autopilot: { maxStopDelay: 270_000 },
         http: { allowedHosts: ["shop-http", "shop-http.default.svc", "db"] }
       })

@@ -57,8 +57,8 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
     name: "autopilot: a step that must wait holds up the others",
     claim: `the leader takes the first step that the core accepts (${source})`,
     file: "autopilot/Reconciler.ts",
-    find: "Steps.findSteps(status, declared())",
-    replace: "Steps.findSteps(status, declared()).slice(0, 1)",
+    find: "Steps.findSteps(status, declared(), port.preferredSuccessors())",
+    replace: "Steps.findSteps(status, declared(), port.preferredSuccessors()).slice(0, 1)",
     unseen: "the other steps are only taken later",
     test: "node/test/autopilot/members.slow",
     title: "again and again"

@@ -336,7 +336,9 @@ export const transfer = Command.make(
   {
     ...EndpointFlags.httpNodes,
     to: Flags.nodeIdFlag("to").pipe(
-      Flag.withDescription("The new leader; by default the voter that has applied the most entries"),
+      Flag.withDescription(
+        "The new leader; by default the best preferred leader that keeps up, or else the voter that has applied the most entries"
+      ),
       Flag.optional
     ),
     json: Flags.json('Print {"leader":NAME}')

@@ -146,9 +146,10 @@ const flags = {
   ),
   preferredLeader: Flags.name("preferred-leader").pipe(
     Flag.withDescription(
-      "The voter that should lead, and that takes leadership back when it has caught up; give all nodes the same value. None by default"
+      "The voter that should lead, and that takes leadership back when it has caught up. Repeat it to list several, best first; " +
+        "give all nodes the same list. None by default"
     ),
-    optional
+    Flag.atLeast(0)
   ),
   clusterName: Flags.name("cluster-name").pipe(
     Flag.withDescription("The cluster's name, the same on every node; effect-raft by default"),
@@ -244,16 +245,8 @@ const stdinEnded = Stdio.Stdio.use(({ stdin }) => Effect.ignore(Stream.runDrain(
 const defaults = { config: { maxCommandBytes }, exactlyOnce: false, http: {} }
 
 const toOverrides = (input: Input): NodeRaft.PartialOptions => ({
-  ...Struct.pick(input, [
-    "autopilot",
-    "clusterName",
-    "directory",
-    "insecure",
-    "join",
-    "listen",
-    "nodeId",
-    "preferredLeader"
-  ]),
+  ...Struct.pick(input, ["autopilot", "clusterName", "directory", "insecure", "join", "listen", "nodeId"]),
+  preferredLeader: input.preferredLeader.length > 0 ? input.preferredLeader : undefined,
   members: hasMembers(input) ? input.members : undefined,
   http: {
     listen: input.http,
@@ -280,6 +273,7 @@ const readOptions = Effect.fnUntraced(
       (hasVariable ? undefined : validateFlagsAlone(input)) ??
         validateArchive(input) ??
         validatePorts(input) ??
+        validatePreferredLeader(input) ??
         TlsFlags.mistake(input.tls)
     )
     const options = yield* NodeRaft.optionsFromEnv(defaults, toOverrides(input))
@@ -306,6 +300,11 @@ const readOptions = Effect.fnUntraced(
 
 const refuse = (mistake: string | undefined) =>
   mistake === undefined ? Effect.void : Effect.fail(misuse(mistake))
+
+const validatePreferredLeader = ({ preferredLeader }: Input) => {
+  const repeated = preferredLeader.find((id, at) => preferredLeader.indexOf(id) < at)
+  return repeated && `--preferred-leader names ${repeated} twice. List each node once, best first`
+}
 
 const hasMembers = ({ members = {} }: Pick<NodeRaft.Options, "members">) => Object.keys(members).length > 0
 

@@ -48,6 +48,8 @@ scenario("only given flags override the variable, and a mistake is one line with
       [{ listen: "nowhere" }, [], /RAFT_OPTIONS: listen: /],
       [{ clients: "nowhere" }, [], /RAFT_OPTIONS: clients.listen: /],
       [{ groupId: "other" }, [], /expect the default group/],
+      [{}, ["--preferred-leader=n1", "--preferred-leader=n2", "--preferred-leader=n1"], /names n1 twice/],
+      [{ preferredLeader: ["n1", "n1"] }, [], /n1 is listed twice/],
       [{}, ["--max-stop-delay=1"], /needs --autopilot/]
     ] as const) {
       const { code, errorLines } = yield* InProcess.run(["serve", ...flags]).pipe(withOptions(place, more))

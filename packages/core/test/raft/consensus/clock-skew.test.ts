@@ -83,7 +83,12 @@ describe("a leader", () => {
     return node
   }
   const transfers = (node: Subject, to: string | null) =>
-    node.happens({ _tag: "TransferRequested", requestId: 1, to: to === null ? null : Build.id(to) })
+    node.happens({
+      _tag: "TransferRequested",
+      requestId: 1,
+      kind: "Manual",
+      to: to === null ? null : Build.id(to)
+    })
 
   it("refuses a transfer to a node whose clock is far ahead, until that is corrected", () => {
     const node = hears(leader({ term: 4 }), { n2: year, n3: 0 })

@@ -7,7 +7,12 @@ import { follower, followerOf, leader } from "../../support/consensus/Harness.ts
 const timeoutNow = (term: number) => ({ _tag: "TimeoutNow", term }) as Parameters<Subject["receives"]>[1]
 
 const transfer = (node: Subject, to?: string) =>
-  node.happens({ _tag: "TransferRequested", requestId: 1, to: to === undefined ? null : Build.id(to) })
+  node.happens({
+    _tag: "TransferRequested",
+    requestId: 1,
+    kind: "Manual",
+    to: to === undefined ? null : Build.id(to)
+  })
 
 const accepted = (node: Subject, peer: string, match: number) =>
   node.receives(peer, Build.accepted({ term: 4, match }))

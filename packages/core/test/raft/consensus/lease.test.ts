@@ -86,7 +86,12 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
   })
 
   it("ends for the rest of the term when the leader starts a leadership transfer", () => {
-    const node = leasing().happens({ _tag: "TransferRequested", requestId: 1, to: Build.id("n2") })
+    const node = leasing().happens({
+      _tag: "TransferRequested",
+      requestId: 1,
+      kind: "Manual",
+      to: Build.id("n2")
+    })
     expect(answered(readsByLease(node, 7))).toBe(false)
     for (let beat = 0; beat < 10; beat++) {
       node.waits(20).heartbeatDue()

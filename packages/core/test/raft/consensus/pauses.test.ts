@@ -48,7 +48,12 @@ describe("after a pause of its process", () => {
   })
 
   it("a leader continues to transfer its leadership", () => {
-    const node = leader({ term: 4 }).happens({ _tag: "TransferRequested", requestId: 1, to: Build.id("n2") })
+    const node = leader({ term: 4 }).happens({
+      _tag: "TransferRequested",
+      requestId: 1,
+      kind: "Manual",
+      to: Build.id("n2")
+    })
     expect(node.pauses(5000).heartbeatDue().actionsOf("TransferAbandoned")).toEqual([])
   })
 })

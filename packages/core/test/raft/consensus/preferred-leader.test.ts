@@ -1,5 +1,7 @@
 /** The preferred leader (thesis, section 3.10) and the order of successors. An election timeout is 100 ms. */
 import { describe, expect, it } from "vitest"
+import * as Replay from "../../../src/internal/raft/consensus/Replay.ts"
+import type { TimeoutNow } from "../../../src/internal/raft/model/RaftMessage.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import type { Given, Subject } from "../../support/consensus/Harness.ts"
 import { followerOf, leader, preCandidate, term } from "../../support/consensus/Harness.ts"
@@ -27,13 +29,15 @@ const silent = () => undefined
 const loses = (node: Subject, peer: string) => node.happens({ _tag: "PeerLost", peer: Build.id(peer) })
 
 const successorOf = (node: Subject) =>
-  node.happens({ _tag: "TransferRequested", requestId: 1, to: null }).actionsOf("TransferBegun")[0]?.to
+  node
+    .happens({ _tag: "TransferRequested", requestId: 1, to: null, kind: "Drain" })
+    .actionsOf("TransferBegun")[0]?.to
 
 describe("a leader hands back to the preferred leader", () => {
   it("after that has kept up for five election timeouts", () => {
     const node = preferring()
     expect(run(node, 500)).toEqual([500])
-    expect(node.sent).toEqual([["n3", { _tag: "TimeoutNow", term: 4 }]])
+    expect(node.sent).toEqual([["n3", { _tag: "TimeoutNow", term: 4, preferredLeaders: ["n3"] }]])
   })
 
   it("also if that is always a few entries behind", () => {
@@ -152,6 +156,126 @@ describe("a leader that was elected by a transfer", () => {
     const node = appointed()
     run(node, 100, silent)
     expect(run(node, 600)).toHaveLength(1)
+  })
+})
+
+describe("with a list of preferred leaders", () => {
+  const list = ["n5", "n4", "n1", "n3"]
+  const peers = ["n2", "n3", "n4", "n5"]
+  const listing = () => leader({ term: 4, voters: 5, preferredLeader: list })
+  const appointedBy = (from: string, fields: Partial<TimeoutNow>) =>
+    followerOf(from, { term: 3, voters: 5, preferredLeader: list })
+      .receives(from, { _tag: "TimeoutNow", term: term(3), ...fields })
+      .receives("n2", Build.voteReply({ term: 4, granted: true }))
+      .receives("n3", Build.voteReply({ term: 4, granted: true }))
+
+  /** Heartbeats for `millis`, which all peers answer but the `absent`. Returns the targets of transfers. */
+  const targets = (node: Subject, millis: number, ...absent: ReadonlyArray<string>) =>
+    Array.from({ length: millis / 20 }).flatMap(() => {
+      for (const peer of peers) if (!absent.includes(peer)) acknowledges(node, peer)
+      expect(node.role).toBe("Leader")
+      return node
+        .waits(20)
+        .heartbeatDue()
+        .actionsOf("TransferBegun")
+        .map(({ to }) => to)
+    })
+
+  it("the best voter that keeps up takes over, unless it comes after the leader", () => {
+    expect(targets(listing(), 500)).toEqual(["n5"])
+    expect(targets(listing(), 500, "n5")).toEqual(["n4"])
+    expect(targets(listing(), 2000, "n5", "n4")).toEqual([])
+  })
+
+  it("the restart of one voter does not delay another", () => {
+    const node = listing()
+    targets(node, 400)
+    expect(targets(loses(node, "n4"), 100)).toEqual(["n5"])
+  })
+
+  it("the second best does not take over while the best is about to", () => {
+    const node = listing()
+    expect([...targets(node, 300, "n5"), ...targets(node, 600)]).toEqual(["n5"])
+  })
+
+  it("a voter whose last round was late is no successor", () => {
+    const node = listing()
+    targets(node, 200, "n5")
+    targets(node, 20)
+    expect(successorOf(node)).toBe("n4")
+  })
+
+  it("a voter that has lacked committed entries for two heartbeats is no successor", () => {
+    const node = listing()
+    targets(node, 100)
+    targets(node.proposes("a"), 60, "n5")
+    expect(successorOf(node)).toBe("n4")
+  })
+
+  it("a listed voter goes before an unlisted one that has applied more", () => {
+    const node = listing()
+    targets(node, 200, "n5", "n4")
+    expect(successorOf(acknowledges(node.proposes("a"), "n2"))).toBe("n3")
+  })
+
+  it("a leader that removes itself nominates the best voter with the longest log", () => {
+    const node = listing()
+    targets(node, 100)
+    node.changes({ _tag: "Remove", nodeId: Build.id("n1") })
+    acknowledges(acknowledges(acknowledges(node, "n4", 2, 1), "n2"), "n3")
+    expect(node.sent).toContainEqual(["n4", { _tag: "TimeoutNow", term: 4, preferredLeaders: list }])
+  })
+
+  it("a slow leader chooses the best voter that has applied enough", () => {
+    const node = listing()
+    targets(node, 100)
+    acknowledges(acknowledges(node.proposes("a", "b"), "n2"), "n4", 3, 2)
+    const readings = { nowMillis: node.nowMillis, wallMillis: 0, jitter: 0 }
+    expect([1, 2, 3].map((index) => Replay.findSuccessor(node.state, index, readings))).toEqual([
+      "n5",
+      "n4",
+      "n2"
+    ])
+  })
+
+  it("the target of an automatic transfer passes the leadership on", () => {
+    expect(targets(appointedBy("n3", { preferredLeaders: [...list] }), 500)).toEqual(["n5"])
+  })
+
+  it("an operator's transfer stands until the best voter restarts, whoever else does", () => {
+    const node = appointedBy("n3", { isManual: true })
+    for (const peer of ["n2", "n3", "n4"]) expect(targets(loses(node, peer), 1000)).toEqual([])
+    expect(targets(loses(node, "n5"), 1000, "n4", "n5")).toEqual([])
+    expect(targets(node, 600)).toEqual(["n5"])
+  })
+
+  it("an operator's transfer stands while the best voter is down", () => {
+    expect(targets(appointedBy("n4", { isManual: true }), 2000, "n5")).toEqual([])
+  })
+
+  describe.each([
+    ["is draining", {}],
+    ["has a different list", { preferredLeaders: ["n1"] }]
+  ])("the successor of a leader that %s stays until that node", (_, fields) => {
+    it.each<[string, (node: Subject) => ReadonlyArray<string>]>([
+      ["restarts", (node) => targets(loses(node, "n2"), 200)],
+      ["falls silent", (node) => targets(node, 200, "n2")],
+      ["is removed", (node) => targets(node.changes({ _tag: "Remove", nodeId: Build.id("n2") }), 200)]
+    ])("%s", (_event, leave) => {
+      const node = appointedBy("n2", fields)
+      expect([targets(node, 2000), leave(node)]).toEqual([[], ["n5"]])
+    })
+  })
+
+  it("followers time out in its order, and unlisted ones last", () => {
+    const deadlines = [
+      ["n1", "n5"],
+      ["n5", "n1"],
+      ["n5", "n9", "n4"]
+    ].map(
+      (preferredLeader) => followerOf("n3", { term: 4, voters: 5, preferredLeader }).electionDeadlineMillis
+    )
+    expect(deadlines).toEqual([100, 120, 140])
   })
 })
 

@@ -66,7 +66,9 @@ describe("a leader", () => {
 
   it("that is asked to transfer passes over a voter that has the whole log but still replays it", () => {
     const node = reports(reports(elected(), "n2", 1), "n3", 4)
-    expect(targets(node.happens({ _tag: "TransferRequested", requestId: 1, to: null }))).toEqual(["n3"])
+    expect(
+      targets(node.happens({ _tag: "TransferRequested", requestId: 1, to: null, kind: "Drain" }))
+    ).toEqual(["n3"])
   })
 })
 

@@ -85,7 +85,7 @@ describe("a leader whose voter comes with a different store", () => {
 
   it("neither transfers its leadership to it, nor removes a voter in reliance on it", () => {
     const node = acknowledgedBy(settled().meets("n3", 1), "n3")
-    node.happens({ _tag: "TransferRequested", requestId: 1, to: "n3" })
+    node.happens({ _tag: "TransferRequested", requestId: 1, kind: "Manual", to: "n3" })
     expect(node.actionsOf("TransferRefused")).toMatchObject([{ reason: "NotAVoter" }])
     expect(node.changes(demote("n2")).rejection).toMatchObject({
       _tag: "QuorumUnreachable",

@@ -96,7 +96,7 @@ describe("a leader with a full follower", () => {
 
   it("gives up a transfer to it, and accepts commands again", () => {
     const node = reports(withFullPeer().proposes("a"), "n3", 2, false)
-    node.happens({ _tag: "TransferRequested", requestId: 1, to: Build.id("n2") })
+    node.happens({ _tag: "TransferRequested", requestId: 1, kind: "Manual", to: Build.id("n2") })
     expect([node.sent, sentTo(node, "n2")]).toEqual([[], []])
     expect(node.waits(90).heartbeatDue().actionsOf("TransferAbandoned")).toHaveLength(1)
     expect(node.proposes("b").actionsOf("ProposalsAppended")).toHaveLength(1)

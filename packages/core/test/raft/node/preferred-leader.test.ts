@@ -49,6 +49,34 @@ clusterTest(
   })
 )
 
+const circle: Record<string, Array<string>> = {
+  n1: ["n2", "n1", "n3"],
+  n2: ["n3", "n2", "n1"],
+  n3: ["n1", "n3", "n2"]
+}
+
+clusterTest(
+  "three lists in which each transfer is a step up for its target transfer the leadership once",
+  { size: 3, config, optionsOf: (nodeId) => ({ preferredLeader: circle[nodeId] }) },
+  Effect.fnUntraced(function* (cluster) {
+    const { currentTerm } = cluster.state(yield* cluster.awaitLeader())
+    yield* cluster.advance("5 seconds")
+    assert.strictEqual<number>(cluster.state(n1).currentTerm, currentTerm + 1)
+  })
+)
+
+clusterTest(
+  "an explicit transfer up the list stands, also when the previous leader restarts",
+  { size: 3, config, optionsOf: () => ({ preferredLeader: ["n3", "n2", "n1"] }) },
+  Effect.fnUntraced(function* (cluster) {
+    yield* untilN3Leads(cluster)
+    yield* cluster.drive(cluster.node(n3).transferLeadership({ to: n1 }))
+    yield* cluster.drive(cluster.node(n1).transferLeadership({ to: "n2" }))
+    yield* Effect.andThen(cluster.restart(n1), cluster.advance("3 seconds"))
+    assert.deepStrictEqual(cluster.leaders(), ["n2"])
+  })
+)
+
 clusterTest(
   "a preferred leader that reaches no majority causes only a few elections",
   { ...preferringN3, size: 5 },

@@ -33,14 +33,18 @@ export type Step =
 
 /**
  * The steps that are due, the most urgent first. The leader takes the first that the core accepts, and then
- * looks again.
+ * looks again. If it needs a successor, the `preferred` voters come first.
  */
-export const findSteps = (view: View, given: Declared): ReadonlyArray<Step> => {
+export const findSteps = (
+  view: View,
+  given: Declared,
+  preferred: ReadonlyArray<string> = []
+): ReadonlyArray<Step> => {
   const declared = toFollow(view, given)
   const rebuilds = findRebuilds(view).filter(({ nodeId }) => declared?.has(nodeId) ?? true)
   return declared === undefined
     ? rebuilds
-    : [...rebuilds, ...findAdditions(view, declared), ...findRemovals(view, declared)]
+    : [...rebuilds, ...findAdditions(view, declared), ...findRemovals(view, declared, preferred)]
 }
 
 /**
@@ -85,7 +89,11 @@ const findAdditions = ({ membership }: View, declared: ReadonlyMap<string, strin
       : [{ kind: "add", nodeId, change: { _tag: "AddLearner", nodeId, address, autoPromote: true } }]
   )
 
-const findRemovals = (view: View, declared: ReadonlyMap<string, string>): ReadonlyArray<Step> => {
+const findRemovals = (
+  view: View,
+  declared: ReadonlyMap<string, string>,
+  preferred: ReadonlyArray<string>
+): ReadonlyArray<Step> => {
   const { membership, nodeId: leader, peers } = view
   const isCounted = (peer: (typeof peers)[number]) =>
     peer.isReachable && Membership.findVoter(membership, peer.nodeId)?.storeId === peer.storeId
@@ -99,10 +107,12 @@ const findRemovals = (view: View, declared: ReadonlyMap<string, string>): Readon
     ...(awaitsSuccessor ? [] : surplus.filter(isCounted).toReversed())
   ].map(({ nodeId }): Step => ({ kind: "remove", nodeId, change: { _tag: "Remove", nodeId } }))
   if (declared.has(leader)) return removals
-  const [successor] = peers
+  const eligible = peers
     .filter((peer) => declared.has(peer.nodeId) && isCounted(peer))
     .toSorted((one, other) => other.appliedIndex - one.appliedIndex)
-  return successor === undefined ? removals : [{ kind: "handOver", nodeId: successor.nodeId }, ...removals]
+    .map(({ nodeId }) => nodeId)
+  const successor = preferred.find((id) => eligible.includes(id)) ?? eligible[0]
+  return successor === undefined ? removals : [{ kind: "handOver", nodeId: successor }, ...removals]
 }
 
 export const describe = ({ kind, nodeId }: Step): string =>

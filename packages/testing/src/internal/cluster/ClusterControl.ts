@@ -5,7 +5,7 @@
 import { GroupId } from "@effect-raft/core/Identity"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { StartError } from "@effect-raft/core/RaftNode"
-import { MachineConfig, OptionSchema, type RaftOptions } from "@effect-raft/core/unstable"
+import { MachineConfig, NodeOptions, OptionSchema, type RaftOptions } from "@effect-raft/core/unstable"
 import type * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -30,6 +30,8 @@ export interface ClusterOptions {
   readonly size?: number | undefined
   /** The number of extra nodes, which wait to be added at the address `memory:<id>`. Default: 0. */
   readonly spares?: number | undefined
+  /** The `preferredLeader` of every node: an id, or a list of ids, best first. Default: none. */
+  readonly preferredLeader?: string | ReadonlyArray<string> | undefined
   /** The source of all randomness: the same seed gives the same run. Default: "1". */
   readonly seed?: string | undefined
   /**
@@ -60,6 +62,7 @@ export interface ClusterOptions {
 export const schema = OptionSchema.struct<ClusterOptions>()({
   size: OptionSchema.count(3),
   spares: OptionSchema.withDefault(OptionSchema.integer(0), 0),
+  preferredLeader: NodeOptions.schema.fields.preferredLeader,
   seed: Schema.optional(Schema.String),
   timeoutScale: OptionSchema.withDefault(OptionSchema.integer(1, 100_000), 1),
   network: OptionSchema.withDefault(LinkFaults.schema, {}),
@@ -212,7 +215,10 @@ export const toSettings = Effect.fnUntraced(function* (
   kind: Schema.Codec<typeof schema.Type & Pick<RaftOptions.Options, "config">, unknown>,
   options: ClusterOptions
 ) {
-  const { config, network, size, spares, timeoutScale } = yield* OptionSchema.decode(kind, options)
+  const { config, network, preferredLeader, size, spares, timeoutScale } = yield* OptionSchema.decode(
+    kind,
+    options
+  )
   const { disk, groupId, seed = "1", trace = true } = options
   const testbed = options.beside && (yield* join(options.beside["~testbed"] as Testbed, options))
   const settings: TestNodes.Options = {
@@ -223,6 +229,7 @@ export const toSettings = Effect.fnUntraced(function* (
     seed: testbed?.seed ?? seed,
     trace,
     config: scaleTimeouts(config, timeoutScale),
+    optionsOf: () => ({ preferredLeader }),
     timeoutScale,
     network,
     ...(disk !== undefined && { disk })

@@ -12,6 +12,7 @@ import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
 import { NotLeader } from "../../../RaftError.ts"
 import type { Proposal } from "../../raft/calls/Proposals.ts"
+import { preferredSuccessors } from "../../raft/consensus/LeadershipTransfer.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
@@ -87,9 +88,9 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
     return true
   }
 
-  /** The first voter that can run one of the commands. */
-  const findVoter = (commands: ReadonlyArray<Refused>) => {
-    const sender = commands.findLast(({ voter }) => voter !== undefined)?.voter
+  /** The first of `voters` that is found to understand one of the commands. */
+  const findAmong = (voters: ReadonlyArray<NodeId>, commands: ReadonlyArray<Refused>) => {
+    const sender = commands.findLast(({ voter }) => voter !== undefined && voters.includes(voter))?.voter
     if (sender !== undefined) return Effect.succeedSome(sender)
     const probe = (voter: NodeId, { proposal, term }: Refused) =>
       forward(voter, term, proposal).pipe(
@@ -97,14 +98,23 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
         Effect.filterOrFail((reason) => reason instanceof NotLeader && reason.leader === self),
         Effect.as(voter)
       )
-    const probes = releases
-      .withOtherApi()
-      .filter(isVoter)
-      .flatMap((voter) => commands.map((command) => probe(voter, command)))
+    const probes = voters.flatMap((voter) => commands.map((command) => probe(voter, command)))
     return probes.length === 0
       ? Effect.succeedNone
       : Effect.raceAll(probes).pipe(Effect.timeout(config.electionTimeoutMillis), Effect.option)
   }
+
+  /** Asks the preferred leaders one after the other, and then all other voters at once. */
+  const findVoter = Effect.fnUntraced(function* (commands: ReadonlyArray<Refused>) {
+    const voters = new Set(releases.withOtherApi().filter(isVoter))
+    const readings = { nowMillis: nowMillis(), wallMillis: node.wallMillis(), jitter: 0 }
+    for (const preferred of preferredSuccessors(state(), readings)) {
+      if (!voters.delete(preferred)) continue
+      const found = yield* findAmong([preferred], commands)
+      if (Option.isSome(found)) return found
+    }
+    return yield* findAmong(Array.from(voters), commands)
+  })
 
   /**
    * Each of two releases may have a command that the other lacks. The backoff comes before the transfer, so
@@ -133,7 +143,7 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
       yield* Effect.logInfo(
         `Transferring leadership to ${voter}, because a command of ${machine.name} needs the release on that node`
       )
-      yield* Effect.catch(transferLeadership(voter), ({ message }) => Effect.logWarning(message))
+      yield* Effect.catch(transferLeadership(voter, "Drain"), ({ message }) => Effect.logWarning(message))
     }
   })
 

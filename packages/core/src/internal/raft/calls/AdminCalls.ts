@@ -17,6 +17,7 @@ import { leaderOf, type NodeState } from "../consensus/NodeState.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import type { Membership, MembershipChange, MembershipRejection } from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
+import type { TransferKind } from "../model/RaftMessage.ts"
 import type { Refusals } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
 
@@ -61,9 +62,12 @@ export const make = (options: Options) => {
   /**
    * Transfers leadership to `to`, or to the best successor. Completes when this node knows the next leader.
    */
-  const transferLeadership = (to: NodeId | null): Effect.Effect<NodeId, TransferFailed | Refusal> =>
+  const transferLeadership = (
+    to: NodeId | null,
+    kind: TransferKind
+  ): Effect.Effect<NodeId, TransferFailed | Refusal> =>
     transfers.run(
-      (requestId) => ({ _tag: "TransferRequested", requestId, to }),
+      (requestId) => ({ _tag: "TransferRequested", requestId, to, kind }),
       () => unfinished(to, "no new leader is known yet")
     )
 

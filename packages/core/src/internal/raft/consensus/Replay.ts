@@ -7,14 +7,14 @@
  *
  * - A follower with unapplied entries lets the others start an election first
  *   (`ElectionTimeout.deadlineWhileReplaying`).
- * - A transfer without a target goes to the voter that has applied the most
- *   (`LeadershipTransfer.bestSuccessor`).
+ * - A transfer without a target goes to a preferred leader that keeps up, or else to the voter that has applied
+ *   the most (`LeadershipTransfer.bestSuccessor`).
  * - A node that becomes the leader anyway, because it alone had the newest entries, hands over as soon as a
  *   voter can serve.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
-import { isLeader, type NodeState, type StepContext } from "./NodeState.ts"
+import { isLeader, type NodeState, type Readings, type StepContext } from "./NodeState.ts"
 import * as SlowDisk from "./SlowDisk.ts"
 
 /**
@@ -23,8 +23,8 @@ import * as SlowDisk from "./SlowDisk.ts"
  */
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   if (!isLeader(state) || context.appliedIndex >= state.role.termStartIndex) return state
-  const to = LeadershipTransfer.bestSuccessor(state, context)
-  if (to === undefined || state.role.progress.get(to)!.appliedIndex < state.role.termStartIndex) return state
+  const to = findSuccessor(state, state.role.termStartIndex, context)
+  if (to === undefined) return state
   return LeadershipTransfer.isBusy(state) ? state : LeadershipTransfer.begin(state, to, context)
 }
 
@@ -34,21 +34,14 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
  */
 const stallInElectionTimeouts = 4
 
-/** Whether the voter that would succeed this leader has applied `index`. */
-export const hasSuccessorApplied = (
-  state: NodeState,
-  index: number,
-  nowMillis: number,
-  wallMillis: number
-): boolean => {
-  const to = LeadershipTransfer.bestSuccessor(state, { nowMillis, wallMillis, jitter: 0 })
-  return isLeader(state) && to !== undefined && state.role.progress.get(to)!.appliedIndex >= index
-}
+/** The best successor among the voters that have applied `index`. */
+export const findSuccessor = (state: NodeState, index: number, context: Readings): NodeId | undefined =>
+  LeadershipTransfer.bestSuccessor(state, context, ({ appliedIndex }) => appliedIndex >= index)
 
 /**
  * The successor for a leader whose state machine has fallen `stalledMillis` behind the others: a voter that
- * has applied more (thesis, section 3.10). A command that is slow on every node must not make leadership
- * bounce between nodes, so each of this node's recent `handovers` doubles the wait.
+ * has applied more than `appliedIndex` (thesis, section 3.10). A command that is slow on every node must not
+ * make leadership bounce between nodes, so each of this node's recent `handovers` doubles the wait.
  */
 export const successorOfStalled = (
   state: NodeState,
@@ -67,6 +60,5 @@ export const successorOfStalled = (
   )
   if (!isLeader(state) || stalledMillis < limitMillis * 2 ** handovers || LeadershipTransfer.isBusy(state))
     return undefined
-  const to = LeadershipTransfer.bestSuccessor(state, { nowMillis, wallMillis, jitter: 0 })
-  return to !== undefined && state.role.progress.get(to)!.appliedIndex > appliedIndex ? to : undefined
+  return findSuccessor(state, appliedIndex + 1, { nowMillis, wallMillis, jitter: 0 })
 }

@@ -153,8 +153,9 @@ const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
     const { commitIndex, config, currentTerm: term } = after
     if (term === check.term && nowMillis < check.dueMillis) return
     const wallMillis = node.wallMillis()
-    if (term !== check.term || !Replay.hasSuccessorApplied(after, check.commitIndex, nowMillis, wallMillis))
-      keepsUpSinceMillis = nowMillis
+    const checkedIndex = check.commitIndex
+    const successor = Replay.findSuccessor(after, checkedIndex, { nowMillis, wallMillis, jitter: 0 })
+    if (term !== check.term || successor === undefined) keepsUpSinceMillis = nowMillis
     const lagMillis = node.health.current().lagMillis ?? 0
     check = {
       term,
@@ -169,7 +170,8 @@ const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
     const to = Replay.successorOfStalled(after, {
       stalledMillis,
       handovers,
-      appliedIndex: applier.appliedIndex(),
+      // A preferred leader that is only a little less slow would not help.
+      appliedIndex: Math.max(applier.appliedIndex(), checkedIndex - 1),
       nowMillis,
       wallMillis
     })
@@ -180,7 +182,7 @@ const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
       Effect.logWarning(
         `This leader is handing over to ${to}, because its state machine lags ${lagMillis} ms behind the log. Check the engine and its disk`
       ).pipe(
-        Effect.andThen(calls.admin.transferLeadership(to)),
+        Effect.andThen(calls.admin.transferLeadership(to, "Automatic")),
         Effect.catch(({ message }) => Effect.logWarning(`The handover failed: ${message}`)),
         Effect.asVoid
       )

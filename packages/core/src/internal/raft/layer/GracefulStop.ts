@@ -73,5 +73,5 @@ const nextStep = ({ calls, node, statusWatch }: Raft): Effect.Effect<unknown, un
   const readings = { nowMillis: node.nowMillis(), wallMillis: node.wallMillis(), jitter: 0 }
   return LeadershipTransfer.bestSuccessor(state, readings) === undefined
     ? undefined
-    : calls.admin.transferLeadership(null)
+    : calls.admin.transferLeadership(null, "Drain")
 }

@@ -23,7 +23,7 @@ import * as LogEntry from "./LogEntry.ts"
 import type { EntryBlock } from "./LogEntry.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Configuration } from "./Membership.ts"
-import { StoreId } from "./NodeId.ts"
+import { NodeId, StoreId } from "./NodeId.ts"
 import { SnapshotId, SnapshotMeta } from "./Snapshot.ts"
 import { TraceParent } from "./Spans.ts"
 import { Term } from "./Term.ts"
@@ -145,8 +145,8 @@ export const AppendEntriesAccepted = Schema.TaggedStruct("AppendEntriesAccepted"
   term: Term,
   matchIndex: LogIndex,
   /**
-   * The last index that the follower has applied (see consensus/PreferredLeader). A learner reports 0 until
-   * its state has passed the startup check, and is not promoted until then.
+   * The last index that the follower has applied (see consensus/CatchUpRounds). A learner reports 0 until its
+   * state has passed the startup check, and is not promoted until then.
    */
   appliedIndex: LogIndex,
   /** The follower holds so many unapplied entries that it wants no more for now (see consensus/Unapplied). */
@@ -177,8 +177,27 @@ export type AppendEntriesRejected = typeof AppendEntriesRejected.Type
 export const StaleTerm = Schema.TaggedStruct("StaleTerm", { term: Term })
 export type StaleTerm = typeof StaleTerm.Type
 
-/** The leader asks a follower to start an election immediately (thesis, section 3.10). */
-export const TimeoutNow = Schema.TaggedStruct("TimeoutNow", { term: Term })
+/**
+ * Why a leader transfers its leadership. It decides whether the target stays although a better voter keeps
+ * up:
+ *
+ * - `Manual`: an operator has named the target, so it stays.
+ * - `Drain`: the leader is about to be stopped, removed or upgraded, and must not get its leadership back. The
+ *   target stays until that leader has left.
+ * - `Automatic`: the target was only the best choice at that moment, so it does not stay.
+ */
+export type TransferKind = "Manual" | "Drain" | "Automatic"
+
+/**
+ * The leader asks a follower to start an election immediately (thesis, section 3.10). Without either optional
+ * field, which earlier releases neither send nor read, the transfer counts as a `Drain`.
+ */
+export const TimeoutNow = Schema.TaggedStruct("TimeoutNow", {
+  term: Term,
+  isManual: Schema.optionalKey(Schema.Boolean),
+  /** In an `Automatic` transfer, the sender's option `preferredLeader`. */
+  preferredLeaders: Schema.optionalKey(Schema.Array(NodeId))
+})
 export type TimeoutNow = typeof TimeoutNow.Type
 
 /** A follower requests a read index from the leader (thesis, section 6.4). */

@@ -1,0 +1,89 @@
+/**
+ * Whether the preferred leaders keep up with the leader. Each has a record of its own, so that the restart or
+ * lag of one says nothing about another.
+ *
+ * That is measured in rounds, as for a new server (thesis, section 4.2.1): within an election timeout the
+ * voter must acknowledge all entries that the leader had when the round began. Its state machine must keep up
+ * too, because a leader that is still replaying its log or restoring a snapshot cannot answer calls.
+ */
+import type { LogIndex } from "../model/LogIndex.ts"
+import type { NodeId } from "../model/NodeId.ts"
+import * as ClockSkew from "./ClockSkew.ts"
+import {
+  type CatchUp,
+  countsAsVoter,
+  type LeaderState,
+  type NodeState,
+  type Readings,
+  type StepContext
+} from "./NodeState.ts"
+
+/** The records of a new leader, whose first round is for the no-op of its term. */
+export const initial = (
+  { self, succession }: NodeState,
+  noOpIndex: LogIndex,
+  { appliedIndex, nowMillis }: StepContext
+): ReadonlyArray<CatchUp> =>
+  succession.preferredLeaders
+    .filter((peer) => peer !== self)
+    .map((peer) => ({
+      peer,
+      roundIndex: noOpIndex,
+      roundMillis: nowMillis,
+      appliedIndex,
+      previousAppliedIndex: appliedIndex,
+      sinceMillis: nowMillis,
+      phase: "Uninterrupted"
+    }))
+
+/** On each heartbeat: notes a round that is overdue, and begins the next round if this one is complete. */
+export const advance = (state: LeaderState, catchUp: CatchUp, context: StepContext): CatchUp => {
+  const isLate = isRoundOverdue(state, catchUp, context)
+  const checked = isLate ? interrupt(catchUp, context) : catchUp
+  if (!isRoundComplete(state, catchUp)) return checked
+  return {
+    ...checked,
+    roundIndex: state.log.lastIndex,
+    roundMillis: context.nowMillis,
+    appliedIndex: context.appliedIndex,
+    previousAppliedIndex: catchUp.appliedIndex,
+    phase: checked.phase === "Behind" && !isLate ? "Recovered" : checked.phase
+  }
+}
+
+export const interrupt = (catchUp: CatchUp, { nowMillis }: Readings): CatchUp => ({
+  ...catchUp,
+  sinceMillis: nowMillis,
+  phase: "Behind"
+})
+
+/** Whether the peer is a voter that could win an election, and completes its rounds on time. */
+export const keepsUp = (state: LeaderState, catchUp: CatchUp, context: Readings): boolean =>
+  catchUp.phase !== "Behind" &&
+  isReplicatingVoter(state, catchUp.peer) &&
+  !isRoundOverdue(state, catchUp, context) &&
+  !ClockSkew.isFarAhead(state, catchUp.peer, context)
+
+const isRoundOverdue = (
+  { config }: LeaderState,
+  { roundMillis }: CatchUp,
+  { nowMillis }: Readings
+): boolean => nowMillis - roundMillis >= config.electionTimeoutMillis
+
+const isReplicatingVoter = (state: LeaderState, peer: NodeId): boolean =>
+  countsAsVoter(state, peer) && state.role.progress.get(peer)?.mode === "Replicate"
+
+/**
+ * Without new entries, only a reply shows that the peer is still there. A follower replies to a commit index
+ * before it applies the entries, so its applied index is compared with the leader's from one round earlier.
+ */
+const isRoundComplete = (state: LeaderState, catchUp: CatchUp): boolean => {
+  const { peer, previousAppliedIndex, roundIndex, roundMillis } = catchUp
+  const progress = state.role.progress.get(peer)
+  if (progress === undefined || !isReplicatingVoter(state, peer)) return false
+  return (
+    progress.matchIndex >= roundIndex &&
+    progress.appliedIndex >= previousAppliedIndex &&
+    progress.contactMillis >= roundMillis
+  )
+}
