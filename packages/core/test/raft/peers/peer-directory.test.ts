@@ -69,6 +69,18 @@ describe("the peers of a node", () => {
   it("are only the members of the last configuration after that is committed", () => {
     assert.deepStrictEqual(peersOf({ ...restarted, commitIndex: LogIndex.LogIndex.make(3) }), ["n4", "n5"])
   })
+
+  it("are found without reading earlier configurations, of which a log may hold thousands", () => {
+    const later = Object.defineProperty([...restarted.configurations.later], 0, {
+      get: () => assert.fail("an earlier configuration was read")
+    })
+    const configurations = { ...restarted.configurations, later }
+    assert.deepStrictEqual(peersOf({ ...restarted, configurations }), ["n2", "n4", "n5"])
+    assert.strictEqual(
+      Configurations.attachedFor(configurations, restarted.self, NodeId.make("n2")),
+      later[1]
+    )
+  })
 })
 
 describe("the address of a peer", () => {
