@@ -51,6 +51,23 @@ describe("a node that is asked to stop", () => {
     })
   )
 
+  it.effect.each([
+    { title: "goes with all other voters", stopped: first(3), down: [], expected: first(3) },
+    { title: "stays while a voter is down", stopped: ["n2"], down: ["n3"], expected: [] }
+  ])("beside a learner that keeps running, $title", ({ down, expected, stopped }) =>
+    Effect.gen(function* () {
+      const { atLeader, cluster, gone, terminate } = yield* make({ spares: 1 })
+      yield* atLeader((node) =>
+        node.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
+      )
+      yield* cluster.advance("1 second")
+      for (const id of down) yield* cluster.kill(id)
+      for (const id of stopped) yield* terminate(id)
+      yield* cluster.advance("5 seconds")
+      assert.deepStrictEqual(gone.toSorted(), expected)
+    })
+  )
+
   it.effect("goes when its delay is over", () =>
     Effect.gen(function* () {
       const { cluster, gone, terminate } = yield* make({ maxStopDelay: "10 seconds" })
