@@ -337,7 +337,7 @@ export const transfer = Command.make(
     ...EndpointFlags.httpNodes,
     to: Flags.nodeIdFlag("to").pipe(
       Flag.withDescription(
-        "The new leader; by default the best preferred leader that keeps up, or else the voter that has applied the most entries"
+        "The new leader; by default the best other preferred leader that keeps up, or else the voter that has applied the most entries"
       ),
       Flag.optional
     ),

@@ -46,6 +46,7 @@ export const hostPort = (name: string) =>
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
 const parseName = (text: string): string => {
+  if (text.includes(",")) throw new Error("one name, without commas. If the flag takes several, repeat it")
   if (!namePattern.test(text)) {
     throw new Error("1 to 64 letters, digits, dots, dashes or underscores, beginning with a letter or digit")
   }

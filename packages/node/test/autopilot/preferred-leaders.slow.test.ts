@@ -3,6 +3,7 @@ import { makeRng } from "@effect-raft/testing/internal/Rng"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import * as Logger from "effect/Logger"
 import { virtually } from "../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../tests/support/fixtures/Journal.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
@@ -14,6 +15,15 @@ it.effect("a list that names a node twice is refused", () =>
   Effect.map(Effect.flip(Piloted.make({ preferredLeader: ["n2", "n1", "n2"] })), ({ message }) =>
     assert.match(message, /preferredLeader.*n2 is listed twice/)
   )
+)
+
+it.effect("a node logs its list, and marks a name that is not a member", () =>
+  Effect.gen(function* () {
+    const lines: Array<unknown> = []
+    const logging = Logger.layer([Logger.make(({ message }) => lines.push(message))])
+    yield* Effect.provide(Piloted.make({ preferredLeader: ["n2", "n9", "n3"] }), logging)
+    assert.include(lines.join(), "best first: n2, n9 (not a member), n3")
+  })
 )
 
 it.effect("a leader that is about to stop chooses the next in the list, and does not lead again", () =>

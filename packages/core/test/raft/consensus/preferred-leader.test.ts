@@ -245,7 +245,7 @@ describe("with a list of preferred leaders", () => {
   it("an operator's transfer stands until the best voter restarts, whoever else does", () => {
     const node = appointedBy("n3", { isManual: true })
     for (const peer of ["n2", "n3", "n4"]) expect(targets(loses(node, peer), 1000)).toEqual([])
-    expect(targets(loses(node, "n5"), 1000, "n4", "n5")).toEqual([])
+    expect(targets(loses(node, "n5"), 1000, "n5")).toEqual([])
     expect(targets(node, 600)).toEqual(["n5"])
   })
 
@@ -265,6 +265,15 @@ describe("with a list of preferred leaders", () => {
       const node = appointedBy("n2", fields)
       expect([targets(node, 2000), leave(node)]).toEqual([[], ["n5"]])
     })
+  })
+
+  it("a drain also ends if the previous leader disconnects during the election", () => {
+    const node = followerOf("n3", { term: 3, preferredLeader: "n3" }).receives("n3", {
+      _tag: "TimeoutNow",
+      term: term(3)
+    })
+    loses(node, "n3").receives("n2", Build.voteReply({ term: 4, granted: true }))
+    expect(run(node, 500)).toEqual([500])
   })
 
   it("followers time out in its order, and unlisted ones last", () => {

@@ -60,6 +60,27 @@ describe("a leader", () => {
     expect(node.waits(20).heartbeatDue().actionsOf("TransferRefused")).toEqual([])
   })
 
+  it.each([
+    ["n1", 200],
+    ["n9", 20]
+  ])(
+    "that a transfer has elected while %s is preferred has %i ms to apply its log",
+    (preferredLeader, graceMillis) => {
+      const node = followerOf("n3", { term: 3, preferredLeader })
+      node.receives("n3", { _tag: "TimeoutNow", term: node.state.currentTerm })
+      node.receives("n2", Build.voteReply({ term: 4, granted: true })).appliedIndex = index(0)
+      const begun = Array.from({ length: 10 }, () =>
+        targets(
+          node
+            .receives("n3", Build.accepted({ term: 4, match: 1, applied: 1 }))
+            .waits(20)
+            .heartbeatDue()
+        )
+      )
+      expect(20 * (begun.findIndex(({ length }) => length > 0) + 1)).toBe(graceMillis)
+    }
+  )
+
   it("that has applied the first entry of its term keeps leading", () => {
     expect(targets(reports(elected(), "n3", 5).waits(20).heartbeatDue())).toEqual([])
   })

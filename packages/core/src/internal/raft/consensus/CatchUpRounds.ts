@@ -33,7 +33,7 @@ export const initial = (
       appliedIndex,
       previousAppliedIndex: appliedIndex,
       sinceMillis: nowMillis,
-      phase: "Uninterrupted"
+      phase: "Steady"
     }))
 
 /** On each heartbeat: notes a round that is overdue, and begins the next round if this one is complete. */

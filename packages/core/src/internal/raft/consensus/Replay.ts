@@ -14,7 +14,7 @@
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
-import { isLeader, type NodeState, type Readings, type StepContext } from "./NodeState.ts"
+import { isLeader, type LeaderState, type NodeState, type Readings, type StepContext } from "./NodeState.ts"
 import * as SlowDisk from "./SlowDisk.ts"
 
 /**
@@ -23,10 +23,20 @@ import * as SlowDisk from "./SlowDisk.ts"
  */
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   if (!isLeader(state) || context.appliedIndex >= state.role.termStartIndex) return state
+  if (isInGracePeriod(state, context)) return state
   const to = findSuccessor(state, state.role.termStartIndex, context)
   if (to === undefined) return state
   return LeadershipTransfer.isBusy(state) ? state : LeadershipTransfer.begin(state, to, context)
 }
+
+/**
+ * A preferred leader counts as keeping up while its state machine lags by up to two rounds of
+ * `CatchUpRounds`. It gets the same time after a transfer, or the leadership would go back and forth.
+ */
+const isInGracePeriod = ({ config, role, self, succession }: LeaderState, { nowMillis }: Readings): boolean =>
+  role.transferredMillis !== undefined &&
+  succession.preferredLeaders.includes(self) &&
+  nowMillis - role.transferredMillis < 2 * config.electionTimeoutMillis
 
 /**
  * A state machine counts as stalled after this many election timeouts. Storage engines occasionally delay a
