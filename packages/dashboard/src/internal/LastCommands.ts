@@ -14,7 +14,7 @@ export const make = Effect.fnUntraced(function* ({ replica }: MachineService) {
   const last: Array<MachineActivity["last"][number]> = []
   let total = 0
 
-  replica.onCommand = (name = "(undecodable)", result, { index, timestampMillis }) => {
+  replica.runs.onCommand = (name = "(undecodable)", result, { index, timestampMillis }) => {
     let error: string | null = null
     if (!("isError" in result)) error = result._tag
     else if (result.isError) {
@@ -23,7 +23,7 @@ export const make = Effect.fnUntraced(function* ({ replica }: MachineService) {
     }
     last[total++ % keptCommands] = { index, atMillis: timestampMillis, name, error, payload: null }
   }
-  yield* Effect.addFinalizer(() => Effect.sync(() => (replica.onCommand = undefined)))
+  yield* Effect.addFinalizer(() => Effect.sync(() => (replica.runs.onCommand = undefined)))
 
   return () => last.toSorted((a, b) => b.index - a.index)
 })

@@ -12,6 +12,7 @@ import { type MigrationHistory as History, nameStateAt, type StateName } from ".
 import * as Replica from "../replica/Replica.ts"
 import type { Replicas } from "../replica/Replicas.ts"
 import { ScheduleTable } from "../schedule/ScheduleTable.ts"
+import * as EntryResult from "../sessions/EntryResult.ts"
 import * as DatabaseBackend from "./DatabaseBackend.ts"
 import * as EvaluatedCommand from "./EvaluatedCommand.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
@@ -74,22 +75,24 @@ const makeEvaluated = (machine: Machine, options: Replica.Options, complete: Com
     scheduleRows && (() => new RowStore(() => scheduleRows(backend.applied.state)))
   )
   const initial = () => (backend = complete(DatabaseBackend.make(machine, schedule, stateName, replayCheck)))
-  const replica = Replica.make(machine, { ...options, schedule, initial })
-  const { applyEntry, restore, snapshot } = replica
+  const inner = Replica.make(machine, { ...options, schedule, initial })
   let migrations = MigrationHistory.empty
   let migrationIndex: LogIndex | undefined
 
   /** `MigrationPlan` predicts these changes. */
-  const applyMigration = ({ index, payload }: LogEntry, clock: LogClock): void => {
+  const applyMigration = ({ index, payload }: LogEntry, clock: LogClock): EntryResult.EntryResult => {
+    if (inner.lifecycle() === "Absent") inner.create(0)
     const { change, engine } = MigrationHistory.decodeEntry(payload)
     const { length } = migrations.hashes
     backend.applied.reach(index)
     replayCheck.setEngine(engine, index)
     migrations = MigrationHistory.applyChange(migrations, change, (next) => backend.migrate!(next, clock))
     if (migrations.hashes.length > length) migrationIndex = index
+    return EntryResult.done
   }
 
-  const wrapper: Omit<DatabaseReplica, keyof Replica.Replica> & Partial<Replica.Replica> = {
+  return {
+    ...inner,
     stateName: () => stateName.current,
     replayCheck,
     migrations: () => migrations,
@@ -104,20 +107,17 @@ const makeEvaluated = (machine: Machine, options: Replica.Options, complete: Com
       })
     }),
     applyEntry: (entry, clock, decoded) => {
-      if (entry.kind !== Kind.Migration && entry.kind !== Kind.Alarm) return applyEntry(entry, clock, decoded)
-      // To the inner replica, a migration is an entry that only creates the machine.
-      const result = applyEntry(entry.kind === Kind.Migration ? { ...entry, kind: "NoOp" } : entry, clock)
-      if (replica.lifecycle() === "Removed") return result
+      const changesStateName = entry.kind === Kind.Migration || entry.kind === Kind.Alarm
+      if (!changesStateName || inner.lifecycle() === "Removed") return inner.applyEntry(entry, clock, decoded)
       MutableRef.set(stateName, nameStateAt(entry.index))
-      if (entry.kind === Kind.Migration) applyMigration(entry, clock)
-      return result
+      return entry.kind === Kind.Migration ? applyMigration(entry, clock) : inner.applyEntry(entry, clock)
     },
     readCommand: (envelope) => {
       const evaluated = EvaluatedCommand.decode(envelope)
       return evaluated && EvaluatedCommand.toNameAndCaller(evaluated)
     },
     snapshot: () => {
-      const { chunks, section } = snapshot()
+      const { chunks, section } = inner.snapshot()
       return {
         chunks,
         section: {
@@ -130,7 +130,7 @@ const makeEvaluated = (machine: Machine, options: Replica.Options, complete: Com
       }
     },
     restore: (section, index) => {
-      const restoration = restore(section, index)
+      const restoration = inner.restore(section, index)
       const finish = (): void => {
         restoration.finish()
         MutableRef.set(stateName, section.stateName ?? nameStateAt(0))
@@ -141,6 +141,4 @@ const makeEvaluated = (machine: Machine, options: Replica.Options, complete: Com
       return { ...restoration, finish }
     }
   }
-  // Not a copy, because the inner replica reads what others assign to its fields.
-  return Object.assign(replica, wrapper)
 }
