@@ -22,6 +22,25 @@ export const explain = (db: DatabaseSync, text: string): Program =>
   // A statement may begin with semicolons and comments, but EXPLAIN allows no semicolon after it.
   db.prepare(`EXPLAIN ${text.slice(Rules.mask(text).search(/[^\s;]/))}`).all() as unknown as Program
 
+// The meaning of the operands P1 to P4 depends on the opcode. These functions name them.
+/** For any opcode that works on a cursor. */
+export const cursorOf = ({ p1 }: Instruction) => p1
+/** For `opensBtree`. */
+export const asOpen = ({ p2 }: Instruction) => ({ rootPage: p2 })
+/**
+ * For `startsRange`, `endsRange`, `SeekRowid`, `Found` and `NotFound`. The key is in consecutive registers.
+ */
+export const asSeek = ({ p3, p4 }: Instruction) => ({ keyRegister: p3, keyLength: Number(p4) })
+export const asColumn = ({ p2 }: Instruction) => ({ column: p2 })
+export const asAffinity = ({ p1, p4 }: Instruction) => ({ firstRegister: p1, affinities: p4 })
+export const asOpenDup = ({ p2 }: Instruction) => ({ originalCursor: p2 })
+export const asIdxInsert = ({ p2 }: Instruction) => ({ recordRegister: p2 })
+export const asMakeRecord = ({ p1 }: Instruction) => ({ firstRegister: p1 })
+export const asDeferredSeek = ({ p3 }: Instruction) => ({ tableCursor: p3 })
+export const asVariable = ({ p1 }: Instruction) => ({ parameterNumber: p1 })
+export const asInteger = ({ p1 }: Instruction) => ({ value: BigInt(p1) })
+export const asString8 = ({ p4 }: Instruction) => ({ value: p4 ?? "" })
+
 const opcodes = (names: string): ReadonlySet<string> => new Set(names.split(/\s+/))
 
 export const opensBtree = opcodes("OpenRead ReopenIdx")
