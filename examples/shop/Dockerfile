@@ -17,6 +17,6 @@ ENV LISTEN_HOST="0.0.0.0" PORT="3000" DRAIN_DELAY="5 seconds" MALLOC_ARENA_MAX="
 EXPOSE 3000
 HEALTHCHECK --interval=5s --start-period=5m \
   CMD ["node", "--eval", "fetch(`http://${process.env.LISTEN_HOST}:${process.env.PORT}/readyz`).then(({ ok }) => process.exit(ok ? 0 : 1))"]
-# Without npm or a shell in between, SIGTERM reaches the node, which drains and hands over. SIGUSR1 would open a debugger.
+# Without npm or a shell in between, SIGTERM reaches the node, which drains and transfers leadership. SIGUSR1 would open a debugger.
 # With a smaller heap, large commands cause several full garbage collections a second.
 ENTRYPOINT ["node", "--disable-sigusr1", "--initial-old-space-size=128", "/app/main.mjs"]

@@ -33,7 +33,7 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
     }
 
     /** Returns the peer's id, or fails if one of the two refuses the other. */
-    const admit = Effect.fnUntraced(function* (frame: string | Uint8Array, expected: string | undefined) {
+    const readHello = Effect.fnUntraced(function* (frame: string | Uint8Array, expected: string | undefined) {
       const hello = yield* Schema.decodeUnknownEffect(Hello)(frame)
       if (
         hello.clusterName !== clusterName ||
@@ -60,7 +60,7 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
       function* (socket: WebSocket, dialled?: string) {
         const frames = yield* framesOf(socket)
         if (dialled !== undefined) socket.once("open", () => greet(socket, dialled))
-        const peer = yield* admit(yield* Effect.timeout(Queue.take(frames), "5 seconds"), dialled)
+        const peer = yield* readHello(yield* Effect.timeout(Queue.take(frames), "5 seconds"), dialled)
         if (dialled === undefined) greet(socket, peer)
 
         const sockets = connections.get(peer) ?? new Set()
@@ -75,7 +75,7 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
 
         while (true) {
           const frame = yield* Queue.take(frames)
-          if (typeof frame === "string") yield* admit(frame, peer)
+          if (typeof frame === "string") yield* readHello(frame, peer)
           else {
             const message = RaftMessage.decode(frame)
             if (message instanceof RaftMessage.MalformedMessage) return yield* message

@@ -52,7 +52,7 @@ it("the counter prints what the README says", () => {
   const printed = execFileSync(process.execPath, [resolve(root, "docs/snippets/readme-counter.ts")], {
     encoding: "utf8"
   })
-  // If a node that is closed early happens to lead, it logs its handover.
+  // If a node that is closed early happens to lead, it logs its leadership transfer.
   assert.match(printed, /^2\n2\n(.* INFO .*\n)*$/)
 })
 

@@ -21,10 +21,10 @@ import * as Shell from "../support/Shell.ts"
 import * as Disks from "./power/Disks.ts"
 import { Notes } from "./power/Notes.ts"
 
-const obstacle = await Effect.runPromise(Disks.findObstacle)
-if (obstacle !== undefined) {
-  if (process.env["GITHUB_ACTIONS"]) throw new Error(`The power cuts must run on GitHub, but ${obstacle}`)
-  process.stderr.write(`The power cuts are skipped, because ${obstacle}\n`)
+const blocker = await Effect.runPromise(Disks.findBlocker)
+if (blocker !== undefined) {
+  if (process.env["GITHUB_ACTIONS"]) throw new Error(`The power cuts must run on GitHub, but ${blocker}`)
+  process.stderr.write(`The power cuts are skipped, because ${blocker}\n`)
 }
 
 /** The second cut hits files that the nodes have recovered after the first. */
@@ -161,7 +161,7 @@ const hasTakenSnapshot = ({ url }: Serving.Place) =>
 /** The pattern doesn't match the files in `.incomplete`. */
 const listPublished = (archive: string) => NodeFs.globSync(`${archive}/**/*.{backup,marker,segment}`)
 
-describe.skipIf(obstacle !== undefined)("a power cut", () => {
+describe.skipIf(blocker !== undefined)("a power cut", () => {
   Command.scenario("keeps what was fsynced and loses the rest, or the other tests would show nothing", () =>
     Effect.gen(function* () {
       const disk = yield* Disks.make

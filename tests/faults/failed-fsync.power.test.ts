@@ -10,7 +10,7 @@ import * as Effect from "effect/Effect"
 import * as Command from "../support/Command.ts"
 import * as Disks from "./power/Disks.ts"
 
-const obstacle = await Effect.runPromise(Disks.findObstacle)
+const blocker = await Effect.runPromise(Disks.findBlocker)
 
 /** Opens a database whose position in the log is the number of its rows, which have 25 pages each. */
 const open = Effect.fnUntraced(function* (directory: string, checkpointFrames: number = 4096) {
@@ -33,7 +33,7 @@ const expectRows = Effect.fnUntraced(function* (directory: string, count: number
   expect(db.prepare("PRAGMA integrity_check(1)").get()).toEqual({ integrity_check: "ok" })
 }, Effect.scoped)
 
-describe.skipIf(obstacle !== undefined)("a database keeps its flushed commits through a reboot", () => {
+describe.skipIf(blocker !== undefined)("a database keeps its flushed commits through a reboot", () => {
   Command.scenario("that follows a failed fsync of its WAL and a restart", () =>
     Effect.gen(function* () {
       const { disk, fillPool, freePool } = yield* Disks.makeThin

@@ -1,5 +1,5 @@
 /**
- * A process that fills a machine in memory until it is refused, takes a backup, and makes room. It prints
+ * A process that fills a machine in memory until it is refused, takes a backup, and frees up space. It prints
  * each result.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"

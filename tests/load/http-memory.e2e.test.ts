@@ -14,7 +14,7 @@ import * as Listener from "../../packages/node/test/support/Listener.ts"
 const mib = 1024 * 1024
 /** More than the system's socket buffers hold for a client that does not read. */
 const large = new Uint8Array(16 * mib)
-/** An item for which there is always room. */
+/** An item for which there is always capacity. */
 const small = new Uint8Array(10_000)
 
 /** A server with a large and a small answer, and one that never ends. It also accepts uploads. */

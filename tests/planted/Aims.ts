@@ -90,16 +90,16 @@ export const frozen: Aim = (plan) => {
 /** A process that is not a member continuously sends messages to the leader and to a follower. */
 export const visited: Aim = (plan) => {
   const speech = { atMillis: 500, forMillis: plan.durationMillis } as const
-  const outsider = (to: string, seed: number): ScheduledFault => ({
+  const faultyPeer = (to: string, seed: number): ScheduledFault => ({
     ...speech,
     fault: { _tag: "Outsider", to, seed }
   })
-  return { ...plan, faults: [outsider("leader", 1), outsider(NodeId.make("n1"), 2), ...plan.faults] }
+  return { ...plan, faults: [faultyPeer("leader", 1), faultyPeer(NodeId.make("n1"), 2), ...plan.faults] }
 }
 
 /**
- * Voters and learners come and go by the dozen, leaders are asked to hand over, and one after the other is
- * cut off or killed in the middle of it.
+ * Voters and learners come and go by the dozen, leaders are asked to transfer leadership, and one after the
+ * other is cut off or killed in the middle of it.
  */
 export const reconfigured: Aim = (plan) => {
   const rng = diceOf(plan, "reconfigured")

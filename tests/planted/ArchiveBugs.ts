@@ -43,8 +43,8 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     claim: "a node creates a cluster only if it has seen that the archive has no history (the module Guard)",
     package: "archive",
     file: "creation/Guard.ts",
-    find: "if (obstacle === undefined) return",
-    replace: "if (obstacle === undefined || obstacle.cause !== undefined) return",
+    find: "if (blocker === undefined) return",
+    replace: "if (blocker === undefined || blocker.cause !== undefined) return",
     unseen,
     test: "archive/test/creation/guard",
     title: "wait while the archive fails"

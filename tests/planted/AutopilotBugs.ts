@@ -16,7 +16,7 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
   {
     ...simulated,
     name: "autopilot: a leader that is not declared keeps the leadership",
-    claim: `it hands over, so that its successor removes it (${source})`,
+    claim: `it transfers leadership, so that its successor removes it (${source})`,
     file: "autopilot/Steps.ts",
     find: "if (declared.has(leader)) return removals",
     replace: "if (declared.has(leader) || removals.length >= 0) return removals"
@@ -76,8 +76,8 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
     name: "autopilot: notices are ordered by node id alone",
     claim: `a notice comes after those that its node has answered (${source})`,
     file: "autopilot/DelayedStop.ts",
-    find: "ticket ??= highestTicket + 1",
-    replace: "ticket ??= 1",
+    find: "sequence ??= highestSequence + 1",
+    replace: "sequence ??= 1",
     unseen: "the second signal must come between an answer and the stop that follows it",
     test: "node/test/autopilot/stop.slow",
     title: "has just answered"

@@ -65,11 +65,11 @@ export const callerBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "allow is checked only before a command is proposed",
-    claim: "a node that is behind cannot admit a write that the cluster forbids (the module Caller)",
+    claim: "a node that is behind cannot accept a write that the cluster forbids (the module Caller)",
     file: "machines/definition/Compiler.ts",
-    find: "const caller = sender && Authorization.admit(machine, { state, version }, sender, () => command)",
+    find: "const caller = sender && Authorization.authorize(machine, { state, version }, sender, () => command)",
     replace:
-      "const verdict = sender && Authorization.admit(machine, { state, version }, sender, () => command)\nconst caller = (verdict instanceof Error ? sender : verdict) as typeof verdict",
+      "const verdict = sender && Authorization.authorize(machine, { state, version }, sender, () => command)\nconst caller = (verdict instanceof Error ? sender : verdict) as typeof verdict",
     machine: "SqlJournals"
   },
   {

@@ -2,7 +2,7 @@
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
-const onlyMembers = "the simulator's outsiders are not members, and its members follow the rules"
+const onlyMembers = "the simulator's faulty peers are not members, and its members follow the rules"
 
 export const messageBugs: ReadonlyArray<Bug> = [
   {

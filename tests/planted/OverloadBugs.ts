@@ -1,4 +1,4 @@
-/** Bugs in the rules for rushes, pauses, slow disks and slow followers. */
+/** Bugs in the rules for load spikes, pauses, slow disks and slow followers. */
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
@@ -18,7 +18,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a leader appends all commands that arrive",
     claim: "the log holds only a short time of work (docs/concepts/overload.md)",
     file: "raft/node/LogAdmission.ts",
-    find: "(queue.size === 0 && hasRoom(state))",
+    find: "(queue.size === 0 && hasCapacity(state))",
     replace: "queue.size === 0",
     aim: Aims.overloaded("a spike at the leader, with a session")
   },
@@ -55,8 +55,8 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     aim: Aims.overloaded("a spike at the leader")
   },
   {
-    name: "a leader leaves no room for a member that catches up",
-    claim: "a node that was down catches up during a rush (docs/concepts/overload.md)",
+    name: "a leader leaves no capacity for a member that catches up",
+    claim: "a node that was down catches up during a load spike (docs/concepts/overload.md)",
     file: "raft/node/LogAdmission.ts",
     find: " && !(catchUp.isNeeded && catchUp.isResting())",
     replace: "",
@@ -65,7 +65,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
   {
     name: "a leader rests for a member that stays slow",
     claim: "a slow member does not slow the cluster (docs/concepts/overload.md)",
-    file: "raft/node/CatchUpRoom.ts",
+    file: "raft/node/CatchUpThrottle.ts",
     find: "speed > 1 / tolerance && ",
     replace: "",
     aim: Aims.overloaded("a slow follower during a spike")
@@ -138,7 +138,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a follower that was full never gets entries again",
-    claim: "applying alone frees room at a follower (docs/decisions/replication.md)",
+    claim: "applying alone frees capacity at a follower (docs/decisions/replication.md)",
     file: "raft/consensus/Replication.ts",
     find: "isFull: message.isFull,",
     replace: "isFull: progress.isFull || message.isFull,",

@@ -134,7 +134,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "entries are acknowledged before they are on disk",
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "raft/consensus/LogMatching.ts",
-    find: "StableStorage.sendAfter(state, state.durability.lastTicket, to, accepted(verifiedIndex), emit)",
+    find: "StableStorage.sendAfter(state, state.durability.lastSeq, to, accepted(verifiedIndex), emit)",
     replace: 'emit({ _tag: "SendNow", to, message: accepted(verifiedIndex) })'
   },
   {
@@ -184,7 +184,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a write that was overtaken by a truncation counts",
     claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
     file: "raft/consensus/StableStorage.ts",
-    find: "event.ticket >= durability.truncationTicket",
+    find: "event.writeSeq >= durability.truncationSeq",
     replace: "true",
     aim: Aims.all(Aims.usurped, Aims.busy, Aims.slowDisks),
     seed: 111

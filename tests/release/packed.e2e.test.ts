@@ -145,7 +145,7 @@ scenario(
       yield* there(`${typeCheck} --module nodenext --skipLibCheck false`)
       yield* there(`${typeCheck} --module preserve --moduleResolution bundler --skipLibCheck`)
 
-      // If a node that is closed early happens to lead, it logs its handover.
+      // If a node that is closed early happens to lead, it logs its leadership transfer.
       expect(yield* there("node readme-counter.ts")).toMatch(/^2\n2\n(.* INFO .*\n)*$/)
       expect(yield* there("node readme-kv-memory.ts")).toBe("hello\n")
       expect(yield* there("node readme-sqlite.ts")).toBe("users.email\n")

@@ -24,16 +24,11 @@ const listRows = (entries: Record<keyof typeof table, Entries>) =>
   )
 
 /** A page such as `/docs` may quote any error, so only the beginning of an answer counts. */
-const expectAnswers = (
-  name: string,
-  answers: ReadonlyArray<string>,
-  refusal: RegExp,
-  isAdmitted: boolean
-) => {
+const expectAnswers = (name: string, answers: ReadonlyArray<string>, refusal: RegExp, isAllowed: boolean) => {
   expect(answers, `${name} needs a sample request`).not.toEqual([])
   for (const answer of answers.map((text) => text.slice(0, 500))) {
     expect.soft(answer, `${name} did not get as far as the check`).not.toMatch(/^(405|415) |NoSuchPath/)
-    expect.soft(refusal.test(answer), `${name}: ${answer}`).toBe(!isAdmitted)
+    expect.soft(refusal.test(answer), `${name}: ${answer}`).toBe(!isAllowed)
   }
 }
 
@@ -54,7 +49,7 @@ scenario("the table has exactly the entries that the code has", () =>
 )
 
 for (const [rank, role] of ranks.entries())
-  scenario(`a certificate is admitted exactly where the table says: ${role}`, () =>
+  scenario(`a certificate is accepted exactly where the table says: ${role}`, () =>
     Effect.gen(function* () {
       const { entriesFor, issue, place } = yield* startNode
       const asOperator = yield* connectEtcd(place, issue("olga", "operator"))

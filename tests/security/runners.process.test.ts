@@ -1,4 +1,4 @@
-/** Which certificates a runner admits. `false-servers.process.test.ts` has the other direction. */
+/** Which certificates a runner accepts. `false-servers.process.test.ts` has the other direction. */
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
 import { holdConnection } from "@effect-raft/cluster/internal/runner/DeadRunners"

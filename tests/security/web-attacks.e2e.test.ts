@@ -171,7 +171,7 @@ describe.each(["node", "layerClient"])("through %s", (via) => {
     })
   )
 
-  it.live("all the live queries that Eve may have leave room for Ann's", () =>
+  it.live("all the live queries that Eve may have leave capacity for Ann's", () =>
     Effect.gen(function* () {
       const { connect } = yield* start(via)
       const eve = yield* connect("eve")

@@ -38,7 +38,7 @@ const NodeChanges = ({
   // Nodes that are cut off reach each other, so another one joins them.
   const joining = first === undefined ? "Cut off" : `Join ${first}`
   const linkName = isApart ? "Reconnect" : joining
-  // There is no room for both, and with slow disks nothing happens without it.
+  // There is no space for both, and with slow disks nothing happens without it.
   const hasFlush = state.hasSlowDisks.value
   return (
     <li>

@@ -32,7 +32,7 @@ export const Page = () => (
 
 const nodes = state.inTurn(state.nodes, 0)
 
-/** There is room for the longest log of the story, within limits. */
+/** There is space for the longest log of the story, within limits. */
 const places = computed(() => {
   const lengths = state.recording.value.nodes.map(({ moments }) => moments.at(-1)?.lastIndex ?? 0)
   return Math.min(12, Math.max(7, ...lengths))

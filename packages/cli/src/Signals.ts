@@ -1,7 +1,7 @@
 /**
  * Signal handling. By default in Node, SIGUSR1 opens a debugger that every local user can reach, and the
- * others kill the process without running its finalizers: a leader would not hand over, and `lock` would
- * leave its command running.
+ * others kill the process without running its finalizers: a leader would not transfer leadership, and `lock`
+ * would leave its command running.
  *
  * SIGINT and SIGTERM belong to `NodeRuntime.runMain`. SIGQUIT still ends a process whose event loop is
  * blocked.

@@ -8,16 +8,16 @@ import * as store from "./store.ts"
 
 interface Permissions {
   /** Why keys cannot be changed here; `undefined` if they can. */
-  readonly obstacle: string | undefined
+  readonly blocker: string | undefined
 }
 
-export const Keys = ({ obstacle }: Permissions) => {
+export const Keys = ({ blocker }: Permissions) => {
   const { value: name } = store.key
   return (
     <section class="store">
-      <List obstacle={obstacle} />
+      <List blocker={blocker} />
       <div>
-        {name === undefined ? <p class="soft">Choose a key.</p> : <Editor name={name} obstacle={obstacle} />}
+        {name === undefined ? <p class="soft">Choose a key.</p> : <Editor name={name} blocker={blocker} />}
       </div>
     </section>
   )
@@ -31,11 +31,11 @@ const ageOf = (revision: number): string => {
   return age < 1_000 ? "now" : inShortTime(age)
 }
 
-const List = ({ obstacle }: Permissions) => {
+const List = ({ blocker }: Permissions) => {
   const { value: list } = store.list
   const { value: search } = store.search
   const entries = list?.entries ?? []
-  const isReadOnly = obstacle !== undefined
+  const isReadOnly = blocker !== undefined
   const isNew =
     !isReadOnly && search !== "" && list !== undefined && !entries.some(({ key }) => key === search)
   const purpose = isReadOnly ? "Find a key" : "Find a key, or name a new one"
@@ -119,7 +119,7 @@ const hintOf = (value: store.Value): string => {
     : `This value has ${length.toLocaleString("en")} characters. Only the beginning is shown, so it cannot be changed here.`
 }
 
-const Editor = ({ name, obstacle }: Permissions & { readonly name: string }) => {
+const Editor = ({ name, blocker }: Permissions & { readonly name: string }) => {
   const { value: current } = store.current
   const value = store.draft.value ?? (current === undefined ? { value: "" } : store.valueOf(current))
   const hint = hintOf(value)
@@ -133,13 +133,13 @@ const Editor = ({ name, obstacle }: Permissions & { readonly name: string }) => 
             spellcheck={false}
             // Not only read-only: the Tab key would stop here, and what is typed would be lost.
             disabled={!store.isRead.value}
-            readOnly={obstacle !== undefined || hint !== ""}
+            readOnly={blocker !== undefined || hint !== ""}
             value={store.textOf(value, maxLength)}
             onInput={({ currentTarget }) => store.type(currentTarget.value)}
           />
-          {obstacle === undefined && <Save />}
+          {blocker === undefined && <Save />}
           <p class="soft" role="status">
-            {store.report.value || obstacle || hint || (store.draft.value !== undefined && "Not saved yet.")}
+            {store.report.value || blocker || hint || (store.draft.value !== undefined && "Not saved yet.")}
           </p>
         </div>
         <Versions />

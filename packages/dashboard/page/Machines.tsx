@@ -15,7 +15,7 @@ import {
   formatCount,
   inShortTime,
   inTime,
-  obstacleTo
+  findBlocker
 } from "./sentences.ts"
 
 interface Nodes {
@@ -251,7 +251,7 @@ const Schedule = ({
   machine: { scheduled, status },
   onManage
 }: Props & { readonly onManage: () => void }) => {
-  const obstacle = state.hello.value && obstacleTo("manage the schedule", state.hello.value)
+  const blocker = state.hello.value && findBlocker("manage the schedule", state.hello.value)
   const { bytes, count } = status.schedule
   return (
     <div class="schedule">
@@ -280,10 +280,10 @@ const Schedule = ({
           </li>
         ))}
       </ol>
-      {obstacle === undefined ? (
+      {blocker === undefined ? (
         <button onClick={onManage}>Manage the schedule</button>
       ) : (
-        <p class="soft">{obstacle}</p>
+        <p class="soft">{blocker}</p>
       )}
     </div>
   )

@@ -8,7 +8,7 @@ import { useEffect, useRef } from "preact/hooks"
 import * as Actions from "./actions.ts"
 import { isCut, leaderOf } from "./frames.ts"
 import type { Answer } from "./request.ts"
-import { asSentence, obstacleTo } from "./sentences.ts"
+import { asSentence, findBlocker } from "./sentences.ts"
 
 interface Question {
   /** What the button says, with the name of the node. */
@@ -103,8 +103,8 @@ const Choice = (props: {
   readonly hello: Hello
 }) => {
   const { frame, hello, id, member } = props
-  const obstacle = obstacleTo("change the members and the leader", hello)
-  const questions = obstacle === undefined ? questionsOf(id, member, frame) : []
+  const blocker = findBlocker("change the members and the leader", hello)
+  const questions = blocker === undefined ? questionsOf(id, member, frame) : []
   const others = frame.nodes.filter((other) => other.id !== id).map((other) => other.id)
   return (
     <>
@@ -114,7 +114,7 @@ const Choice = (props: {
           <a href={member.url}>{`The page of ${id}`}</a>
         </p>
       )}
-      {obstacle !== undefined && <p class="soft">{obstacle}</p>}
+      {blocker !== undefined && <p class="soft">{blocker}</p>}
       {questions.map((next) => (
         <button
           key={next.name}
@@ -155,7 +155,7 @@ const questionsOf = (id: string, member: Member | undefined, frame: Frame): Read
     leaderOf(frame)?.id !== id && frame.nodes.some((node) => node.id === id && node.state === "up")
   const lead: Question = {
     name: `Let ${id} lead`,
-    consequence: `The leader stops accepting writes until ${id} has caught up, then hands over. Writes pause for a few milliseconds.`,
+    consequence: `The leader stops accepting writes until ${id} has caught up, then transfers leadership. Writes pause for a few milliseconds.`,
     isHarm: false,
     act: () => Actions.transferLeadership(id)
   }

@@ -11,7 +11,7 @@ import { Logs } from "./Logs.tsx"
 import { Machines, Migration } from "./Machines.tsx"
 import { NodeDialog } from "./NodeDialog.tsx"
 import { Past } from "./Past.tsx"
-import { obstacleTo } from "./sentences.ts"
+import { findBlocker } from "./sentences.ts"
 import * as state from "./state.ts"
 import { Verdict } from "./Verdict.tsx"
 import * as workflows from "./workflows/data.ts"
@@ -52,7 +52,7 @@ export const Page = () => {
         {hello !== undefined && state.isLost.value && <Lost hello={hello} />}
         {route.view === "list" && <List filter={route.filter} />}
         {route.view === "one" && hello !== undefined && (
-          <One key={route.id} id={route.id} obstacle={obstacleTo("change workflows", hello)} />
+          <One key={route.id} id={route.id} blocker={findBlocker("change workflows", hello)} />
         )}
         {isCluster && <Verdict />}
         {isCluster && hello !== undefined && frame !== undefined && (
@@ -66,7 +66,7 @@ export const Page = () => {
             </section>
             <Migration nodes={frame.nodes} />
             <Past frame={frame} />
-            {frame.keys !== null && <Keys obstacle={obstacleTo("change keys", hello)} />}
+            {frame.keys !== null && <Keys blocker={findBlocker("change keys", hello)} />}
             <Machines nodes={frame.nodes} />
             <NodeDialog frame={frame} hello={hello} />
           </>

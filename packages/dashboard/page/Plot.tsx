@@ -14,7 +14,7 @@ export interface PlotProps {
 }
 
 const height = 126
-/** The room for the values of the axis. `look.css` has the same. */
+/** The space for the values of the axis. `look.css` has the same. */
 const axisWidth = 58
 
 /**

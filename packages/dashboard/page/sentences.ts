@@ -41,7 +41,7 @@ export const inTime = (millis: number): string => {
     : counted(Math.floor(millis / unit.millis), unit.name)
 }
 
-/** As {@link inTime}, where there is little room. */
+/** As {@link inTime}, where there is little space. */
 export const inShortTime = (millis: number): string => {
   const unit = units.find((unit) => millis >= unit.millis)
   return unit === undefined ? "0 s" : `${Math.floor(millis / unit.millis)} ${unit.short}`
@@ -50,7 +50,7 @@ export const inShortTime = (millis: number): string => {
 export const formatCount = (value: number): string =>
   value.toLocaleString("en", { maximumFractionDigits: value < 10 ? 1 : 0 })
 
-/** The duration of writes. The axis of a plot has room for six characters. */
+/** The duration of writes. The axis of a plot has space for six characters. */
 export const inMillis = (millis: number): string =>
   millis < 1_000
     ? `${millis.toLocaleString("en", { maximumSignificantDigits: millis < 100 ? 2 : 3 })} ms`
@@ -191,7 +191,7 @@ const roles = {
 }
 
 /** Why this page cannot change what needs a role; `undefined` if it can. */
-export const obstacleTo = (deed: keyof typeof roles, { isReadOnly, role }: Hello): string | undefined => {
+export const findBlocker = (deed: keyof typeof roles, { isReadOnly, role }: Hello): string | undefined => {
   const needed = roles[deed]
   if (isReadOnly) return "Nothing can be changed here: any other write would look like a wrong result."
   return role === "reader" || (role === "writer" && needed === "operator")

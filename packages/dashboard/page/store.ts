@@ -103,7 +103,7 @@ const isSame = (one: Value, other: Value): boolean => JSON.stringify(one) === JS
 export const textOf = (value: Value, maxLength: number): string =>
   "value" in value ? value.value.slice(0, maxLength) : `${value.base64.slice(0, maxLength)} (base64)`
 
-/** As much of a value as a line has room for. */
+/** As much of a value as a line has space for. */
 export const beginningOf = (value: Value): string => textOf(value, 100)
 
 /**

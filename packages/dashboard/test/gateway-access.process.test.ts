@@ -1,4 +1,4 @@
-/** Whom the gateway of `effect-raft up` admits while no node can check a user. */
+/** Whom the gateway of `effect-raft up` authorizes while no node can check a user. */
 import { expect, it } from "@effect/vitest"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Context from "effect/Context"
@@ -8,7 +8,7 @@ import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import * as Dashboard from "../src/Dashboard.ts"
 
-/** A gateway before one node, which admits everybody while it answers. */
+/** A gateway before one node, which authorizes everybody while it answers. */
 const start = Effect.gen(function* () {
   const node = { answers: true, isDown: false }
   const server = Http.createServer((_, response) => response.writeHead(node.answers ? 200 : 500).end())
@@ -47,7 +47,7 @@ it.live("a node with TLS is refused, because the gateway would not check its rol
 
 const ann = { authorization: "Bearer ann" }
 
-it.live("while no node answers, a client is rejected, also one that was admitted earlier", () =>
+it.live("while no node answers, a client is rejected, also one that was authorized earlier", () =>
   Effect.gen(function* () {
     const { cause, node } = yield* start
     node.answers = false

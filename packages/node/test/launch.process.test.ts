@@ -39,7 +39,7 @@ it.live("a process ends with the reason when its node can no longer write", () =
   })
 )
 
-it.live("a node that is stopped hands over its leadership before the application's layers are released", () =>
+it.live("a node that is stopped transfers leadership before the application's layers are released", () =>
   Effect.gen(function* () {
     const steps: Array<string> = []
     const step = (name: string) => Effect.sync(() => void steps.push(name))

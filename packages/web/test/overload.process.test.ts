@@ -210,7 +210,7 @@ it.effect(
     })
 )
 
-it.effect("commands that wait, up to the limit, leave room for queries", () =>
+it.effect("commands that wait, up to the limit, leave capacity for queries", () =>
   Effect.gen(function* () {
     const { connect, connectMany, seen } = yield* start(Effect.never, { calls: 2 })
     for (const { send } of yield* connectMany(2, String)) send()

@@ -14,7 +14,7 @@ describe.each(["node", "client"] as const)("through a %s", (via) => {
       const { add, connect } = yield* serve({ via })
       const { interrupt, next, request, startRequest, states, subscribe } = yield* connect(ann)
       expect(yield* subscribe("Mine")).toEqual({ id: 0, value: [] })
-      // A refusal neither ends the first stream nor makes room for a third.
+      // A refusal neither ends the first stream nor frees capacity for a third.
       for (const refusal of yield* Effect.replicateEffect(request(Rpcs.states, { after: 0, keys: ["k"] }), 2))
         expect(refusal).toMatchObject(failure(400))
       yield* add("a", { ...ann, "idempotency-key": "k" })

@@ -63,7 +63,7 @@ export const cutPower = Effect.fnUntraced(function* (disks: ReadonlyArray<string
 })
 
 /** Why this host cannot cut the power of a disk, or `undefined` if it can. */
-export const findObstacle = Effect.andThen(run("xfs_io", "-V"), Effect.scoped(make)).pipe(
+export const findBlocker = Effect.andThen(run("xfs_io", "-V"), Effect.scoped(make)).pipe(
   Effect.match({
     onSuccess: () => undefined,
     onFailure: ({ message }) =>

@@ -14,12 +14,12 @@ const makeSecond = (
     return { dueMillis, beganMillis: dueMillis + lateMillis, endedMillis: dueMillis + tookMillis, outcome }
   })
 
-it("answers in the first seconds of a rush, and those after its end, are no goodput", () => {
+it("answers in the first seconds of a load spike, and those after its end, are no goodput", () => {
   const results = [makeSecond(0, 10), makeSecond(1, 10), makeSecond(2, 10), makeSecond(3, 1500)].flat()
   expect(Figures.summarize(results, 4, 10)).toMatchObject({ goodputPercent: 50, p99Millis: 10 })
 })
 
-it("a rush without answers has no latency, and says how many calls began late", () => {
+it("a load spike without answers has no latency, and says how many calls began late", () => {
   const results = [
     makeSecond(2, 10, "refused"),
     makeSecond(3, 2000, "abandoned", 300),

@@ -74,7 +74,7 @@ const otherAdvice: Advice<Exclude<RaftError.AnyReason, RaftError.RaftErrorReason
 const fix = "Fix the request"
 const split = "Split the request"
 const reread = "Read the current state, then decide"
-const room = "Delete keys or revoke leases"
+const freeSpace = "Delete keys or revoke leases"
 const regrant = "Stop the work that needs the lease, and get a new one"
 const later = "Retry later"
 
@@ -87,8 +87,8 @@ const kvAdvice: Advice<Exclude<KvErrorReason, RaftError.RaftErrorReason | Invali
   LeaseExists: reread,
   LeaseLost: regrant,
   LeaseNotFound: regrant,
-  LeaseFull: room,
-  TooManyLeases: room,
+  LeaseFull: freeSpace,
+  TooManyLeases: freeSpace,
   RangeTooLarge: split,
   ResultTooLarge: split,
   SchemaMismatch: fix
@@ -133,7 +133,7 @@ const describe = (tag: string, property: "outcome" | "isRetryable"): string => {
 }
 
 const files = ["raft", "machines"]
-  .map((floor) => `core/src/internal/${floor}/errors`)
+  .map((tier) => `core/src/internal/${tier}/errors`)
   .flatMap((folder) => readdirSync(path.join(packages, folder)).map((name) => `${folder}/${name}`))
 
 /** The last one, because `NodeStopped` has more causes above Raft than in it. */

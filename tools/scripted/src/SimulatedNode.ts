@@ -1,8 +1,8 @@
 /**
  * One node without fibers: the rules, and a disk that finishes writes when the test says so.
  *
- * It does what the actor does with fibers: it writes in the order of the tickets, sends some messages only
- * after a write is durable, and loses everything else in a crash.
+ * It does what the actor does with fibers: it writes in sequence, sends some messages only after a write is
+ * durable, and loses everything else in a crash.
  */
 import * as Configurations from "@effect-raft/core/internal/raft/consensus/Configurations"
 import * as FirstElection from "@effect-raft/core/internal/raft/consensus/FirstElection"
@@ -121,7 +121,7 @@ export class SimulatedNode {
     this.options.onTurn({ node: this, event, before, after: state, actions })
     for (const action of actions) this.carryOut(action)
     this.applyCommitted()
-    if (event._tag === "Persisted") this.release(event.ticket)
+    if (event._tag === "Persisted") this.release(event.writeSeq)
   }
 
   /** Sends `peer` the next append that is due. Returns whether one was. */
@@ -143,7 +143,7 @@ export class SimulatedNode {
   write(count: number): void {
     const written = this.takeWrites(count)
     if (written !== undefined) {
-      this.handle({ _tag: "Persisted", ticket: written.ticket, lastIndex: written.lastIndex })
+      this.handle({ _tag: "Persisted", writeSeq: written.writeSeq, lastIndex: written.lastIndex })
     }
   }
 
@@ -197,7 +197,7 @@ export class SimulatedNode {
   private keepChunk({ from, chunk }: KeepSnapshotChunk): void {
     const offset = this.snapshots.keep(from, chunk)
     const { durability, currentTerm: term } = this.state
-    if (offset === undefined || durability.hardStateTicket > durability.durableTicket) return
+    if (offset === undefined || durability.hardStateSeq > durability.durableSeq) return
     const news = { snapshotId: chunk.snapshot.id, offset, matchIndex: LogIndex.zero }
     this.options.send({ to: from, message: { _tag: "InstallSnapshotReply", term, ...news } })
   }
@@ -212,9 +212,9 @@ export class SimulatedNode {
     }
   }
 
-  private release(ticket: number): void {
-    const due = this.held.filter((held) => held.ticket <= ticket)
-    this.held = this.held.filter((held) => held.ticket > ticket)
+  private release(writeSeq: number): void {
+    const due = this.held.filter((held) => held.writeSeq <= writeSeq)
+    this.held = this.held.filter((held) => held.writeSeq > writeSeq)
     for (const envelope of due) this.options.send(envelope)
   }
 

@@ -56,7 +56,7 @@ export class Trace implements Observer {
     switch (action._tag) {
       case "Persist":
         return this.note(
-          `${id} stores ${describeWrite(action)}${this.hasSlowDisks ? ` (write ${action.ticket})` : ""}`
+          `${id} stores ${describeWrite(action)}${this.hasSlowDisks ? ` (write ${action.writeSeq})` : ""}`
         )
       case "MembershipRefused":
         return this.note(`${id} refuses: ${describeRefusal(action.reason)}`)

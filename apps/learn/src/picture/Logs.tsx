@@ -10,7 +10,7 @@ const step = size + 4
 
 const roles = { Leader: "leader", Follower: "follower", Candidate: "candidate", PreCandidate: "candidate" }
 
-/** `places` is the number of entries for which there is room; a longer log shows its end. */
+/** `places` is the number of entries for which there is space; a longer log shows its end. */
 export const Logs = (props: {
   readonly nodes: ReadonlySignal<ReadonlyArray<Moment>>
   readonly places: ReadonlySignal<number>

@@ -76,7 +76,7 @@ it.effect("a file is stored although the process may not read the archive's pare
   })
 )
 
-it.effect("a file that would take the disk's reserve is removed, and is stored once there is room", () =>
+it.effect("a file that would take the disk's reserve is removed, and is stored once there is space", () =>
   Effect.gen(function* () {
     const { directory, store } = yield* openDirectory
     const stats = Object.assign(Fs.statfsSync(directory), { bavail: diskReserveBytes + 9, bsize: 1 })

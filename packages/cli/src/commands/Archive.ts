@@ -287,7 +287,7 @@ const exportCommand = Command.make(
 ).pipe(
   Command.withDescription(
     "Export the cluster's state at a point in time as an ordinary backup. No jobs are run. A SQL database is replayed in a " +
-      "temporary directory next to the file, so that disk needs room for three times its size."
+      "temporary directory next to the file, so that disk needs space for three times its size."
   ),
   Command.withShortDescription("Export a point in time as an ordinary backup")
 )

@@ -92,7 +92,7 @@ const toStart = (drawn: ReadonlyArray<string>, { columns }: Screen): string => {
   return drawn.length === 0 ? "\r" : `\u001b[${rows.reduce((sum, count) => sum + count)}A\r`
 }
 
-/** The lines as far as there is room for them. Some terminals have no size, and say 0. */
+/** The lines as far as there is space for them. Some terminals have no size, and say 0. */
 const fit = (lines: ReadonlyArray<string>, { columns, rows }: Screen): ReadonlyArray<string> =>
   lines.slice(0, rows > 1 ? rows - 1 : undefined).map((line) => (columns > 1 ? cut(line, columns) : line))
 
@@ -101,11 +101,11 @@ const widthOf = (line: string): number => NodeUtil.stripVTControlCharacters(line
 /** Cuts a line before the last column, after which some terminals begin a new line. Colours are kept. */
 const cut = (line: string, columns: number): string => {
   if (widthOf(line) < columns) return line
-  let room = columns - 2
+  let space = columns - 2
   const parts = line.split(colour).map((part, at) => {
     const codeLength = at === 0 ? 0 : part.indexOf("m") + 1
-    const text = part.slice(codeLength, codeLength + room)
-    room -= text.length
+    const text = part.slice(codeLength, codeLength + space)
+    space -= text.length
     return part.slice(0, codeLength) + text
   })
   return `${parts.join(colour)}…`

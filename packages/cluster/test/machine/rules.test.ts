@@ -188,7 +188,7 @@ describe("a runner", () => {
     )
   })
 
-  it("reads the oldest message of all shards if it has room for one", () => {
+  it("reads the oldest message of all shards if it has capacity for one", () => {
     const { read, save } = make()
     const [older, newer] = [request(address("b")), request()]
     for (const one of [older, newer]) save(one)

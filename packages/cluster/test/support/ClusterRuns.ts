@@ -108,7 +108,7 @@ const Oracle = Entity.make("Oracle", [
 
 const Order = Workflow.make("Order", { payload: { id: Schema.String }, idempotencyKey: ({ id }) => id })
 
-/** Each of its steps needs room in the store. */
+/** Each of its steps needs space in the store. */
 const OrderLive = Order.toLayer(
   Effect.fnUntraced(function* ({ id }) {
     yield* DurableClock.sleep({ name: "nap", duration: "1 second", inMemoryThreshold: 0 })

@@ -35,7 +35,7 @@ export const geometryOf = (ids: ReadonlyArray<string>, radius: number, nodeRadiu
     const angle = angleOf(id)
     return [margin + ringRadius * (1 + Math.cos(angle)), margin + ringRadius * (1 + Math.sin(angle))]
   }
-  // An odd number of nodes leaves room at the bottom.
+  // An odd number of nodes leaves space at the bottom.
   const height = Math.max(...ids.map((id) => placeOf(id)[1])) + margin
   return { ids, nodeRadius, width: 2 * (ringRadius + margin), height, angleOf, placeOf }
 }
@@ -82,7 +82,7 @@ const roleOf = ({ absence = "down", isUp, role }: NodeLook): string | undefined 
 }
 
 /**
- * A restored cluster has terms of ten digits. A circle has room for the last ones, which are those that
+ * A restored cluster has terms of ten digits. A circle has space for the last ones, which are those that
  * change.
  */
 const shortenTerm = (term: number): string => (term < 10_000 ? `${term}` : `…${`${term}`.slice(-2)}`)

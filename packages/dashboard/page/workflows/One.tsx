@@ -18,7 +18,7 @@ const predicates = {
 const headline = ({ isInterrupting, name, state }: Details): string =>
   `${name} ${isInterrupting ? "is being interrupted" : predicates[state]}.`
 
-export const One = ({ id, obstacle }: { readonly id: string; readonly obstacle: string | undefined }) => {
+export const One = ({ id, blocker }: { readonly id: string; readonly blocker: string | undefined }) => {
   const { value: workflow } = data.details
   return (
     <>
@@ -31,7 +31,7 @@ export const One = ({ id, obstacle }: { readonly id: string; readonly obstacle: 
           <p class="soft">{id}</p>
         </div>
         {workflow !== undefined &&
-          (obstacle === undefined ? <Actions workflow={workflow} /> : <p class="soft">{obstacle}</p>)}
+          (blocker === undefined ? <Actions workflow={workflow} /> : <p class="soft">{blocker}</p>)}
       </div>
       <Problem />
       {workflow !== undefined && (

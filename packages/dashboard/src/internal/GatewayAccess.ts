@@ -52,7 +52,7 @@ export const make = (running: () => ReadonlyArray<{ readonly url: string }>, isS
     )
   }
 
-  /** The response for a client that is not admitted, or `undefined`. */
+  /** The response for a client that is not authorized, or `undefined`. */
   const check = (authorization: string | undefined) =>
     Effect.map(
       Effect.suspend(() => ask(authorization)),
@@ -65,7 +65,7 @@ export const make = (running: () => ReadonlyArray<{ readonly url: string }>, isS
       })
     )
 
-  /** Ends when the client is no longer admitted. */
+  /** Ends when the client is no longer authorized. */
   const untilRejected = (authorization: string | undefined) =>
     Effect.acquireUseRelease(
       Effect.sync(() => {

@@ -217,16 +217,16 @@ it("the duration of writes is short enough for the axis of a plot", () => {
 })
 
 it("a page says which role its certificate lacks, and nothing if it may do everything", () => {
-  const obstacles = (role: Hello["role"]) =>
+  const blockers = (role: Hello["role"]) =>
     (["change keys", "change the members and the leader"] as const).map((deed) =>
-      Sentences.obstacleTo(deed, { ...moments.hello, role })
+      Sentences.findBlocker(deed, { ...moments.hello, role })
     )
-  assert.deepStrictEqual(obstacles("reader"), [
+  assert.deepStrictEqual(blockers("reader"), [
     "To change keys, your certificate needs the role writer. It has the role reader.",
     "To change the members and the leader, your certificate needs the role operator. It has the role reader."
   ])
-  assert.isUndefined(obstacles("writer")[0])
-  assert.isDefined(obstacles("writer")[1])
+  assert.isUndefined(blockers("writer")[0])
+  assert.isDefined(blockers("writer")[1])
   for (const role of [null, "operator", "node"] as const)
-    assert.deepStrictEqual(obstacles(role), [undefined, undefined])
+    assert.deepStrictEqual(blockers(role), [undefined, undefined])
 })

@@ -7,7 +7,7 @@ import type { Frame, Hello, Note } from "../../src/internal/Contract.ts"
 export const startMillis = 1_700_000_000_000
 const stepMillis = 500
 const endMillis = startMillis + 132_000
-const handedOverMillis = startMillis + 43_000
+const transferredMillis = startMillis + 43_000
 const killedMillis = startMillis + 120_000
 
 const ids = ["n1", "n2", "n3", "n4", "n5"] as const
@@ -29,7 +29,7 @@ export const hello: Hello = {
 
 export const notes: ReadonlyArray<Note> = [
   { _tag: "Elected", atMillis: startMillis - 60_000, node: "n1", term: 5, withoutLeaderMillis: 0 },
-  { _tag: "Elected", atMillis: handedOverMillis, node: "n4", term: 6, withoutLeaderMillis: 0 },
+  { _tag: "Elected", atMillis: transferredMillis, node: "n4", term: 6, withoutLeaderMillis: 0 },
   { _tag: "Fault", atMillis: killedMillis, fault: { _tag: "Kill", node: "n4" } },
   { _tag: "Down", atMillis: killedMillis + 2, node: "n4" },
   { _tag: "Elected", atMillis: killedMillis + 43, node: "n2", term: 7, withoutLeaderMillis: 41 }
@@ -60,7 +60,7 @@ const nodeOf = (id: (typeof ids)[number], atMillis: number, last: number): Frame
   const [leader, term] =
     atMillis > killedMillis
       ? (["n2", 7] as const)
-      : atMillis > handedOverMillis
+      : atMillis > transferredMillis
         ? (["n4", 6] as const)
         : (["n1", 5] as const)
   const end = isDown ? entriesAt(killedMillis) : id === "n5" ? last - 3_120 : last
@@ -77,7 +77,7 @@ const nodeOf = (id: (typeof ids)[number], atMillis: number, last: number): Frame
     base: 0,
     terms: [
       [5, 1],
-      [6, entriesAt(handedOverMillis)],
+      [6, entriesAt(transferredMillis)],
       ...(term === 7 && !isDown ? [[7, entriesAt(killedMillis) + 1] as const] : [])
     ]
   }

@@ -81,36 +81,36 @@ const overloaded = new KvError({
   reason: new Overloaded({ bound: "queryWaitMillis", limit: 1 })
 })
 
-it.live("a waiter whose read is refused in a rush keeps its place, and gets the lock", () =>
+it.live("a waiter whose read is refused in a load spike keeps its place, and gets the lock", () =>
   Effect.gen(function* () {
     const { etcd, first, kv, second } = yield* setUp
     const held = yield* etcd.call("Lock", { name, lease: first })
     const refused = yield* Latch.make(false)
-    const rushed: typeof kv = {
+    const overloaded: typeof kv = {
       ...kv,
       watch: (range, options) =>
         refused.isOpen()
           ? kv.watch(range, options)
           : Stream.fromEffect(Effect.andThen(refused.open, overloaded))
     }
-    const waiter = yield* Effect.forkChild(LockService.acquire(rushed, "job", second, undefined))
+    const waiter = yield* Effect.forkChild(LockService.acquire(overloaded, "job", second, undefined))
     yield* refused.await
     yield* etcd.call("Unlock", { key: held.key })
     assert.strictEqual((yield* Fiber.join(waiter)).own.key, lockKeyOf("job", second))
   })
 )
 
-it.live("a waiter that gives up leaves no key, although its first deletion is refused in a rush", () =>
+it.live("a waiter that gives up leaves no key, although its first deletion is refused in a load spike", () =>
   Effect.gen(function* () {
     const { etcd, first, kv, second, untilKeys } = yield* setUp
     yield* etcd.call("Lock", { name, lease: first })
     let attempts = 0
-    const rushed: typeof kv = {
+    const overloaded: typeof kv = {
       ...kv,
       delete: (key, options) =>
         Effect.suspend(() => (++attempts === 1 ? overloaded : kv.delete(key, options)))
     }
-    yield* Effect.raceFirst(LockService.acquire(rushed, "job", second, undefined), untilKeys(2))
+    yield* Effect.raceFirst(LockService.acquire(overloaded, "job", second, undefined), untilKeys(2))
     assert.strictEqual(attempts, 2)
     yield* untilKeys(1)
   })

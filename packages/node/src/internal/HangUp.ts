@@ -1,6 +1,6 @@
 /**
  * What SIGHUP does to a process of `NodeRaft.launch`. By Node's default it would end the process without a
- * handover.
+ * leadership transfer.
  */
 import { ReloadRequested } from "@effect-raft/transport-tcp/unstable"
 import * as Effect from "effect/Effect"

@@ -178,7 +178,7 @@ describe("with a source", () => {
       })
   )
 
-  it.effect("a leader that is not declared hands over, and is removed", () =>
+  it.effect("a leader that is not declared transfers leadership, and is removed", () =>
     Effect.gen(function* () {
       const { atLeader, cluster, declare, members } = yield* Piloted.make({ size: 5, declared: first(5) })
       yield* atLeader((node) => node.transferLeadership({ to: "n5" }))

@@ -25,7 +25,7 @@ const make = Effect.fnUntraced(function* (options: Parameters<typeof Piloted.mak
 })
 
 describe("a node that is asked to stop", () => {
-  it.effect("goes at once if all others are well, and a leader hands over first", () =>
+  it.effect("goes at once if all others are well, and a leader transfers leadership first", () =>
     Effect.gen(function* () {
       const { cluster, gone, terminate } = yield* make()
       yield* Effect.andThen(terminate("n1", 1_000), cluster.advance("1 milli"))

@@ -49,8 +49,8 @@ if (includesSlow)
         const capacity = 40_000 / queryMillis
         let answered = 0
         const call = Effect.map(Effect.timeout(ask(queryMillis), timeoutMillis), () => answered++)
-        const rush = Effect.andThen(forkNow(Effect.exit(call)), Effect.sleep(queryMillis / 3))
-        yield* forkNow(Effect.forever(rush))
+        const spike = Effect.andThen(forkNow(Effect.exit(call)), Effect.sleep(queryMillis / 3))
+        yield* forkNow(Effect.forever(spike))
         yield* TestClock.adjust(15_000)
         answered = 0
         yield* TestClock.adjust(40_000)

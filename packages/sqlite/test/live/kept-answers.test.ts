@@ -24,7 +24,7 @@ class Pages extends SqlMachine.Service<Pages>()("test/Pages", {
   }
 }) {}
 
-/** A caller has room for ten answers of this size. */
+/** A caller has space for ten answers of this size. */
 const n = 9_900
 
 const start = Effect.gen(function* () {
@@ -65,7 +65,7 @@ it.effect("answers that grow count at once, although their subscriber never read
   )
 )
 
-it.effect("a shared answer counts once, and many accounts leave room for small answers", () =>
+it.effect("a shared answer counts once, and many accounts leave space for small answers", () =>
   withLog(
     Effect.fnUntraced(function* () {
       const { countOpen, follow, resize } = yield* start

@@ -1,6 +1,6 @@
 /**
- * A SQL machine keeps serving under overload. Its commands wait for the evaluator, and not for room in the
- * log.
+ * A SQL machine keeps serving under overload. Its commands wait for the evaluator, and not for capacity in
+ * the log.
  */
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import { assert, it } from "@effect/vitest"

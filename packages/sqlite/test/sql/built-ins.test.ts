@@ -77,7 +77,7 @@ it.effect("who may call every method, but is no operator when the statement runs
         Effect.provideService(Caller.Current, { kind: "client", id: "ann", role: "operator" })
       )
     assert.strictEqual(yield* call(read), "Done")
-    // Both are admitted before the first one bans their caller.
+    // Both are accepted before the first one bans their caller.
     assert.sameMembers(yield* Effect.forEach([write, write], call, { concurrency: 2 }), [
       "Done",
       "AccessDenied"

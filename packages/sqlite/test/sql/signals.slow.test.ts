@@ -282,7 +282,7 @@ describe.each([
     expect(originsOf("Issue")).toEqual([linked, unlinked])
   })
 
-  test("a job's attempts are counted with their time, also one that a handover interrupts", function* ({
+  test("a job's attempts are counted with their time, also one that a leadership transfer interrupts", function* ({
     billing,
     cluster,
     leader,

@@ -31,14 +31,14 @@ const answerBytes = 64 * 1024
 interface Flooded {
   readonly visitor: AcceptOptions
   answers: number
-  room: Capacity
+  capacity: Capacity
 }
 
 const flood = (flooded: Flooded): void => {
   const { answer, room } = flooded.visitor
   for (;;) {
-    flooded.room = room!()
-    if (flooded.room !== "Now") return
+    flooded.capacity = room!()
+    if (flooded.capacity !== "Now") return
     answer({ _tag: "Done", id: flooded.answers, bytes: new Uint8Array(answerBytes) })
     flooded.answers += 1
   }
@@ -50,7 +50,7 @@ const serve = Effect.fnUntraced(function* (options: Partial<TcpClientServer.Opti
   const address = yield* listen(options, {
     ...clientService,
     accept: (visitor) => {
-      const flooded: Flooded = { visitor, answers: 0, room: "Now" }
+      const flooded: Flooded = { visitor, answers: 0, capacity: "Now" }
       queueMicrotask(() => {
         flood(flooded)
         Queue.offerUnsafe(connections, flooded)
@@ -88,7 +88,7 @@ describe("a client that does not read", () => {
           Effect.forkScoped
         )
         const line = yield* Queue.take(lines)
-        assert.strictEqual(flooded.room, "Later")
+        assert.strictEqual(flooded.capacity, "Later")
         return line
       }).pipe(Effect.provide(Logger.layer([logger])))
       assert.match(line, /read none of its answers for \d+ ms/)
@@ -114,7 +114,7 @@ describe("a client that does not read", () => {
       const { port, connection } = yield* serve({ maxUnsentBytes: 10 * answerBytes })
       const socket = yield* connect(port)
       const flooded = yield* connection
-      assert.strictEqual(flooded.room, "Later")
+      assert.strictEqual(flooded.capacity, "Later")
       const before = flooded.answers
       let bytes = 0
       // More than it received before it read.
@@ -165,10 +165,10 @@ describe("a client that does not read", () => {
     Effect.gen(function* () {
       const { port, connection } = yield* serve({ maxTotalUnsentBytes: 4 * answerBytes })
       yield* connect(port)
-      const { room } = yield* connection
-      assert(typeof room === "object")
+      const { capacity } = yield* connection
+      assert(typeof capacity === "object")
       assert.strictEqual(
-        room.message,
+        capacity.message,
         `Overloaded: maxTotalUnsentBytes (${4 * answerBytes}) has been reached; try again later`
       )
     })

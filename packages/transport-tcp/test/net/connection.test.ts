@@ -23,12 +23,12 @@ import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 /**
  * One direction: what was written, one item for each write, and what was not read yet. Writes wait while
- * `room` is closed.
+ * `writable` is closed.
  */
 const makePipe = Effect.map(Queue.unbounded<Uint8Array>(), (unread) => ({
   written: [] as Array<Uint8Array>,
   unread,
-  room: Latch.makeUnsafe(true)
+  writable: Latch.makeUnsafe(true)
 }))
 
 type Pipe = Effect.Success<typeof makePipe>
@@ -41,7 +41,7 @@ const connectionOver = (incoming: Pipe, outgoing: Pipe, hasChecksums = false): C
   const write = (bytes: Uint8Array) =>
     Effect.suspend(() => {
       outgoing.written.push(Uint8Array.from(bytes))
-      return Effect.andThen(Queue.offer(outgoing.unread, Uint8Array.from(bytes)), outgoing.room.await)
+      return Effect.andThen(Queue.offer(outgoing.unread, Uint8Array.from(bytes)), outgoing.writable.await)
     })
   return {
     proof: notRequired,
@@ -57,7 +57,7 @@ const connectionOver = (incoming: Pipe, outgoing: Pipe, hasChecksums = false): C
       void Deferred.doneUnsafe(closed, Effect.fail(new ConnectionLost({ detail }))),
     closed: Deferred.await(closed),
     isOpen: () => !Deferred.isDoneUnsafe(closed),
-    isCongested: () => !Latch.isOpen(outgoing.room),
+    isCongested: () => !Latch.isOpen(outgoing.writable),
     isFlushed: () => true
   }
 }
@@ -173,13 +173,13 @@ describe("Connection", () => {
     Effect.gen(function* () {
       const there = yield* makePipe
       const { send } = yield* openEnd(yield* makePipe, there)
-      yield* there.room.close
+      yield* there.writable.close
       for (const round of [1, 2, 3]) {
         send(round)
         yield* TestClock.adjust(1)
       }
       assert.deepStrictEqual(yield* Queue.takeAll(there.unread), [framesOf(1)])
-      yield* there.room.open
+      yield* there.writable.open
       assert.deepStrictEqual(yield* Queue.take(there.unread), framesOf(2, 3))
     })
   )
@@ -202,7 +202,7 @@ describe("Connection", () => {
     Effect.gen(function* () {
       const [there, back] = [yield* makePipe, yield* makePipe]
       const { fiber } = yield* openEnd(back, there)
-      yield* there.room.close
+      yield* there.writable.close
       yield* Queue.offerAll(
         back.unread,
         Array.from({ length: 3000 }, () => ping)

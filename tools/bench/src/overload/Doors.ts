@@ -171,7 +171,7 @@ export const all: ReadonlyArray<Door> = [
   // generator, so these two limits must be lower.
   { subject: "etcd", shareOfCore: 0.1, name: "etcd", start: startEtcd },
   { ...ours, shareOfCore: 0.25, name: "etcd-api", start: startEtcdApi },
-  // Its callers run in the servers, so there is no load generator to leave room for.
+  // Its callers run in the servers, so there is no load generator to leave capacity for.
   { ...ours, shareOfCore: 1, name: "method", start: startMethod },
   { ...ours, name: "native", start: startNative },
   // Callers that give up must open new connections, which costs the load generator as much as it costs the

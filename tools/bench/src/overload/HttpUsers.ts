@@ -16,7 +16,8 @@ interface Connection {
 }
 
 /**
- * As in Node's own client. Without a limit, one rush would leave all the connections that the next one needs.
+ * As in Node's own client. Without a limit, one spike would leave all the connections that the next one
+ * needs.
  */
 const maxIdleConnections = 256
 

@@ -77,8 +77,8 @@ export const run = (machine: StateMachine.Any) =>
     const node = yield* RaftNode.RaftNode
     const runSync = Effect.runSyncWith(yield* Effect.context())
     process.on("message", () => process.send?.(runSync(figures(node))))
-    const admit = node.changeMembership({ _tag: "AddLearner", ...newcomer, autoPromote: true })
-    process.on("SIGUSR2", () => void Effect.runPromise(admit))
+    const addLearner = node.changeMembership({ _tag: "AddLearner", ...newcomer, autoPromote: true })
+    process.on("SIGUSR2", () => void Effect.runPromise(addLearner))
     process.on("disconnect", () => process.exit(0))
     yield* Effect.forkChild(timeStart(node))
     // Loading the modules was a block before the node ran.

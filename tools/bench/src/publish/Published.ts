@@ -55,15 +55,15 @@ const formatOverload = (all: Recorded) =>
     })
   )
 
-const formatMixedRush = ({ overload }: Recorded) =>
+const formatMixedSpike = ({ overload }: Recorded) =>
   Runs.markdown(
     ["API", "goodput, %", "errors of callers without a deadline", "elections"],
     Object.keys(doors).map((door) => {
-      const rushes = overload.filter((one) => one.case["door"] === door && "patient" in one.case)
+      const spikes = overload.filter((one) => one.case["door"] === door && "patient" in one.case)
       return [
         `\`${door}\``,
         ...["goodputPercent", "patientErrors", "elections"].map((figure) =>
-          Runs.formatRange(Runs.valuesOf(rushes, figure))
+          Runs.formatRange(Runs.valuesOf(spikes, figure))
         )
       ]
     })
@@ -154,7 +154,7 @@ const toTables = (all: Recorded): Readonly<Record<string, string>> => ({
   ...Report.formatTables(all.postgres),
   etcd: Budget.table(all.compare),
   overload: formatOverload(all),
-  "mixed rush": formatMixedRush(all),
+  "mixed spike": formatMixedSpike(all),
   "region latencies": formatRegionLatencies(all),
   "region failovers": formatRegionFailovers(all),
   overview: formatOverview(all)

@@ -159,8 +159,8 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
   )
   const isFirstLeader = (yield* probe(bootstrapMembers[0]!))["isLeader"] === 1
   const [leader, follower] = isFirstLeader ? bootstrapMembers : bootstrapMembers.toReversed()
-  const admit = Effect.sync(() => process.kill(leader!.pid(), "SIGUSR2"))
-  yield* phase("an empty node joins", Effect.all([newcomer.start, admit, caughtUp(newcomer)]))
+  const addLearner = Effect.sync(() => process.kill(leader!.pid(), "SIGUSR2"))
+  yield* phase("an empty node joins", Effect.all([newcomer.start, addLearner, caughtUp(newcomer)]))
   if ((yield* probe(newcomer))["installed"] === 0) return yield* fail("The empty node got no snapshot")
   yield* phase(
     "snapshots and digests",

@@ -22,12 +22,12 @@ const patientCallers = 256
 
 const maxCapacityPeriods = 4
 
-/** The last case of each door is a rush with so many patient callers in it. */
+/** The last case of each door is a load spike with so many patient callers in it. */
 const mixedCallers = 32
 
 /**
- * After a rush comes this multiple of the capacity, in periods of this length, until the cluster is normal or
- * the time is up.
+ * After a load spike comes this multiple of the capacity, in periods of this length, until the cluster is
+ * normal or the time is up.
  */
 const [calmLoad, calmSeconds, maxRecoverySeconds] = [0.3, 5, 60]
 
@@ -52,7 +52,7 @@ const printWarnings = Effect.fnUntraced(function* ({ id, logFile }: Member) {
   for (const line of warnings.slice(-6)) yield* Console.error(`${id}: ${line.slice(0, 240)}`)
 })
 
-/** Cold code is several times slower, and a capacity that is measured too low makes the rush too easy. */
+/** Cold code is several times slower, and a capacity that is measured too low makes the spike too easy. */
 const warmUp = Effect.fnUntraced(function* (servers: Doors.Servers, answers: number) {
   for (let answered = 0; answered < answers;) {
     const turn = servers.run({ _tag: "Patient", callers: patientCallers, seconds: 2 })
@@ -65,7 +65,7 @@ const warmUp = Effect.fnUntraced(function* (servers: Doors.Servers, answers: num
 
 /**
  * The CPU limit begins after the warm-up, and stays until the scope closes. A period with an election
- * understates the capacity, and would make the rush too easy. So it is followed by another one, and the best
+ * understates the capacity, and would make the spike too easy. So it is followed by another one, and the best
  * period counts.
  */
 const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door, servers: Doors.Servers) {
@@ -91,7 +91,7 @@ const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.D
   return figures
 })
 
-const measureRush = Effect.fnUntraced(function* (
+const measureSpike = Effect.fnUntraced(function* (
   servers: Doors.Servers,
   options: {
     readonly name: string
@@ -111,7 +111,7 @@ const measureRush = Effect.fnUntraced(function* (
   const termBefore = yield* readTerm(servers)
 
   const calm = repeatRate(calmLoad * capacity, calmSeconds)
-  const rushEndMillis = performance.now() + seconds * 1000
+  const spikeEndMillis = performance.now() + seconds * 1000
   const results = yield* servers.run({
     _tag: "Impatient",
     callers,
@@ -119,10 +119,10 @@ const measureRush = Effect.fnUntraced(function* (
   })
   yield* printDetails(name, results)
 
-  // The latest calm period: when it began after the rush, and for how long it was not normal.
+  // The latest calm period: when it began after the spike, and for how long it was not normal.
   let period = { beganSeconds: 0, troubleSeconds: Math.max(0, Figures.findNormalSecond(results) - seconds) }
   while (period.troubleSeconds === calmSeconds && period.beganSeconds + calmSeconds < maxRecoverySeconds) {
-    const beganSeconds = (performance.now() - rushEndMillis) / 1000
+    const beganSeconds = (performance.now() - spikeEndMillis) / 1000
     const later = yield* servers.run({ _tag: "Impatient", callers: 0, rates: calm })
     period = { beganSeconds, troubleSeconds: Figures.findNormalSecond(later) }
   }
@@ -143,7 +143,7 @@ const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door)
   if (cases.length === 0) return
   const servers = yield* door.start(NodePath.resolve(bench.directory, door.name))
   const patient = yield* measureCapacity(bench, door, servers)
-  // A shorter rush would end before the first callers have given up.
+  // A shorter spike would end before the first callers have given up.
   const seconds = Figures.leadInSeconds + Math.max(4, Math.ceil(bench.seconds))
   yield* inTurns(
     bench,
@@ -151,7 +151,7 @@ const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door)
       subject: door.subject,
       case: one,
       measure: Effect.map(
-        measureRush(servers, {
+        measureSpike(servers, {
           name: describe(one),
           capacity: patient.capacity,
           load: one.load,

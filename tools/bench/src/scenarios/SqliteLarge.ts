@@ -89,10 +89,10 @@ const large = Effect.fnUntraced(function* (bench: Bench) {
     first!["isLeader"] === 1 ? ([probed[0]!, probed[1]!] as const) : ([probed[1]!, probed[0]!] as const)
   )
   const [leader] = yield* leaderAndFollower
-  const admit = Effect.sync(() => process.kill(leader.pid(), "SIGUSR2"))
+  const addLearner = Effect.sync(() => process.kill(leader.pid(), "SIGUSR2"))
   // The second wait is for the writes during the first.
   const caughtUp = LedgerCluster.caughtUp(probed[2]!, probed)
-  yield* phase("an empty node joins", Effect.all([admit, caughtUp, caughtUp]))
+  yield* phase("an empty node joins", Effect.all([addLearner, caughtUp, caughtUp]))
   yield* phase("writes", Effect.sleep(bench.isQuick ? "1 second" : "10 seconds"))
   const [, follower] = yield* leaderAndFollower
   const database = follower.database()

@@ -39,7 +39,7 @@ export interface Restore {
 }
 
 /** Anybody may read a status, which gets `reason`. So only the log has the `cause`. */
-interface Obstacle {
+interface Blocker {
   readonly reason: string
   readonly cause?: string
   /**
@@ -59,7 +59,7 @@ interface Watch {
 
 /** The pause between two attempts. A slow listing or replay gets a longer one. */
 const pause = { minMillis: 3_000, maxMillis: 300_000, timesDuration: 10 }
-/** An obstacle that lasts is logged again after so many attempts. */
+/** A blocker that lasts is logged again after so many attempts. */
 const attemptsPerWarning = 100
 
 /**
@@ -73,19 +73,19 @@ export const make = (store: Service, restore?: Restore, quietMillis = toQuietMil
   Effect.fnUntraced(
     function* (owner: StoreOwner, report: (reason: string) => void) {
       const parts = { ...restore, store, quietMillis, owner, report }
-      let previous: Obstacle | undefined
+      let previous: Blocker | undefined
       for (let attempts = 0; ; attempts++) {
-        const [duration, obstacle] = yield* Effect.timed(findObstacle(parts, previous?.watch))
-        if (obstacle === undefined) return
-        const { cause, reason } = obstacle
+        const [duration, blocker] = yield* Effect.timed(findBlocker(parts, previous?.watch))
+        if (blocker === undefined) return
+        const { cause, reason } = blocker
         report(cause === undefined ? reason : `${reason}; the node's log has the cause`)
         if (reason !== previous?.reason || attempts % attemptsPerWarning === 0)
           yield* Effect.logWarning(
             `${owner.nodeId} has no data but is not creating a cluster, because ${reason}${cause === undefined ? "" : `: ${cause}`}`
           )
         // The second look at a history is due when it has been quiet for long enough.
-        const isNewWatch = obstacle.watch !== undefined && obstacle.watch !== previous?.watch
-        previous = obstacle
+        const isNewWatch = blocker.watch !== undefined && blocker.watch !== previous?.watch
+        previous = blocker
         const { minMillis, timesDuration } = pause
         const maxMillis = isNewWatch ? Math.max(minMillis, quietMillis) : pause.maxMillis
         yield* Effect.sleep(
@@ -129,11 +129,11 @@ const readGroup = Effect.fnUntraced(function* (store: Service, owner: StoreOwner
   return { histories, objects }
 })
 
-const findObstacle = Effect.fnUntraced(
+const findBlocker = Effect.fnUntraced(
   function* (
     { owner, quietMillis, report, run, setting: restore, store }: Parts,
     previous: Watch | undefined
-  ): Effect.fn.Return<Obstacle | undefined, RestoreError> {
+  ): Effect.fn.Return<Blocker | undefined, RestoreError> {
     const askedMillis = yield* Monotonic.currentMillis
     const { histories, objects } = yield* readGroup(store, owner, restore?.history)
     if (objects.length === 0 && restore === undefined) return undefined
@@ -168,13 +168,13 @@ const findObstacle = Effect.fnUntraced(
     report(`it is restoring ${history}`)
     return yield* run(restore, owner, lastIndex).pipe(
       Effect.andThen(Effect.never),
-      Effect.catch((error) => Effect.succeed({ ...toObstacle(error), watch }))
+      Effect.catch((error) => Effect.succeed({ ...toBlocker(error), watch }))
     )
   },
-  Effect.catch((error) => Effect.succeed(toObstacle(error)))
+  Effect.catch((error) => Effect.succeed(toBlocker(error)))
 )
 
-const toObstacle = (error: RestoreError): Obstacle => {
+const toBlocker = (error: RestoreError): Blocker => {
   const cause = error.message
   if (error._tag === "ObjectStoreError") return { reason: "it cannot use the archive", cause }
   return error._tag === "ArchiveError" && error.nearest !== undefined

@@ -32,7 +32,7 @@ export interface ExportOptions extends Reader.ReadOptions {
   /** Leaves out the in-memory machines, so their code is not needed. */
   readonly sqlOnly?: boolean | undefined
   /**
-   * An empty directory with room for twice the database; the caller removes it. Without it, the database is
+   * An empty directory with space for twice the database; the caller removes it. Without it, the database is
    * in memory.
    */
   readonly directory?: string | undefined

@@ -327,7 +327,7 @@ export class Messages {
     runner,
     shards
   }: Wanted): Generator<Message> {
-    let room = maxDelayed
+    let remaining = maxDelayed
     const isKnown = new Set(known)
     const isWanted = entities === null ? undefined : new Set(entities)
     let queues = shards
@@ -340,12 +340,12 @@ export class Messages {
         const messages = this.nextUnread(queue, isKnown, isWanted)
         if (messages === undefined) continue
         turn.push(messages)
-        if (room > 0 || !isDelayed(messages[0]!)) left.push(queue)
+        if (remaining > 0 || !isDelayed(messages[0]!)) left.push(queue)
       }
-      // The oldest first. Otherwise a runner that has room for few messages would only ever get those of the
-      // first shards.
+      // The oldest first. Otherwise a runner that has capacity for few messages would only ever get those of
+      // the first shards.
       turn.sort(([one], [other]) => one!.position - other!.position)
-      for (const messages of turn) if (!isDelayed(messages[0]!) || room-- > 0) yield* messages
+      for (const messages of turn) if (!isDelayed(messages[0]!) || remaining-- > 0) yield* messages
       queues = left
     }
   }

@@ -53,7 +53,7 @@ export interface Options {
   /**
    * How much memory the messages may use on each node. Above this limit, new workflows fail with a
    * `PersistenceError` whose cause is {@link MessagesFull}. Requests to other entities may exceed it by an
-   * eighth. Cron jobs, running workflows and their calls to entities are never refused, so leave room for
+   * eighth. Cron jobs, running workflows and their calls to entities are never refused, so leave headroom for
    * them. Default: 256 MiB. Use the same value in all processes, because the sender's value is the one that
    * applies.
    */

@@ -42,7 +42,7 @@ export class ByteSlab {
   }
 
   /**
-   * Like {@link take}, but leaves room in front of a large array, so that {@link prepend} need not copy it.
+   * Like {@link take}, but leaves space in front of a large array, so that {@link prepend} need not copy it.
    * Once it is filled, the array must never change.
    */
   takeWithHeadroom(bytes: number): Uint8Array {

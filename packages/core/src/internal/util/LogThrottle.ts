@@ -12,7 +12,7 @@ const maxTopics = 1024
  */
 export type LogThrottle = (topic: string, nowMillis: number) => number | undefined
 
-/** Admits `maxMessages` of each topic in an interval, which starts with the first of them. */
+/** Allows `maxMessages` of each topic in an interval, which starts with the first of them. */
 export const make = (intervalMillis: number, maxMessages = 1): LogThrottle => {
   const intervals = new Map<string, { readonly sinceMillis: number; count: number }>()
   return (topic, nowMillis) => {

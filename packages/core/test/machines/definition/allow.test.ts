@@ -21,7 +21,7 @@ import * as StateMachine from "../../../src/StateMachine.ts"
 import { clusterTestOf } from "../../../../../tests/support/ClusterTest.ts"
 import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
 import { sessionCall } from "../../../src/internal/machines/model/Handler.ts"
-import { admit, checkProposal } from "../../../src/internal/machines/definition/Authorization.ts"
+import { authorize, checkProposal } from "../../../src/internal/machines/definition/Authorization.ts"
 
 /** The owner may do everything, and others may read their own note. */
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {
@@ -236,8 +236,10 @@ it("a client that may not forward web users cannot read their idempotency keys",
   assert.strictEqual(denial?._tag, "AccessDenied")
 })
 
-/** Asks `admit` for each kind of call, with rules that lack the checks that the compiler wraps them in. */
-const admitUnchecked = (verdict: unknown) => {
+/**
+ * Asks `authorize` for each kind of call, with rules that lack the checks that the compiler wraps them in.
+ */
+const authorizeUnchecked = (verdict: unknown) => {
   const { machine } = Notes.internals
   const { commands } = machine.definition
   const rule = () => verdict as boolean
@@ -248,18 +250,18 @@ const admitUnchecked = (verdict: unknown) => {
   }
   const at = standalone(machine).view().current
   return [undefined, sessionCall, { _tag: "HandOver" }, { _tag: "Write" }].map((call) =>
-    admit({ ...machine, definition }, at, { kind: "client", id: "eve" }, () => call)
+    authorize({ ...machine, definition }, at, { kind: "client", id: "eve" }, () => call)
   )
 }
 
 it("a rule that returns anything other than true denies, even if nothing has checked its result", () => {
   for (const verdict of [false, undefined, 1, "yes", Promise.resolve(false), { kind: "operator", id: null }])
-    for (const admitted of admitUnchecked(verdict)) assert.instanceOf(admitted, AccessDenied)
+    for (const authorized of authorizeUnchecked(verdict)) assert.instanceOf(authorized, AccessDenied)
 })
 
 it("the caller gets the AccessDenied that a rule returns", () => {
   const denial = new AccessDenied({ kind: "PermissionDenied", detail: "banned" })
-  for (const admitted of admitUnchecked(denial)) assert.strictEqual<unknown>(admitted, denial)
+  for (const authorized of authorizeUnchecked(denial)) assert.strictEqual<unknown>(authorized, denial)
 })
 
 class NextBoard extends StateMachine.Service<NextBoard>()("test/Board", {

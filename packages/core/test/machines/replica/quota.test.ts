@@ -112,7 +112,7 @@ if (includesSlow)
     })
   )
 
-it.effect("a leader that has not yet measured its state keeps the alarm until there is room", () =>
+it.effect("a leader that has not yet measured its state keeps the alarm until there is space", () =>
   Effect.gen(function* () {
     const { cluster, growTo, heap, notes, withHeap } = yield* start({})
     yield* growTo(400)

@@ -1,4 +1,4 @@
-/** How attempts are counted while leaders crash, hand over, or are cut off. */
+/** How attempts are counted while leaders crash, transfer leadership, or are cut off. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -112,7 +112,7 @@ it.effect("the leader lists a job as running from its start to its end", () =>
   })
 )
 
-it.effect("a handover does not count as an attempt", () =>
+it.effect("a leadership transfer does not count as an attempt", () =>
   Effect.gen(function* () {
     const { cluster, leader, runs } = yield* start(["a"], () => Effect.never)
     for (let round = 0; round < 4; round++) {

@@ -46,7 +46,7 @@ it.effect("a due queue returns each item once and in order, whether it was there
   })
 )
 
-it.effect("a due queue loses no retry that its window has no room for", () =>
+it.effect("a due queue loses no retry that its window has no space for", () =>
   Effect.gen(function* () {
     const queue = yield* DueQueue.make(
       fill(),

@@ -7,7 +7,7 @@ import { constVoid } from "effect/Function"
 import { Deadline } from "../../../src/internal/machines/sessions/Deadline.ts"
 import { SendQueue } from "../../../src/internal/machines/sessions/SendQueue.ts"
 
-it.effect("an interrupted command makes room for another only if its turn had come", () =>
+it.effect("an interrupted command frees capacity for another only if its turn had come", () =>
   Effect.gen(function* () {
     const queue = new SendQueue({
       timeoutMillis: 1000,
@@ -23,7 +23,7 @@ it.effect("an interrupted command makes room for another only if its turn had co
     const deadline = new Deadline(yield* Clock.Clock, 1000)
     const enqueue = () =>
       Effect.forkChild(
-        queue.whenRoom(deadline, () => Effect.never),
+        queue.enqueue(deadline, () => Effect.never),
         { startImmediately: true }
       )
     fill()

@@ -284,7 +284,7 @@ describe("Session", () => {
     })
   )
 
-  it.effect("a waiting command runs only when there is room for it", () =>
+  it.effect("a waiting command runs only when there is capacity for it", () =>
     Effect.gen(function* () {
       const stepsOf = (commands: number) =>
         Effect.gen(function* () {

@@ -15,7 +15,7 @@ const filled = () => {
   return { driver, sessions, answers }
 }
 
-it("large replies are returned, but kept only while the table has room", () => {
+it("large replies are returned, but kept only while the table has space", () => {
   const { answers, driver } = filled()
   for (const answer of answers) assert.nestedPropertyVal(answer, "reply.byteLength", 4 * mebibyte)
   assert.isBelow(driver.table.toSection()!.byteLength, maxTableBytes / 2)
@@ -30,7 +30,7 @@ it("a retry of a command whose reply was not kept learns that it was applied, an
 })
 
 it.each(["restart", "acknowledge", "close", "expire"] as const)(
-  "the room in the table after: %s",
+  "the free space in the table after: %s",
   (event) => {
     const { driver, sessions } = filled()
     if (event === "restart") driver.restart()

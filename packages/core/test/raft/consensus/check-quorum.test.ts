@@ -148,7 +148,7 @@ describe("a leader whose own disk hangs", () => {
     }
   })
 
-  it("keeps its role as long as no other voter has stored more, and hands over a timeout after one has", () => {
+  it("keeps its role as long as no other voter has stored more, and transfers leadership a timeout after one has", () => {
     const node = leader({ term: 4, learners: 1 }).withSlowDisk().proposes("a")
     node.receives("n4", Build.accepted({ term: 4, match: 2 }))
     expect(leadsFor(node, 5000, 1).role).toBe("Leader")
@@ -162,7 +162,7 @@ describe("a leader whose own disk hangs", () => {
     { writes: [200, 1], limit: 800 },
     { writes: [200, 1, 1], limit: 100 },
     { writes: [60_000], limit: 2000 }
-  ])("after writes of $writes ms, hands over when one has taken $limit ms", ({ limit, writes }) => {
+  ])("after writes of $writes ms, transfers leadership when one has taken $limit ms", ({ limit, writes }) => {
     const node = leader({ term: 4 })
       .withSlowDisk()
       .hasWrittenIn(...writes)

@@ -101,7 +101,7 @@ describe("a leader", () => {
     expect(transfers(node, null).sent).toMatchObject([["n3", { _tag: "TimeoutNow" }]])
   })
 
-  it("hands back to the preferred leader as soon as its clock is corrected", () => {
+  it("transfers leadership back to the preferred leader as soon as its clock is corrected", () => {
     const node = leader({ term: 4, preferredLeader: "n2" })
     const beats = (n2: number) =>
       hears(node.waits(20), { n2, n3: 0 }).heartbeatDue().actionsOf("TransferBegun")
@@ -113,7 +113,7 @@ describe("a leader", () => {
     expect(hears(transfers(leader({ term: 4 }), "n2"), { n2: year }).sent).toEqual([])
   })
 
-  it("whose own clock is behind knows that, and can hand over", () => {
+  it("whose own clock is behind knows that, and can transfer leadership", () => {
     const node = hears(leader({ term: 4 }), { n2: year, n3: year }).heartbeatDue()
     expect(node.state.clockSkewSeconds).toBe(-year / 1000)
     expect(node.replicatesTo("n2")).toMatchObject([{ clockSkewSeconds: 0 }])

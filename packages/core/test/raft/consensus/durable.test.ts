@@ -168,8 +168,8 @@ describe("a write whose entries are replaced before it is durable", () => {
         Build.appendEntries({ term: 3, prev: { index: at, term: at === 0 ? 0 : 3 }, entries: [3] })
       )
     const { state } = node.persists()
-    for (const ticket of [state.durability.durableTicket, state.durability.durableTicket - 1])
-      expect(node.happens({ _tag: "Persisted", ticket, lastIndex: index(1) }).state).toBe(state)
+    for (const writeSeq of [state.durability.durableSeq, state.durability.durableSeq - 1])
+      expect(node.happens({ _tag: "Persisted", writeSeq, lastIndex: index(1) }).state).toBe(state)
   })
 
   it("a compaction of the log does not change the durable index", () => {
@@ -205,6 +205,6 @@ describe("no success is reported before the entry is durable", () => {
 
   it("a single voter wins an election only after its vote is durable", () => {
     const node = candidate({ term: 4, voters: 1 })
-    expect(node.state.durability.durableTicket).toBe(node.state.durability.lastTicket)
+    expect(node.state.durability.durableSeq).toBe(node.state.durability.lastSeq)
   })
 })

@@ -2,7 +2,7 @@
  * The assertions after each event: every one of them detects its fault, and no message of a peer fails one.
  */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
-import * as Outsider from "@effect-raft/testing/internal/simulation/Outsider"
+import * as FaultyPeer from "@effect-raft/testing/internal/simulation/FaultyPeer"
 import { describe, expect, it } from "vitest"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { Action } from "../../../src/internal/raft/consensus/Action.ts"
@@ -65,8 +65,8 @@ describe("a step is refused", () => {
 })
 
 /**
- * Unlike those of `Outsider`, most of these messages pass the checks and change the log. The node has no disk
- * here, because a disk would refuse some of the writes that forged snapshots cause.
+ * Unlike those of `FaultyPeer`, most of these messages pass the checks and change the log. The node has no
+ * disk here, because a disk would refuse some of the writes that forged snapshots cause.
  */
 describe("members that send plausible but contradictory messages", () => {
   const drawMessage = (rng: Rng, state: NodeState): RaftMessage => {
@@ -89,7 +89,7 @@ describe("members that send plausible but contradictory messages", () => {
         conflict: { index: drawIndex(), term: rng.below(inTerm) }
       }),
       Build.installReply({ term: currentTerm, snapshotId: "n1-1", match: at }),
-      Outsider.message((bound) => rng.below(bound), state)
+      FaultyPeer.message((bound) => rng.below(bound), state)
     ])
   }
 
@@ -97,7 +97,7 @@ describe("members that send plausible but contradictory messages", () => {
     const { commitIndex, currentTerm, log } = state
     const write = rng.happens(1 / 2) ? unwritten.shift() : undefined
     if (write?._tag === "Persist")
-      return { _tag: "Persisted", ticket: write.ticket, lastIndex: write.lastIndex }
+      return { _tag: "Persisted", writeSeq: write.writeSeq, lastIndex: write.lastIndex }
     if (rng.happens(3 / 4))
       return { _tag: "Received", from: rng.oneOf(["n2", "n2", "n3"]), message: drawMessage(rng, state) }
     const forged = { index: rng.below(log.lastIndex + 3), term: 1 + rng.below(currentTerm) }

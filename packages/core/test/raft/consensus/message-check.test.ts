@@ -6,7 +6,7 @@ import type { Configuration } from "../../../src/internal/raft/model/Membership.
 import * as Membership from "../../../src/internal/raft/model/Membership.ts"
 import type { RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"
 import type { SnapshotMeta } from "../../../src/internal/raft/model/Snapshot.ts"
-import * as Outsider from "@effect-raft/testing/internal/simulation/Outsider"
+import * as FaultyPeer from "@effect-raft/testing/internal/simulation/FaultyPeer"
 import * as Build from "../../support/consensus/Build.ts"
 import { add, acknowledgedBy, promote, remove, settled } from "../../support/consensus/Changes.ts"
 import {
@@ -250,8 +250,8 @@ describe("random messages", () => {
       const before = node.state
       for (let count = 0; count < 5; count++) {
         node.receives(
-          Outsider.outsider,
-          Outsider.message((bound) => rng.below(bound), node.state)
+          FaultyPeer.id,
+          FaultyPeer.message((bound) => rng.below(bound), node.state)
         )
         expect(node.state).toBe(before)
         expect(node.sent).toEqual([])
@@ -268,7 +268,7 @@ describe("random messages", () => {
           const before = node.state
           const committed = node.log.slice(0, before.commitIndex - node.base.index)
           const from = rng.oneOf(["n1", "n2", "n2", "n3", "n4"])
-          const message = Outsider.message((bound) => rng.below(bound), before)
+          const message = FaultyPeer.message((bound) => rng.below(bound), before)
           // The contents of a snapshot come from the leader; a follower cannot check them.
           if (message._tag !== "InstallSnapshot") node.receives(from, message)
           expect(node.log.slice(0, committed.length)).toEqual(committed)

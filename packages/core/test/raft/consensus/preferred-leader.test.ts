@@ -33,7 +33,7 @@ const successorOf = (node: Subject) =>
     .happens({ _tag: "TransferRequested", requestId: 1, to: null, kind: "Drain" })
     .actionsOf("TransferBegun")[0]?.to
 
-describe("a leader hands back to the preferred leader", () => {
+describe("a leader transfers leadership back to the preferred leader", () => {
   it("after that has kept up for five election timeouts", () => {
     const node = preferring()
     expect(run(node, 500)).toEqual([500])
@@ -72,7 +72,7 @@ describe("a leader hands back to the preferred leader", () => {
       acknowledges(node, "n3", node.state.log.lastIndex, Math.max(0, commitIndex - 1))
       acknowledges(node.proposes("a"), "n2").waits(50).heartbeatDue()
     }
-    expect(node.state.handBacks.attempts).toBe(1)
+    expect(node.state.transfersBack.attempts).toBe(1)
   })
 
   it("not while that has the whole log but is silent", () => {
@@ -92,7 +92,7 @@ describe("a leader hands back to the preferred leader", () => {
     ["the leader itself", { preferredLeader: "n1" }]
   ])("not if that is %s", (_, given) => {
     const node = preferring(given)
-    expect([run(node, 1000), node.state.handBacks.attempts]).toEqual([[], 0])
+    expect([run(node, 1000), node.state.transfersBack.attempts]).toEqual([[], 0])
   })
 
   it("not during a membership change", () => {
@@ -148,11 +148,11 @@ describe("a leader that was elected by a transfer", () => {
     expect([run(node, 5000), node.role]).toEqual([[], "Leader"])
   })
 
-  it("hands back after the preferred leader has restarted", () => {
+  it("transfers leadership back after the preferred leader has restarted", () => {
     expect(run(loses(appointed(), "n3"), 500)).toEqual([500])
   })
 
-  it("hands back after the preferred leader was silent", () => {
+  it("transfers leadership back after the preferred leader was silent", () => {
     const node = appointed()
     run(node, 100, silent)
     expect(run(node, 600)).toHaveLength(1)

@@ -52,7 +52,7 @@ describe("a leader", () => {
     node.receives(peer, Build.accepted({ term: 4, match: 5, applied }))
   const targets = (node: Subject) => node.actionsOf("TransferBegun").map(({ to }) => to)
 
-  it("that still replays its log hands over to the first voter that can serve", () => {
+  it("that still replays its log transfers leadership to the first voter that can serve", () => {
     const node = reports(reports(replaying(elected()), "n2", 2), "n3", 4)
     expect(targets(node.waits(20).heartbeatDue())).toEqual([])
     expect(targets(reports(node, "n3", 5).waits(20).heartbeatDue())).toEqual(["n3"])
@@ -93,16 +93,16 @@ describe("a leader", () => {
   })
 })
 
-it("a leader whose state machine is stalled hands over to a voter that has applied more, and waits longer each time", () => {
+it("a leader whose state machine is stalled transfers leadership to a voter that has applied more, and waits longer each time", () => {
   const node = leader({ term: 1 })
   node.replicatesTo("n2")
   // The last entry is a day old, which must not make n2's clock look far ahead.
   const wallMillis = 86_400_000
   node.receives("n2", { ...Build.accepted({ term: 1, match: 1 }), appliedIndex: index(1), wallMillis })
-  const successor = (stalledMillis: number, handovers = 0, appliedIndex = 0) =>
+  const successor = (stalledMillis: number, transfers = 0, appliedIndex = 0) =>
     Replay.successorOfStalled(node.state, {
       stalledMillis,
-      handovers,
+      transfers,
       appliedIndex,
       nowMillis: node.nowMillis,
       wallMillis
@@ -113,6 +113,6 @@ it("a leader whose state machine is stalled hands over to a voter that has appli
 
 it("a leader whose state machine is stalled keeps leading if no voter can succeed it", () => {
   const { nowMillis, state } = follower({ term: 1, voters: 1 }).timesOut()
-  const stall = { stalledMillis: 60_000, handovers: 0, appliedIndex: 0, nowMillis, wallMillis: 0 }
+  const stall = { stalledMillis: 60_000, transfers: 0, appliedIndex: 0, nowMillis, wallMillis: 0 }
   expect([state.role._tag, Replay.successorOfStalled(state, stall)]).toEqual(["Leader", undefined])
 })

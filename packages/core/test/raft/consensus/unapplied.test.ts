@@ -20,7 +20,7 @@ describe("a follower", () => {
     return reply?._tag === "AppendEntriesAccepted" ? reply.isFull : undefined
   }
 
-  it("is full at the limit, and has room again as soon as it has applied an entry", () => {
+  it("is full at the limit, and has capacity again as soon as it has applied an entry", () => {
     const node = followerOf("n2", given).receives("n2", Build.commitNotice({ term: 3, commit: 5 }))
     expect([0, 2, 3, 5].map((applied) => saysFull(node, applied))).toEqual([true, true, false, false])
   })
@@ -68,7 +68,7 @@ describe("a leader with a full follower", () => {
     expect(sentTo(node.waits(20).heartbeatDue(), "n2")).toEqual(["0 entries"])
   })
 
-  it("goes on asking if replies are lost, and sends the entries when one reports room", () => {
+  it("goes on asking if replies are lost, and sends the entries when one reports capacity", () => {
     const node = withFullPeer().proposes("a", "b")
     for (let lost = 0; lost < 3; lost++)
       expect(sentTo(node.waits(20).heartbeatDue(), "n2")).toEqual(["0 entries"])
@@ -87,7 +87,7 @@ describe("a leader with a full follower", () => {
     expect(sentTo(node.waits(20).heartbeatDue(), "n2")).toEqual(["0 entries"])
   })
 
-  it("commits the first entry of its term once that follower has room, if the majority needs it", () => {
+  it("commits the first entry of its term once that follower has capacity, if the majority needs it", () => {
     const node = reports(leader({ term: 2, log: [1, 1] }), "n2", 2, true)
     expect(sentTo(node, "n2")).toEqual(["0 entries"])
     expect(sentTo(reports(node, "n2", 2, false), "n2")).toEqual(["1 entries"])

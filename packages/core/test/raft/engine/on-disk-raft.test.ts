@@ -371,7 +371,7 @@ it.effect("the snapshot of a service on Raft.layer is not installed", () =>
 )
 
 describe("a leader", () => {
-  it.effect("whose engine hangs hands over, and the others answer", () =>
+  it.effect("whose engine hangs transfers leadership, and the others answer", () =>
     Effect.gen(function* () {
       const cluster = yield* started()
       yield* cluster.write("n1", 1)
@@ -381,7 +381,7 @@ describe("a leader", () => {
       yield* advance("5 seconds")
       const { health, role } = yield* cluster.raft("n1").status
       assert.deepStrictEqual([role, health.state], ["Follower", "Lagging"])
-      assert.match(cluster.logs.join(), /handing over to n\d, because its state machine lags/)
+      assert.match(cluster.logs.join(), /transferring leadership to n\d, because its state machine lags/)
     })
   )
 

@@ -42,7 +42,7 @@ const read = ({ applyCh }: Raft.Raft["Service"], count: number) =>
   Effect.replicateEffect(Effect.map(Queue.take(applyCh), describeMessage), count)
 
 it.effect(
-  "three nodes elect a leader, replicate and close without a timer, and a leader that stops hands over",
+  "three nodes elect a leader, replicate and close without a timer, and a leader that stops transfers leadership",
   withLog((lines) =>
     Effect.gen(function* () {
       const { leader, others } = yield* startThree

@@ -107,7 +107,7 @@ it.effect(
         config
       })
       yield* Effect.forEach([follower, other], drain)
-      // A leader that has not even applied its first entry would hand over.
+      // A leader that has not even applied its first entry would transfer leadership.
       yield* takeUpTo(leader, 1)
       let accepted = 0
       let result = yield* Effect.result(propose(leader, hundredBytes))

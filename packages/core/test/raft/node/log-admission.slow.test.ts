@@ -5,7 +5,7 @@ import * as Metric from "effect/Metric"
 import type * as Scope from "effect/Scope"
 import { describe, expect, it } from "vitest"
 import * as Session from "../../../src/internal/machines/sessions/Session.ts"
-import { arrive, type Call, Mill, run, takeTurns, tally, timed, type World } from "../../support/Rush.ts"
+import { arrive, type Call, Mill, run, takeTurns, tally, timed, type World } from "../../support/LoadSpike.ts"
 
 type Door = (world: World) => Effect.Effect<Mill["Service"], unknown, Scope.Scope>
 
@@ -34,7 +34,7 @@ const work =
     mill.Work({ id, millis, replyBytes })
 
 /** Eight seconds at three times the capacity, and then a trickle. */
-const rush = Effect.fnUntraced(function* (world: World, call: Call, timeoutMillis: number = 2000) {
+const runSpike = Effect.fnUntraced(function* (world: World, call: Call, timeoutMillis: number = 2000) {
   const term = world.cluster.state(world.leader).currentTerm
   const during = yield* arrive(call, { perSecond: 300, seconds: 8, timeoutMillis })
   const recovery = yield* arrive(call, { perSecond: 10, seconds: 3, timeoutMillis })
@@ -48,8 +48,8 @@ const rush = Effect.fnUntraced(function* (world: World, call: Call, timeoutMilli
   return { answered, wasted, slowestAfterMillis, after: tally(yield* after.results) }
 })
 
-describe("a rush of callers who give up after 2 s", () => {
-  const expectGoodput = (seen: Effect.Success<ReturnType<typeof rush>>) => {
+describe("a spike of callers who give up after 2 s", () => {
+  const expectGoodput = (seen: Effect.Success<ReturnType<typeof runSpike>>) => {
     expect(seen.answered).toBeGreaterThan(0.8 * 800)
     expect(seen.wasted).toBeLessThan(0.25 * 800)
     expect(seen.after).toEqual({ Answered: 10 })
@@ -57,13 +57,13 @@ describe("a rush of callers who give up after 2 s", () => {
   }
 
   it.each(doors)("through %s is served at the capacity, and is forgotten when it ends", (_, open) => {
-    expectGoodput(run((world) => Effect.flatMap(open(world), (mill) => rush(world, work(mill)))))
+    expectGoodput(run((world) => Effect.flatMap(open(world), (mill) => runSpike(world, work(mill)))))
   })
 
   it("is served at the capacity when large replies make the commands wait in their session", () => {
     expectGoodput(
       run((world) =>
-        Effect.flatMap(world.cluster.connect(world.leader), (mill) => rush(world, work(mill, 10, 2048)))
+        Effect.flatMap(world.cluster.connect(world.leader), (mill) => runSpike(world, work(mill, 10, 2048)))
       )
     )
   })
@@ -72,7 +72,7 @@ describe("a rush of callers who give up after 2 s", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = yield* world.cluster.connect(world.leader)
       yield* takeTurns(work(mill, 0), 200, 10)
-      return yield* rush(world, work(mill))
+      return yield* runSpike(world, work(mill))
     })
     expectGoodput(run(scenario))
   })
@@ -82,7 +82,7 @@ describe("a rush of callers who give up after 2 s", () => {
       (mill: Mill["Service"]): Call =>
       (id) =>
         mill.Count({ id, millis: 10, replyBytes: 0 })
-    expectGoodput(run((world) => Effect.flatMap(open(world), (mill) => rush(world, count(mill)))))
+    expectGoodput(run((world) => Effect.flatMap(open(world), (mill) => runSpike(world, count(mill)))))
   })
 
   it("is counted, and causes a warning that names the cause at a bounded rate", () => {
@@ -109,7 +109,7 @@ describe("a rush of callers who give up after 2 s", () => {
   })
 })
 
-it("a rush whose callers never give up is served at the capacity, and the rest is refused in bounded time", () => {
+it("a load spike whose callers never give up is served at the capacity, and the rest is refused in bounded time", () => {
   const scenario = Effect.fnUntraced(function* (world: World) {
     const call = work(world.cluster.methods(world.leader), 50)
     const results = yield* (yield* arrive(call, { perSecond: 60, seconds: 20 })).results
@@ -212,7 +212,7 @@ describe("patient callers are not refused", () => {
     expect([end, tookMillis > 7000]).toEqual(["Answered", true])
   })
 
-  it.each(doors)("50 in the middle of a rush through %s", (_, open) => {
+  it.each(doors)("50 in the middle of a load spike through %s", (_, open) => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const call = work(yield* open(world), 20)
       yield* Effect.forkChild(arrive(call, { perSecond: 150, seconds: 8, timeoutMillis: 1000 }))
@@ -221,7 +221,7 @@ describe("patient callers are not refused", () => {
     expect(run(scenario)).toEqual({ Answered: 100 })
   })
 
-  it("at a follower, in a rush whose callers wait for longer than the request timeout", () => {
+  it("at a follower, in a load spike whose callers wait for longer than the request timeout", () => {
     const scenario = Effect.fnUntraced(function* ({ cluster, follower }: World) {
       const call = work(cluster.methods(follower), 20)
       yield* Effect.forkChild(arrive(call, { perSecond: 150, seconds: 16, timeoutMillis: 4000 }))
@@ -237,7 +237,7 @@ describe("patient callers are not refused", () => {
     })
   })
 
-  it("1,000 cheap commands at once, when the cluster has been idle for 3 s after a rush", () => {
+  it("1,000 cheap commands at once, when the cluster has been idle for 3 s after a load spike", () => {
     const scenario = Effect.fnUntraced(function* ({ cluster, leader }: World) {
       const mill = yield* cluster.connect(leader)
       yield* Effect.replicateEffect(timed(work(mill, 20), 5000), 500, { concurrency: "unbounded" })
@@ -355,7 +355,7 @@ describe("what keeps the system alive", () => {
     expect(run(scenario)).toBe("Answered")
   })
 
-  it("a large command waits for no more than its share in a rush, if the links are fast", () => {
+  it("a large command waits for no more than its share in a load spike, if the links are fast", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = world.cluster.methods(world.leader)
       yield* Effect.forkScoped(arrive(work(mill), { perSecond: 300, seconds: 6, timeoutMillis: 2000 }))
@@ -366,7 +366,7 @@ describe("what keeps the system alive", () => {
     expect(run(scenario)._tag).toBe("Some")
   })
 
-  it("timers get half of the time in a rush", () => {
+  it("timers get half of the time in a load spike", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = world.cluster.methods(world.leader)
       yield* Effect.forkScoped(arrive(work(mill), { perSecond: 300, seconds: 6, timeoutMillis: 2000 }))
@@ -380,7 +380,7 @@ describe("what keeps the system alive", () => {
     expect(run(scenario)).toBe(50)
   })
 
-  it("the commands that wait at a leader which hands over are served by the next one", () => {
+  it("the commands that wait at a leader which transfers leadership are served by the next one", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const callers = yield* fillQueue(world)
       yield* world.cluster.node(world.leader).transferLeadership({ to: world.follower })

@@ -13,7 +13,7 @@ import type { MembershipChange } from "../../../src/internal/raft/model/Membersh
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import type { RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"
 import * as Term from "../../../src/internal/raft/model/Term.ts"
-import * as Outsider from "@effect-raft/testing/internal/simulation/Outsider"
+import * as FaultyPeer from "@effect-raft/testing/internal/simulation/FaultyPeer"
 import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
 import { proposeMany } from "../../support/SnapshotKit.ts"
 import * as PeerMessage from "../../../src/internal/machines/model/PeerMessage.ts"
@@ -312,7 +312,7 @@ clusterTest(
           ...last,
           leadershipTransfer: true
         }
-        cluster.network.inject(Outsider.outsider, nodeId, vote)
+        cluster.network.inject(FaultyPeer.id, nodeId, vote)
         const { currentTerm } = cluster.state(nodeId)
         const head = { prevLogIndex: LogIndex.zero, prevLogTerm: Term.zero, leaderCommit: LogIndex.zero }
         const append = {
@@ -323,7 +323,7 @@ clusterTest(
           blocks: [],
           round: 0
         } as const
-        cluster.network.inject(Outsider.outsider, nodeId, append)
+        cluster.network.inject(FaultyPeer.id, nodeId, append)
       }
       yield* cluster.advance("1 second")
       for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
@@ -354,7 +354,7 @@ clusterTest(
       const last = stateDigests.at(-1)!
       const digests = last.digests.map((each) => ({ ...each, digest: each.digest + 1 }))
       for (const nodeId of cluster.nodeIds)
-        cluster.network.inject(Outsider.outsider, nodeId, {
+        cluster.network.inject(FaultyPeer.id, nodeId, {
           _tag: "ApplicationMessage",
           term: cluster.state(nodeId).currentTerm,
           payload: PeerMessage.encode({ ...last, digests })

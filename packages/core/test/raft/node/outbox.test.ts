@@ -9,9 +9,9 @@ import * as Build from "../../support/consensus/Build.ts"
 it("keeps one answer for each write while a disk hangs, however many heartbeats ask", () => {
   const sent: Array<RaftMessage> = []
   const outbox = new Outbox((_to, message) => void sent.push(message))
-  const answer = (ticket: number, round: number): SendWhenDurable => ({
+  const answer = (writeSeq: number, round: number): SendWhenDurable => ({
     _tag: "SendWhenDurable",
-    ticket,
+    writeSeq,
     to: NodeId.make("n1"),
     message: Build.accepted({ term: 1, match: 0, round })
   })

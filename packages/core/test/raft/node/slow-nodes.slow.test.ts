@@ -181,7 +181,7 @@ describe("slow disks", () => {
         )
   }
 
-  test("a leader whose disk hangs among slow ones hands over", function* (nodes) {
+  test("a leader whose disk hangs among slow ones transfers leadership", function* (nodes) {
     yield* nodes.slowDown(600)
     yield* write(nodes, 2)
     yield* nodes.disk.hang(nodes.ownerOf(nodes.leader))

@@ -20,7 +20,7 @@ it.effect.each([
     const pauses = new PauseDetector({ electionTimeoutMillis: 500 }, nowMillis)
     yield* Effect.forkScoped(pauses.run, { startImmediately: true })
     const writes = yield* Queue.unbounded<Persist>()
-    yield* Queue.offer(writes, { _tag: "Persist", ticket: 1, blocks: [], lastIndex: LogIndex.zero })
+    yield* Queue.offer(writes, { _tag: "Persist", writeSeq: 1, blocks: [], lastIndex: LogIndex.zero })
     const write = Effect.fnUntraced(function* () {
       millis += 600
       if (expected.cause === "its fsync") (yield* OnBlockingFsync)(600)

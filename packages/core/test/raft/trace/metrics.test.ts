@@ -40,7 +40,7 @@ const separately = Effect.provideServiceEffect(
   Effect.sync(() => new Map())
 )
 
-it.effect("a message counts as dropped if the mailbox has no room for it, and is not logged", () =>
+it.effect("a message counts as dropped if the mailbox has no capacity for it, and is not logged", () =>
   Effect.gen(function* () {
     const { onQueueFull } = yield* ActionLog.make(() => 0)
     onQueueFull()

@@ -41,7 +41,7 @@ clientTest(
     })
 )
 
-it.effect("clients that fill the session table leave room for the nodes, and the node warns", () =>
+it.effect("clients that fill the session table leave capacity for the nodes, and the node warns", () =>
   virtually(
     "full",
     Effect.gen(function* () {

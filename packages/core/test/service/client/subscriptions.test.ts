@@ -224,7 +224,7 @@ feedTest(
       const next = subscriber(client)
       yield* start(next.run)
       yield* cluster.at().Append({ text: "a" })
-      yield* cluster.until("there is room again", () => next.seen.length === 1)
+      yield* cluster.until("there is capacity again", () => next.seen.length === 1)
       assert.deepStrictEqual(first.seen, [])
     })
 )

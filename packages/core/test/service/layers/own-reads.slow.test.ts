@@ -1,4 +1,4 @@
-/** In a rush of queries, the reads that a node needs for itself are neither refused nor kept waiting. */
+/** In a spike of queries, the reads that a node needs for itself are neither refused nor kept waiting. */
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -59,13 +59,13 @@ it.effect.each(Object.keys(ownReads))("while queries are refused, %s succeeds ah
     yield* busy.Add()
     // Fifteen seconds of work, of which the node does what fits into four request timeouts.
     const queries = Array.from({ length: 1500 }, () => busy.Expensive(undefined, { consistency: "stale" }))
-    const rush = yield* Effect.forkChild(Effect.all(queries, { concurrency: "unbounded", mode: "result" }), {
+    const spike = yield* Effect.forkChild(Effect.all(queries, { concurrency: "unbounded", mode: "result" }), {
       startImmediately: true
     })
     const beganMillis = workedMillis
     yield* ownReads[name]!
     assert.isBelow(workedMillis - beganMillis, 50 * queryMillis)
-    const results = yield* Fiber.join(rush)
+    const results = yield* Fiber.join(spike)
     const outcomes = results.map((result) =>
       result._tag === "Success" ? "answered" : result.failure.reason._tag
     )

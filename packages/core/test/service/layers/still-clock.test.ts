@@ -185,7 +185,7 @@ if (includesSlow)
             for (const { crash } of [...order.map((at) => all[at]!), ...all.toReversed()]) yield* crash
           }))
 
-    test("a leader alone hands over, and the others and the client continue", () =>
+    test("a leader alone transfers leadership, and the others and the client continue", () =>
       Effect.gen(function* () {
         const [leader, ...others] = yield* startUsed(3)
         yield* leader!.close

@@ -20,11 +20,11 @@ import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
 import { addressOf, clientTest, clientTestOf } from "../../support/ClientTest.ts"
 import { Tally } from "../../support/Tally.ts"
 
-const connect = (cluster: Nodes, nodeId: NodeId, room: () => Capacity = () => "Now") => {
+const connect = (cluster: Nodes, nodeId: NodeId, capacity: () => Capacity = () => "Now") => {
   const answers: Array<ClientAnswer> = []
   const connection = cluster.local(nodeId).clientService.accept({
     machineName: cluster.hosted(nodeId).machine.name,
-    room,
+    room: capacity,
     answer: (answer) => void answers.push(answer)
   })
   return {
@@ -72,7 +72,7 @@ clientTest(
       ])
       yield* cluster.until("the four are answered", () => answers.length === 6)
       take([query(7)])
-      yield* cluster.until("there is room again", () => answers.length === 7)
+      yield* cluster.until("there is capacity again", () => answers.length === 7)
       assert.deepStrictEqual(tagsOf(answers.slice(6)), [[7, "Done"]])
     })
 )
@@ -83,8 +83,8 @@ clientTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      let room: Capacity = "Later"
-      const { answers, resume, take } = connect(cluster, leader, () => room)
+      let capacity: Capacity = "Later"
+      const { answers, resume, take } = connect(cluster, leader, () => capacity)
       const stale = { _tag: "Query", id: 3, consistency: "stale", query: count } as const
       take([query(1), propose(2), stale])
       yield* cluster.until("the command is answered", () => answers.length > 0)
@@ -92,13 +92,13 @@ clientTest(
       assert.deepStrictEqual(tagsOf(answers), [[2, "Done"]])
       resume()
       assert.lengthOf(answers, 1)
-      room = "Now"
+      capacity = "Now"
       resume()
       assert.sameDeepMembers(tagsOf(answers.slice(1)), [
         [1, "Done"],
         [3, "Done"]
       ])
-      room = new Overloaded({ bound: "maxTotalUnsentBytes", limit: 1 })
+      capacity = new Overloaded({ bound: "maxTotalUnsentBytes", limit: 1 })
       take([stale])
       assert.deepStrictEqual(tagsOf(answers.slice(3)), [[3, "Overloaded"]])
     })
@@ -343,7 +343,7 @@ clientTest(
 )
 
 clientTest(
-  "the pending queries of clients that do not read are bounded in bytes, and leave room for others",
+  "the pending queries of clients that do not read are bounded in bytes, and leave capacity for others",
   { size: 1, config: { maxUncommittedBytes: 1_000_000 } },
   (cluster) =>
     Effect.gen(function* () {

@@ -61,7 +61,7 @@ export type Route =
 export type Routes = Readonly<Record<Name, Route>>
 
 /**
- * etcd's limit: 1.5 MiB for a command, and room for its framing. A larger command is refused by the store.
+ * etcd's limit: 1.5 MiB for a command, and space for its framing. A larger command is refused by the store.
  */
 export const maxRequestBytes = 2 * 1024 * 1024
 

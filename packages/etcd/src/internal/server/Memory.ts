@@ -15,7 +15,7 @@ export interface Account {
   readonly close: () => void
   /** False while memory is scarce. */
   readonly hasCapacity: () => boolean
-  /** Others may have taken the room when it returns. */
+  /** Others may have taken the memory when it returns. */
   readonly awaitCapacity: Effect.Effect<void>
 }
 

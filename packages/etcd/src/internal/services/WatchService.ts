@@ -61,7 +61,7 @@ export const make = (
             const received = yield* Queue.clear(inbox)
             const responses = yield* read((state) => {
               const answers = received.flatMap((request) => watchers.handle(state, request))
-              // Reads wait for their turn, so only here is it known whether the events have room.
+              // Reads wait for their turn, so only here is it known whether the events fit.
               const hasCapacity = account.hasCapacity()
               if (!hasCapacity) awake.openUnsafe()
               const delivered = hasCapacity ? watchers.deliver(state) : []

@@ -85,12 +85,12 @@ export function* encode(records: Records, preamble: Uint8Array): Generator<Uint8
   for (const part of partsOf(records, preamble)) {
     let left = part
     while (filled + left.byteLength >= maxChunkBytes) {
-      const room = maxChunkBytes - filled
-      chunk.set(left.subarray(0, room), filled)
+      const space = maxChunkBytes - filled
+      chunk.set(left.subarray(0, space), filled)
       yield chunk
       chunk = new Uint8Array(maxChunkBytes)
       filled = 0
-      left = left.subarray(room)
+      left = left.subarray(space)
     }
     chunk.set(left, filled)
     filled += left.byteLength

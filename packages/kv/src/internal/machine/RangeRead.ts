@@ -1,4 +1,4 @@
-/** Reads a range: filters its entries, sorts them, and returns as many as the answer has room for. */
+/** Reads a range: filters its entries, sorts them, and returns as many as the answer has space for. */
 import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
 import * as KeyRange from "../store/KeyRange.ts"
@@ -37,7 +37,7 @@ export class Usage {
     return bytes > RangeRequest.maxResultBytes ? new KvError.ResultTooLarge({ bytes }) : undefined
   }
 
-  /** Whether a page has room for this record. */
+  /** Whether a page has space for this record. */
   fits({ byteLength }: Uint8Array): boolean {
     if (this.entries === 0) return true
     return this.entries < RangeRequest.maxPageEntries && this.bytes + byteLength <= RangeRequest.maxPageBytes

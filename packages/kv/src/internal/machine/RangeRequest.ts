@@ -76,7 +76,7 @@ export const RangeResult = Schema.Struct({
   count: Schema.Natural,
   /** The entries that were returned, as records (`RecordFormat`). */
   records: Schema.Uint8Array,
-  /** Whether entries were left out for lack of room. */
+  /** Whether entries were left out for lack of space. */
   more: Schema.Boolean,
   /** The rest of the range, if there are more entries in the order of their keys. */
   next: Schema.NullOr(Range)

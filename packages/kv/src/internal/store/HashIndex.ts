@@ -261,7 +261,7 @@ export class HashIndex {
     return 1 << (this.globalDepth - bucket.localDepth)
   }
 
-  /** The bucket of a key, with room for another key and not shared. */
+  /** The bucket of a key, with space for another key and not shared. */
   private writableBucketOf(key: KeyProbe): Bucket {
     let bucket = this.bucketOf(key)
     while (bucket.isFull) {

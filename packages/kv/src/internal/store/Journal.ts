@@ -118,7 +118,7 @@ export class Journal {
     else page.add(record, previous)
   }
 
-  /** A page with room for a change; `undefined` if the change is larger than the limit. */
+  /** A page with space for a change; `undefined` if the change is larger than the limit. */
   private pageFor(copiedBytes: number, sharedBytes: number): JournalPage | undefined {
     const last = this.pages.at(-1)
     if (last?.hasCapacityFor(copiedBytes) !== true) return this.addPage(copiedBytes, sharedBytes)
@@ -126,7 +126,7 @@ export class Journal {
     if (last.sharedBytes + sharedBytes > maxSharedPages * this.pageBytes)
       return this.addPage(copiedBytes, sharedBytes)
     // The last page is too small a part of the limit to be dropped here.
-    this.makeRoom(sharedBytes)
+    this.makeSpace(sharedBytes)
     this.bytes += sharedBytes
     return last
   }
@@ -134,7 +134,7 @@ export class Journal {
   private addPage(copiedBytes: number, sharedBytes: number): JournalPage | undefined {
     const usualBytes = sharedBytes === 0 ? this.pageBytes : Math.floor(this.pageBytes * sharingPagePart)
     const pageBytes = Math.max(copiedBytes, usualBytes)
-    const dropped = this.makeRoom(pageBytes + sharedBytes)
+    const dropped = this.makeSpace(pageBytes + sharedBytes)
     if (pageBytes + sharedBytes > this.maxBytes) return undefined
     const page = dropped?.bytes.byteLength === pageBytes ? dropped : new JournalPage(pageBytes)
     this.pages.push(page.begin(this.end))
@@ -143,7 +143,7 @@ export class Journal {
   }
 
   /** Drops the oldest pages until these bytes fit, and returns the last one that it has dropped. */
-  private makeRoom(bytes: number): JournalPage | undefined {
+  private makeSpace(bytes: number): JournalPage | undefined {
     this.writtenBytes += bytes
     let page: JournalPage | undefined
     while (this.pages.length > 0 && this.bytes + bytes > this.maxBytes) {

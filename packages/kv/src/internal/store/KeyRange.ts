@@ -46,7 +46,7 @@ const tooLong = (bound: string): string | undefined => {
 export const validateBounds = ({ from, to }: Bounds): string | undefined =>
   tooLong(from) ?? tooLong(to ?? "") ?? KeyText.validate(from) ?? KeyText.validate(to ?? "")
 
-/** Whether the range has room for one key only, which is `from`. */
+/** Whether the range can hold only one key, which is `from`. */
 export const isOneKey = ({ from, to }: Bounds): boolean => to === `${from}\0`
 
 /** Whether a key is in the range. */

@@ -99,7 +99,7 @@ export class Leases {
 
   /**
    * Why these keys cannot belong to these leases; `undefined` if they can. Each key is there once. With a key
-   * that leaves a full lease at the same time, there is still no room for another one.
+   * that leaves a full lease at the same time, there is still no space for another one.
    */
   checkKeys(
     keys: Iterable<{ readonly key: string; readonly lease: LeaseId | null }>

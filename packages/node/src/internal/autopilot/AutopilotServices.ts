@@ -148,9 +148,9 @@ export class Autopilot extends Context.Service<
      */
     readonly okToStop: Effect.Effect<StopVerdict>
     /**
-     * Announces that this node will stop, runs `drain`, hands over leadership, and waits until the cluster
-     * can do without the node, or until `maxStopDelay` has passed. Close the node afterwards.
-     * `NodeRaft.launch` calls it when it is interrupted.
+     * Announces that this node will stop, runs `drain`, transfers leadership, and waits until the cluster can
+     * do without the node, or until `maxStopDelay` has passed. Close the node afterwards. `NodeRaft.launch`
+     * calls it when it is interrupted.
      */
     readonly prepareStop: (drain?: Effect.Effect<void>) => Effect.Effect<void>
   }

@@ -151,7 +151,7 @@ export const veto = (
 }
 
 /** Why the members are not as declared, or not caught up, although no step is due; otherwise `undefined`. */
-export const describeObstacle = (status: AnyStatus, declared: Declared): string | undefined => {
+export const describeBlocker = (status: AnyStatus, declared: Declared): string | undefined => {
   const { health, membership, peers, role } = status
   const voters = membership.voters.map(({ id }) => id)
   if (declared !== undefined && status.clusterId !== null) {

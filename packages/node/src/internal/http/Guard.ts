@@ -100,11 +100,11 @@ export interface Options {
   readonly ownNames: ReadonlyArray<string>
   readonly roleOf: ReturnType<typeof Permissions.roles>
   readonly isStarting: () => boolean
-  readonly admit: Callers.Admit
+  readonly authorize: Callers.Authorize
 }
 
 /** Checks a request by the rules of its route, and then runs the route. */
-export const make = ({ admit, isStarting, ownNames, roleOf, table }: Options) =>
+export const make = ({ authorize, isStarting, ownNames, roleOf, table }: Options) =>
   Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
     const { headers, method, url } = request
     const raw = RouteTable.pathOf(url)
@@ -124,7 +124,7 @@ export const make = ({ admit, isStarting, ownNames, roleOf, table }: Options) =>
     // list them.
     if (RouteTable.decode(query) === undefined) return Effect.succeed(notUtf8("query", query))
     if (found === undefined) return Effect.succeed(notRouted(method, raw, table.methodsAt(path)))
-    const handle = admit(request, found, withBodyLimit(found.handle))
+    const handle = authorize(request, found, withBodyLimit(found.handle))
     return path === raw
       ? handle
       : Effect.provideService(

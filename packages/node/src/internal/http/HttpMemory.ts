@@ -110,7 +110,7 @@ export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
       use(wantedBytes)
       return true
     }
-    /** Waits for room as long as others may use theirs, and then closes the connection. */
+    /** Waits for capacity as long as others may use theirs, and then closes the connection. */
     const reserveSoon = (chunksBytes: number): Effect.Effect<void> =>
       Effect.suspend(() =>
         reserve(chunksBytes)
@@ -141,7 +141,7 @@ export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
       })
       return HttpBody.stream(counted, contentType, contentLength)
     }
-    /** The bytes of a value, which are reserved before it is copied; `undefined` if there was no room. */
+    /** The bytes of a value, which are reserved before it is copied; `undefined` if there was no capacity. */
     let valueBytes: number | undefined = 0
     const reserveValue = (wantedBytes: number): Effect.Effect<boolean> =>
       Effect.suspend(() => {

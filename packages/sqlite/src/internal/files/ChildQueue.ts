@@ -20,8 +20,8 @@ const maxSlowQueries = 1024
  */
 const maxGraceMillis = 500
 
-/** A query's place in the queue. */
-export interface Ticket {
+/** A query that is in the queue. */
+export interface Waiter {
   readonly hasTurn: () => boolean
   /** Completes when it is the query's turn, and fails when the query is refused. */
   readonly awaitTurn: Effect.Effect<void, Overloaded>
@@ -90,7 +90,7 @@ export const make = Effect.gen(function* () {
       return Effect.forkIn(Effect.delay(Fiber.interrupt(Fiber.runIn(running, scope)), graceMillis), scope)
     }
 
-    const run: Ticket["run"] = (work) =>
+    const run: Waiter["run"] = (work) =>
       Effect.uninterruptibleMask((restore) =>
         Effect.gen(function* () {
           yield* restore(Deferred.await(turn.begins))
@@ -105,8 +105,8 @@ export const make = Effect.gen(function* () {
         })
       )
 
-    const ticket: Ticket = { hasTurn: () => current === turn, awaitTurn: Deferred.await(turn.begins), run }
-    return ticket
+    const waiter: Waiter = { hasTurn: () => current === turn, awaitTurn: Deferred.await(turn.begins), run }
+    return waiter
   }, Effect.uninterruptible)
 
   return { enter }

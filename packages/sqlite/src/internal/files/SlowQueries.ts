@@ -130,8 +130,8 @@ export const make = Effect.fnUntraced(function* (
   const askOnEventLoop = <A>(host: QueryHost<A>, because: string) =>
     Effect.flatten(host.inTimeSlice(() => askOn(host, main, new QueryRuns(false, because))))
 
-  const isWorthTrying = (ticket: ChildQueue.Ticket, hashes: Hashes) =>
-    (!ticket.hasTurn() || current().readers.isWalLarge()) &&
+  const isWorthTrying = (waiter: ChildQueue.Waiter, hashes: Hashes) =>
+    (!waiter.hasTurn() || current().readers.isWalLarge()) &&
     !tooExpensive.has(hashes.withValues) &&
     nowMillis() >= (suspendedUntilMillis.get(hashes.text) ?? -Infinity)
 
@@ -140,12 +140,12 @@ export const make = Effect.fnUntraced(function* (
    */
   const tryOnEventLoop = Effect.fnUntraced(function* <A>(
     host: QueryHost<A>,
-    ticket: ChildQueue.Ticket,
+    waiter: ChildQueue.Waiter,
     hashes: Hashes
   ) {
     const restMillis = restUntilMillis - nowMillis()
-    if (restMillis > 0 && isWorthTrying(ticket, hashes)) yield* Effect.sleep(restMillis)
-    if (!isWorthTrying(ticket, hashes)) return undefined
+    if (restMillis > 0 && isWorthTrying(waiter, hashes)) yield* Effect.sleep(restMillis)
+    if (!isWorthTrying(waiter, hashes)) return undefined
     return yield* host.inTimeSlice(() => {
       const runs = new QueryRuns(false, "the child process is busy")
       const [beganMillis, beganCpuMillis] = [stopwatch.now(), cpuStopwatch.now()]
@@ -318,18 +318,18 @@ export const make = Effect.fnUntraced(function* (
    * A query waits for its trial and for the child at the same time, so that the queue sees all of its wait.
    */
   const finish = Effect.fnUntraced(function* <A>(host: QueryHost<A>, handler: Handler, slow: SlowStatement) {
-    const ticket = yield* queue.enter(handler.timeoutMillis!, (limit) =>
+    const waiter = yield* queue.enter(handler.timeoutMillis!, (limit) =>
       host.countRefusals({ kind: "QueueTimeout", bound: "slowQueryWaitMillis", limit }, 1, describeCause)
     )
     const hashes = { withValues: Hash.string(slow.key), text: Hash.string(slow.prepared.text) }
-    if (isWorthTrying(ticket, hashes)) {
-      const endOfTrial = Effect.flatMap(ticket.awaitTurn, () =>
-        isWorthTrying(ticket, hashes) ? Effect.never : Effect.undefined
+    if (isWorthTrying(waiter, hashes)) {
+      const endOfTrial = Effect.flatMap(waiter.awaitTurn, () =>
+        isWorthTrying(waiter, hashes) ? Effect.never : Effect.undefined
       )
-      const tried = yield* Effect.raceFirst(tryOnEventLoop(host, ticket, hashes), endOfTrial)
+      const tried = yield* Effect.raceFirst(tryOnEventLoop(host, waiter, hashes), endOfTrial)
       if (tried !== undefined) return yield* tried
     }
-    return yield* ticket.run(
+    return yield* waiter.run(
       askInTurn(host, handler, {
         method: handler.name!,
         prepared: slow.prepared,

@@ -1,6 +1,6 @@
 /**
  * The methods behind `effect-raft sql`. They are ordinary handlers, so all rules and limits of those apply.
- * The core recognizes them by the prefix of their names, and admits only operators.
+ * The core recognizes them by the prefix of their names, and accepts only operators.
  */
 import { Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
 import { ErrorText } from "@effect-raft/core/unstable"

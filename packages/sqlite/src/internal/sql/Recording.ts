@@ -14,7 +14,7 @@ const maxStatements = 100_000
 const maxGrowthBytes = 64 * 2 ** 20
 /** Reading the size of the database costs as much as a statement. */
 const writesPerSizeCheck = 32
-/** See `admitStatement`. */
+/** See `beginStatement`. */
 const statementsPerPhase = 1000
 /** Reading the clock costs about as much as writing a small row. */
 const rowsPerTimeCheck = 32
@@ -55,7 +55,7 @@ export class Recording {
    * error, but one that retries after any error ends only at a success. So phases of errors and of skipped
    * statements alternate.
    */
-  admitStatement(): boolean {
+  beginStatement(): boolean {
     if (this.failure !== undefined) {
       const phase = Math.floor(this.statementsAfterFailure++ / statementsPerPhase)
       if (phase % 2 === 1) return false

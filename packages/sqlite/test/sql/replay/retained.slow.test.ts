@@ -30,12 +30,12 @@ const start = Effect.gen(function* () {
   let release: ReadonlyArray<TestCluster.Version> = [First, SeatsV0]
   const disk = MemoryDisk.make()
   const stores = new Map<string, StoredEntries>()
-  /** The bytes for which each node has asked its store to make room. */
-  const room = new Map<string, number>()
+  /** The bytes for which each node has asked its store to free up space. */
+  const requested = new Map<string, number>()
   const open: typeof disk.storage.open = (owner) =>
     Effect.map(disk.storage.open(owner), (store) => {
       stores.set(owner.nodeId, store.entries)
-      const makeRoom = (bytes: number) => Effect.sync(() => void room.set(owner.nodeId, bytes))
+      const makeRoom = (bytes: number) => Effect.sync(() => void requested.set(owner.nodeId, bytes))
       return { ...store, entries: { ...store.entries, makeRoom } }
     })
   const received = { snapshots: 0, kindsInPages: new Set<LogEntry.EntryKind>() }
@@ -80,7 +80,7 @@ const start = Effect.gen(function* () {
   return {
     cluster,
     received,
-    room,
+    requested,
     /** n3 gets the release when it returns. */
     deploy: Effect.fnUntraced(function* (...machines: ReadonlyArray<TestCluster.Version>) {
       release = machines
@@ -172,9 +172,9 @@ scenario(
 
 scenario(
   "retained entries give way to the leader's copy, and to its install",
-  function* ({ bringBack, cluster, deploy, room }) {
+  function* ({ bringBack, cluster, deploy, requested }) {
     yield* deploy(OnAnotherSqlite, SeatsV0)
     yield* bringBack
-    for (const id of [yield* cluster.awaitLeader(), "n3"]) expect(room.get(id)).toBeGreaterThan(0)
+    for (const id of [yield* cluster.awaitLeader(), "n3"]) expect(requested.get(id)).toBeGreaterThan(0)
   }
 )

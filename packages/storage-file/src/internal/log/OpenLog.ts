@@ -109,7 +109,7 @@ export const make = (
     endReason: undefined
   }))
 
-/** Whether the segment has room for the record, and then for the seal. */
+/** Whether the segment has space for the record, and then for the seal. */
 export const hasCapacity = ({ position, segment }: OpenLog, recordBytes: number): boolean =>
   position + recordBytes + Record.emptyRecordBytes <= SectorFormat.capacityBytes(segment.fileBytes)
 

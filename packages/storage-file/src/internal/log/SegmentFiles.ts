@@ -29,11 +29,11 @@ export interface ClosedSegment extends SegmentHeader.SegmentHeader {
 
 const pageBytes = 4096
 
-/** The size of a segment with room for records up to `neededEnd`. */
+/** The size of a segment with space for records up to `neededEnd`. */
 export const fileBytesFor = (segmentBytes: number, neededEnd = 0): number =>
   Math.ceil(Math.max(segmentBytes, SectorFormat.offsetOf(neededEnd)) / pageBytes) * pageBytes
 
-/** Whether a segment of the usual size has room for records up to `neededEnd`. */
+/** Whether a segment of the usual size has space for records up to `neededEnd`. */
 export const isOfUsualSize = (segmentBytes: number, neededEnd: number): boolean =>
   fileBytesFor(segmentBytes, neededEnd) === fileBytesFor(segmentBytes)
 
@@ -50,7 +50,7 @@ export interface NewSegment {
 
 export interface NewSegmentOptions extends SegmentOptions {
   readonly number: number
-  /** It must have room for records up to this position. */
+  /** It must have space for records up to this position. */
   readonly neededEnd: number
   /** The number of a retired segment. Its file may be reused. */
   readonly retired?: number | undefined

@@ -65,7 +65,7 @@ export const shouldRotateEarly = ({ extent, next }: OpenLog, batch: WriteBatch):
   return lastIndex === base.index
 }
 
-/** Switches to the next segment, with room for a record of this size. */
+/** Switches to the next segment, with space for a record of this size. */
 export const rotate = Effect.fnUntraced(function* (log: OpenLog, recordBytes: number) {
   if (log.previous?.sealing !== undefined) yield* Fiber.join(log.previous.sealing)
   const opening = { hardState: log.hardState, log: log.extent }

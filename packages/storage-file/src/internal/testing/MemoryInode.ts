@@ -104,8 +104,8 @@ const keepSectors = (inode: Inode, isKept: (sector: number) => boolean): void =>
 
 /** Writes into `target`, or into a longer copy if it is too short. */
 const put = (target: Uint8Array, bytes: Uint8Array, position: number): Uint8Array => {
-  const room = position + bytes.byteLength
-  const result = room <= target.byteLength ? target : new Uint8Array(room)
+  const end = position + bytes.byteLength
+  const result = end <= target.byteLength ? target : new Uint8Array(end)
   if (result !== target) result.set(target)
   result.set(bytes, position)
   return result

@@ -108,7 +108,7 @@ export const monotonicity = (): Invariant => {
         )
       }
       // Before it is durable it was not sent, and a crash may lose it.
-      const isDurable = after.durability.hardStateTicket <= after.durability.durableTicket
+      const isDurable = after.durability.hardStateSeq <= after.durability.durableSeq
       if (!isDurable) return
       const known = sent.get(after.storeId)
       if (known?.currentTerm === after.currentTerm && known.votedFor === after.votedFor) return

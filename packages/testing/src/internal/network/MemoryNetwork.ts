@@ -87,10 +87,10 @@ export interface MemoryNetwork {
    */
   readonly inject: (from: NodeId, to: NodeId, message: RaftMessage.RaftMessage) => void
   /**
-   * The state of a link, for the calls of a service (see `Rpc`). One of its ends may be an `outsider`, which
-   * is no node of this network.
+   * The state of a link, for the calls of a service (see `Rpc`). One of its ends may be `external`, which
+   * means that it is not a node of this network.
    */
-  readonly isCut: (direction: Direction, outsider?: string) => boolean
+  readonly isCut: (direction: Direction, external?: string) => boolean
   readonly settingsOf: (direction: Direction) => LinkSettings
   /** Whether `configureLink` was called for it. */
   readonly hasOwnSettings: (direction: Direction) => boolean
@@ -409,7 +409,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
           })
         }
       },
-      isCut: (direction, outsider) => topology.isCut(direction, outsider),
+      isCut: (direction, external) => topology.isCut(direction, external),
       settingsOf,
       hasOwnSettings: (direction) => ownSettings.has(keyOf(direction)),
       unlessPaused,

@@ -17,11 +17,11 @@ export class Topology {
   private groups: ReadonlyMap<NodeId, number> | undefined
 
   /**
-   * Whether messages from `from` to `to` are lost. An `outsider` is the end that is not one of the nodes,
-   * such as a client. It reaches all sides of a partition that does not name it.
+   * Whether messages from `from` to `to` are lost. `external` is the end that is not one of the nodes, such
+   * as a client. It reaches all sides of a partition that does not name it.
    */
-  isCut(direction: Direction, outsider?: string): boolean {
-    const groups = outsider === undefined || this.groups?.has(outsider) ? this.groups : undefined
+  isCut(direction: Direction, external?: string): boolean {
+    const groups = external === undefined || this.groups?.has(external) ? this.groups : undefined
     return (
       this.isolated.has(direction.from) ||
       this.isolated.has(direction.to) ||

@@ -73,7 +73,7 @@ const drawSlowness = (rng: Rng, handlerMillis: number, diskMillis: number): Read
   const add = (atMillis: number, fault: Fault) => faults.push(during(atMillis, endMillis, fault))
   if (handlerMillis > 0) add(0, { _tag: "SlowHandler", node: "all", handlerMillis })
   else if (rng.happens(0.1)) add(loadMillis, { _tag: "SlowHandler", node: "follower", handlerMillis: 60 })
-  // Disks get slow in two steps, because a leader whose disk stalls all of a sudden may hand over.
+  // Disks get slow in two steps, because a leader whose disk stalls all of a sudden may transfer leadership.
   for (const [step, latencyMillis] of (diskMillis > 0 ? [470, diskMillis] : []).entries())
     add(loadMillis + 1_000 * (step + 1), { _tag: "SlowDisk", node: "all", latencyMillis })
   return faults

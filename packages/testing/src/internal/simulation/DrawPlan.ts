@@ -100,7 +100,7 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
   }
   const operated = withOperators(plan, bounds.spares)
   const changed = bounds.replacesVoters === false ? operated : withNewVoters(operated)
-  return withWrongClocks(withBackups(withRestarts(withOutsiders(changed))), bounds)
+  return withWrongClocks(withBackups(withRestarts(withFaultyPeers(changed))), bounds)
 }
 
 /**
@@ -351,13 +351,13 @@ const withWrongClocks = (plan: Plan, { wrongClocks }: Bounds): Plan => {
   return withFaults(plan, jumps)
 }
 
-// --- outsiders -----------------------------------------------------------------------------------------
+// --- faulty peers --------------------------------------------------------------------------------------
 
 /**
- * In a fifth of the runs, adds an outsider: a process that is not a member and repeatedly sends messages to
+ * In a fifth of the runs, adds a faulty peer: a process that is not a member and repeatedly sends messages to
  * the leader or to one node.
  */
-const withOutsiders = (plan: Plan): Plan => {
+const withFaultyPeers = (plan: Plan): Plan => {
   const rng = makeRng(`${plan.seed}/outsiders`)
   if (!rng.happens(0.2)) return plan
   const messages: Array<ScheduledFault> = []

@@ -12,7 +12,7 @@ import { reliable } from "../network/LinkFaults.ts"
 import { Rng } from "../Rng.ts"
 import type { Counters } from "./Coverage.ts"
 import type { NodeProcess } from "./NodeProcess.ts"
-import * as Outsider from "./Outsider.ts"
+import * as FaultyPeer from "./FaultyPeer.ts"
 import type { Callers, Fault, FaultOf, ScheduledFault, Victim } from "./Plan.ts"
 import type { Stores } from "./Stores.ts"
 
@@ -299,7 +299,7 @@ const inject = (
         () => setStorm(false)
       )
     case "Outsider":
-      return sendFromOutsider(cluster, fault, time)
+      return sendFromFaultyPeer(cluster, fault, time)
   }
 }
 
@@ -369,10 +369,10 @@ const find = ({ leaders, nodeIds }: Target["cluster"], victim: Victim): NodeId =
     : victim
 }
 
-/** Interval between two messages of an outsider. */
-const outsiderMillis = 5
+/** Interval between two messages of a faulty peer. */
+const faultyPeerMillis = 5
 
-const sendFromOutsider = (
+const sendFromFaultyPeer = (
   cluster: Target["cluster"],
   { seed, to }: FaultOf<"Outsider">,
   time: Effect.Effect<void>
@@ -382,12 +382,12 @@ const sendFromOutsider = (
   const draw = (bound: number) => rng.within([0, bound - 1])
   const send = Effect.sync(() => {
     const node = find(cluster, to)
-    // The outsider claims that the cluster is created, which must be true.
+    // The faulty peer claims that the cluster is created, which must be true.
     if (cluster.isUp(node) && cluster.state(node).hasCluster)
-      cluster.network.inject(Outsider.outsider, node, Outsider.message(draw, cluster.state(node)))
+      cluster.network.inject(FaultyPeer.id, node, FaultyPeer.message(draw, cluster.state(node)))
   })
   return Effect.gen(function* () {
-    const sending = yield* Effect.forkChild(Effect.forever(Effect.delay(send, outsiderMillis)))
+    const sending = yield* Effect.forkChild(Effect.forever(Effect.delay(send, faultyPeerMillis)))
     yield* time
     yield* Fiber.interrupt(sending)
   })

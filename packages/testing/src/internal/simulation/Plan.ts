@@ -110,7 +110,7 @@ export const Fault = Schema.TaggedUnion({
   Backup: { node: Victim },
   /** Clients do not pause between their operations. */
   Storm: {},
-  /** A process that is not a member sends invalid messages (see `Outsider`). */
+  /** A process that is not a member sends invalid messages (see `FaultyPeer`). */
   Outsider: { to: Victim, seed: Schema.Int }
 })
 export type Fault = typeof Fault.Type

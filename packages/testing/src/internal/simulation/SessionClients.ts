@@ -59,7 +59,7 @@ export class SessionModel {
     return kind === Kind.Session ? this.applyRecord(SessionRecord.decode(entry.payload), entry) : undefined
   }
 
-  /** The command that was just admitted has not run, because it was evaluated on a different state. */
+  /** The command that was just accepted has not run, because it was evaluated on a different state. */
   forget({ sequence, session }: SessionRecord.Command): void {
     this.sessions.find(({ id }) => id.index === session.index)?.applied.delete(sequence)
   }

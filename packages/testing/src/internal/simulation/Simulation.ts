@@ -104,14 +104,14 @@ const simulate = Effect.fnUntraced(function* (
   const worldClock = yield* Clock.Clock
   const failWith = (property: string) => (detail: string) => void testbed.failures.fail({ property, detail })
   const checksProgress = plan.checksProgress === true
-  const hasRush = checksProgress || plan.faults.some(({ fault }) => fault._tag === "Rush")
-  const machines = hasRush ? [...application.machines, Callers.Ballast] : application.machines
+  const hasSpike = checksProgress || plan.faults.some(({ fault }) => fault._tag === "Rush")
+  const machines = hasSpike ? [...application.machines, Callers.Ballast] : application.machines
   const hasLeases = checksProgress && workloads[0]?.holdLease !== undefined
   const hasOtherClients = alongside !== undefined || app !== undefined || hasLeases
   const sessions = new Map(
     machines.map(({ internals: { machine }, key }) => [
       key,
-      SessionClients.make(machine.id, counters, failWith("Sessions"), !hasOtherClients && !hasRush)
+      SessionClients.make(machine.id, counters, failWith("Sessions"), !hasOtherClients && !hasSpike)
     ])
   )
   const schedules = new ScheduleCheck(counters, failWith("Schedule"))
@@ -146,7 +146,7 @@ const simulate = Effect.fnUntraced(function* (
           checks: checksHandlers
             ? { invariants, mustNotThrow: true, except: Callers.Ballast.key }
             : undefined,
-          ...(hasRush && { attributesOf: Callers.attributesOf })
+          ...(hasSpike && { attributesOf: Callers.attributesOf })
         },
         (nodeId) => releaseOf?.(nodeId, worldClock.currentTimeMillisUnsafe()) ?? machines
       ),
@@ -212,7 +212,7 @@ const simulate = Effect.fnUntraced(function* (
     const { unwrap } = sessions.get(machine.name)!
     const applied: Oracle.AppliedAt = (index) => {
       const entry = unwrap(cluster.appliedAt(index))
-      return hasRush && !isDatabase && entry !== undefined ? Callers.withoutCaller(entry) : entry
+      return hasSpike && !isDatabase && entry !== undefined ? Callers.withoutCaller(entry) : entry
     }
     const wrong = Oracle.check(attempts, isDatabase ? Oracle.withNames(applied) : applied, hasOtherClients)
     yield* Run.failIf(run, wrong, "Oracle")

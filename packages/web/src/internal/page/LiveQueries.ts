@@ -69,7 +69,7 @@ const keepCalling = Effect.fnUntraced(function* (
     const pause = isRetryable
       ? Connection.backOffAfter(failures, error)
       : Connection.backOff(refusals++, failureBackoff)
-    // The next socket may have another login, and its server another release, or room.
+    // The next socket may have another login, and its server another release or spare capacity.
     yield* Effect.raceFirst(pause, socket.ended.await)
   }
 })

@@ -23,7 +23,7 @@ import type { DatabaseFiles } from "./DatabaseFiles.ts"
 import * as EngineCheck from "./EngineCheck.ts"
 import { fireEvaluated } from "./EvaluatedTimers.ts"
 import * as Evaluator from "./Evaluator.ts"
-import * as Handover from "./Handover.ts"
+import * as ReleaseTransfer from "./ReleaseTransfer.ts"
 import * as MigrationGate from "./MigrationGate.ts"
 import * as Migrator from "./Migrator.ts"
 import * as SlowQueries from "./SlowQueries.ts"
@@ -48,7 +48,9 @@ export const make = Effect.fnUntraced(function* (node: Host, disk: DatabaseFiles
   return evaluation === undefined ? machines : yield* withEvaluation(node, machines, evaluation)
 })
 
-/** The default quota. A node also needs room for its log, and for two copies while it installs a snapshot. */
+/**
+ * The default quota. A node also needs space for its log, and for two copies while it installs a snapshot.
+ */
 const defaultShareOfDisk = 1 / 4
 
 const makeQuota = (node: Host, disk: DatabaseFiles | undefined, calls: MachineCalls.MachineCalls) => {
@@ -57,7 +59,7 @@ const makeQuota = (node: Host, disk: DatabaseFiles | undefined, calls: MachineCa
   const { keys, machine, view } = replica
   const quotaBytes = () =>
     node.config.diskQuotaBytes ?? Math.floor(defaultShareOfDisk * (disk?.files.capacityBytes?.() ?? Infinity))
-  // The idempotency keys have an allowance of their own. No command could delete them to make room.
+  // The idempotency keys have an allowance of their own. No command could delete them to free up space.
   const measure = () => Math.max(0, machine.usedBytes!(view().state) - keys.diskBytes)
   const { name } = machine
   return [
@@ -108,7 +110,7 @@ const startEvaluation = Effect.fnUntraced(function* (
   const { calls, config, nowMillis, supervisor } = node
   const inner = MachineCalls.makeSteps(node)
   const gate = MigrationGate.make(node, replica)
-  const handover = yield* Handover.make(node, replica.machine, inner.check)
+  const transfer = yield* ReleaseTransfer.make(node, replica.machine, inner.check)
   const evaluator = yield* Evaluator.make(
     node,
     replica,
@@ -121,7 +123,7 @@ const startEvaluation = Effect.fnUntraced(function* (
     extensionMillis: node.health.slownessSince,
     calls: [evaluator.queue]
   }
-  yield* supervisor.fork("handover", handover.run)
+  yield* supervisor.fork("transfer", transfer.run)
   yield* supervisor.fork("evaluator", evaluator.run)
   yield* supervisor.fork("evaluatorTimeouts", PendingCalls.runTimeouts(timeouts))
 
@@ -129,7 +131,7 @@ const startEvaluation = Effect.fnUntraced(function* (
     machine === replica.machine.id && (kind === "Command" || kind === Kind.Session || kind === Kind.Schedule)
   const steps: MachineCalls.Steps = {
     ...inner,
-    check: handover.check,
+    check: transfer.check,
     // If the wait fails, the call is refused too.
     afterCreation: (entry, call) =>
       gate.pending !== undefined && entry !== undefined && needsHandlers(entry)
@@ -146,7 +148,7 @@ const startEvaluation = Effect.fnUntraced(function* (
     evaluator.queue.expire(sinceMillis)
     calls.expireProposals(sinceMillis)
   }
-  return { replica, gate, handover, evaluator, steps, expireWrites }
+  return { replica, gate, transfer, evaluator, steps, expireWrites }
 })
 
 /**
@@ -155,7 +157,7 @@ const startEvaluation = Effect.fnUntraced(function* (
 const withEvaluation = Effect.fnUntraced(function* (
   node: Host,
   inner: Machines.Machines,
-  { evaluator, gate, handover, replica }: Effect.Success<ReturnType<typeof startEvaluation>>
+  { evaluator, gate, transfer, replica }: Effect.Success<ReturnType<typeof startEvaluation>>
 ): Effect.fn.Return<Machines.Machines> {
   const { application, archive, calls } = inner
   const { fork, runFork } = node.supervisor
@@ -172,7 +174,7 @@ const withEvaluation = Effect.fnUntraced(function* (
         if (warnings !== undefined) runFork(warnings)
       },
       onMessage: (from, message) => {
-        if (message._tag === "ForwardProposal") return handover.answerProbe(from, message)
+        if (message._tag === "ForwardProposal") return transfer.answerProbe(from, message)
         const decoded = PeerMessage.ofMember(node.state(), from, message)
         return decoded?._tag === "RequestMigration"
           ? Queue.offerUnsafe(requests, decoded)

@@ -25,7 +25,7 @@ export interface MigrationGate extends Gate {
 }
 
 export const make = (node: Host, replica: Replica): MigrationGate => {
-  const { admission, replicas } = node
+  const { rollout, replicas } = node
   const { maxQueuedRequests, requestTimeoutMillis } = node.config
   const opened = Deferred.makeUnsafe<void, SpecificReason>()
   const startIndex = node.state().commitIndex
@@ -34,8 +34,8 @@ export const make = (node: Host, replica: Replica): MigrationGate => {
   // Until then the log may still create the machine. The only voter passes its check before it has replayed
   // its log.
   const hasCaughtUp = () => node.checked.isOpen() && replicas.clock.index >= startIndex
-  const isAdding = () => gate.pending !== undefined && hasCaughtUp() && admission.isWaiting(gate.pending)
-  const findLacking = () => (isAdding() ? admission.lacking(replica.machine) : [])
+  const isAdding = () => gate.pending !== undefined && hasCaughtUp() && rollout.isWaiting(gate.pending)
+  const findLacking = () => (isAdding() ? rollout.lacking(replica.machine) : [])
 
   const refusal = (): SpecificReason => {
     const machine = replica.machine.name

@@ -3,8 +3,8 @@
  *
  * A read is confirmed as always, and must observe all entries up to its index. The old state will do if none
  * of those changes its machine, other than the migration. That holds until the leader has finished, because
- * it evaluates no command meanwhile. After that, a slower follower would otherwise admit a user whose access
- * the leader has already revoked.
+ * it evaluates no command meanwhile. After that, a slower follower would otherwise authorize a user whose
+ * access the leader has already revoked.
  */
 import * as Bytes from "effect/Bytes"
 import type { ReadableIndex } from "../../raft/calls/Reads.ts"

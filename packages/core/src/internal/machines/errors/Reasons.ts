@@ -141,7 +141,7 @@ export const RaftErrorSchema = Schema.TaggedStruct("RaftError", { reason: RaftEr
   )
 )
 
-/** Whether the node that was asked is the obstacle, so that another node may serve the call at once. */
+/** Whether the node that was asked is the cause, so that another node may serve the call at once. */
 export const isNodeFault = (reason: Reason): boolean =>
   isStop(specificOf(reason)) ||
   [NotLeader, NoLeader, Lagging, OutcomeUnknown, MigrationPending].some(

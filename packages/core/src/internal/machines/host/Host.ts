@@ -13,7 +13,7 @@ import type { RecordedDigests } from "../model/StateDigest.ts"
 import type { StoredIdentity } from "../model/Store.ts"
 import type { RaftHandle } from "../../raft/RaftHandle.ts"
 import type { CheckedNode } from "../checks/StartCheck.ts"
-import type { Admission } from "../replica/Admission.ts"
+import type { Rollout } from "../replica/Rollout.ts"
 import type { Releases } from "../replica/Releases.ts"
 import type { Replicas } from "../replica/Replicas.ts"
 import type { SlowSteps } from "../replica/SlowSteps.ts"
@@ -44,7 +44,7 @@ export interface Host
   /** What the node found in its store when it started. */
   readonly recovered: RaftHandle<Reply, SpecificReason>["recovered"] & CheckedNode["recovered"]
   readonly slowSteps: SlowSteps
-  readonly admission: Admission
+  readonly rollout: Rollout
   readonly releases: Releases
   /** Empty without an archive. */
   readonly archive: MutableRef.MutableRef<ArchiveObserver | undefined>

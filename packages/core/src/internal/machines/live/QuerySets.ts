@@ -173,7 +173,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
       throw new UnconfirmedRead(new Lagging({ appliedIndex, commitIndex }))
   }
 
-  const admitConfirmed = (): void => {
+  const addConfirmed = (): void => {
     for (const [member, confirmation] of joining) {
       if (confirmation.next() === undefined) continue
       if (!isConfirmed) checkNotBehind()
@@ -275,7 +275,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
   const next = (): Transition | undefined => {
     const removed = host.checkRemoved()
     if (removed !== undefined) throw removed
-    admitConfirmed()
+    addConfirmed()
     if (!bringUpToDate()) {
       onReady()
       return undefined

@@ -27,7 +27,7 @@ const withAuthorization =
     return applied.measure(asked._tag, () => {
       const forbidden = caller?.role && Authorization.checkQueryRole(caller.role, asked)
       if (forbidden !== undefined) throw forbidden
-      const meta = { caller: Authorization.admitOrThrow(machine, applied.current, caller, asked) }
+      const meta = { caller: Authorization.authorizeOrThrow(machine, applied.current, caller, asked) }
       return answer(machine, applied, asked, meta)
     })
   }
@@ -92,13 +92,13 @@ export const subscribe = (
   const request = RemoteStreams.request.decode(body)
   if (request._tag === "Answers") return liveQueries.follow(request.query, caller, onReady)
   if (request._tag === "QuerySet") throw new Error("only a running node serves query sets")
-  const open = (admitted: Caller) =>
+  const open = (authorized: Caller) =>
     request._tag === "Stream"
-      ? Versions.openStream(machine, applied.current, request.payload, onReady, { caller: admitted })
+      ? Versions.openStream(machine, applied.current, request.payload, onReady, { caller: authorized })
       : RemoteState.openState(applied, machine, request.index, onReady)
   if (caller === undefined) return open(Sender.anonymousOperator)
   const method = request._tag === "Stream" ? machine.stream.decode(request.payload) : undefined
-  const check = () => Authorization.admitOrThrow(machine, applied.current, caller, method)
+  const check = () => Authorization.authorizeOrThrow(machine, applied.current, caller, method)
   const subscription = open(check())
   return {
     next: () => {

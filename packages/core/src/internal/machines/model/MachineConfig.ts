@@ -13,7 +13,7 @@ export const machineSettings = {
 }
 
 /**
- * The settings of a node with state machines, as numbers: those of Raft, and those of the floors above it.
+ * The settings of a node with state machines, as numbers: those of Raft, and those of the tiers above it.
  */
 export class MachineConfig extends ResolvedConfig.extend<MachineConfig>("effect-raft/MachineConfig")({
   ...machineSettings,

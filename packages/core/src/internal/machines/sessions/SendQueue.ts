@@ -44,7 +44,7 @@ export class SendQueue {
    * Why the latest attempt has failed, if nothing was answered since. If there is no leader, the waiting
    * commands fail with that.
    */
-  obstacle: RaftError | undefined
+  lastError: RaftError | undefined
   /**
    * The migration for which an attempt has failed, if nothing was answered since. The commands here wait for
    * it too.
@@ -64,7 +64,7 @@ export class SendQueue {
     )
   }
 
-  /** Whether a new command may be sent at once. If so, call `end` afterwards, and otherwise `whenRoom`. */
+  /** Whether a new command may be sent at once. If so, call `end` afterwards, and otherwise `enqueue`. */
   tryStart(): boolean {
     if (this.waiting.size > 0 || !this.limit.allows(this.running)) return false
     this.running += 1
@@ -75,7 +75,7 @@ export class SendQueue {
    * Waits for its turn, and then runs `send`, which must not call `end`. Call it in the same step as
    * `tryStart`.
    */
-  whenRoom<A>(deadline: Deadline, send: () => Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> {
+  enqueue<A>(deadline: Deadline, send: () => Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> {
     const arrivedMillis = this.host.nowMillis()
     if (this.waiting.refusesNew(arrivedMillis)) return this.refuse(1, flooded)
     if (this.waiting.size >= maxWaitingCommands)
@@ -97,7 +97,7 @@ export class SendQueue {
     this.running -= 1
     if (exit._tag === "Success") {
       this.limit.onAnswered()
-      this.obstacle = this.migration = undefined
+      this.lastError = this.migration = undefined
     }
     if (this.waiting.size > 0) this.startWaiting()
   }
@@ -128,9 +128,9 @@ export class SendQueue {
   }
 
   private refuse(count: number, given: Overloaded): Exit.Exit<never, RaftError> {
-    const { obstacle } = this
-    if (obstacle?.reason._tag === "NoLeader" || obstacle?.reason._tag === "Unreachable")
-      return Exit.fail(obstacle)
+    const { lastError } = this
+    if (lastError?.reason._tag === "NoLeader" || lastError?.reason._tag === "Unreachable")
+      return Exit.fail(lastError)
     const reason = withMigration(given, this.migration)
     this.host.countRefusals(reason, count, describeCause)
     return Exit.fail(this.toError(reason))

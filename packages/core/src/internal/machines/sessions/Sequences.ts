@@ -11,7 +11,7 @@ export class Sequences {
   /** The lowest pending number. All lower ones are acknowledged. */
   acknowledgedBelow = 1
   private next = 1
-  /** The pending numbers. A command that waits for room has a Deferred. */
+  /** The pending numbers. A command that waits for capacity has a Deferred. */
   private readonly pending = new Map<number, Deferred.Deferred<void> | undefined>()
   private readonly maxWindow: number
   private window: number
@@ -59,19 +59,19 @@ export class Sequences {
   }
 
   /** Completes when the command may be sent. */
-  room(sequence: number): Effect.Effect<void> {
-    const room = Deferred.makeUnsafe<void>()
-    this.pending.set(sequence, room)
+  awaitCapacity(sequence: number): Effect.Effect<void> {
+    const capacity = Deferred.makeUnsafe<void>()
+    this.pending.set(sequence, capacity)
     // Without the yield, the command would run inside of the call that ended another one.
-    return Effect.andThen(Deferred.await(room), Effect.yieldNow)
+    return Effect.andThen(Deferred.await(capacity), Effect.yieldNow)
   }
 
-  /** Wakes the commands for which there is room now, in order. */
+  /** Wakes the commands for which there is capacity now, in order. */
   private moveWindow(): void {
     const end = this.acknowledgedBelow + Math.floor(this.window)
     while (this.sendBelow < end) {
-      const room = this.pending.get(this.sendBelow++)
-      if (room !== undefined) Deferred.doneUnsafe(room, Exit.void)
+      const capacity = this.pending.get(this.sendBelow++)
+      if (capacity !== undefined) Deferred.doneUnsafe(capacity, Exit.void)
     }
   }
 }

@@ -80,7 +80,7 @@ export const SessionAnswer = Schema.TaggedUnion({
   StaleToken: { term: Term },
   /** Not applied by this entry: the client has already acknowledged the commands below this number. */
   Acknowledged: { acknowledgedBelow: Schema.Natural },
-  /** Not applied: there is no room for the reply, or for another session. */
+  /** Not applied: there is no space for the reply, or for another session. */
   Full: { bound: SessionBound, limit: Schema.Natural }
 })
 export type SessionAnswer = typeof SessionAnswer.Type

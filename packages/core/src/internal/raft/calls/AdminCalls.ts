@@ -78,7 +78,7 @@ export const make = (options: Options) => {
   }
 
   /** Why an ongoing transfer to `to` can no longer succeed, if that is known. */
-  const findObstacle = (to: NodeId, wasConnected: boolean): string | undefined => {
+  const findBlocker = (to: NodeId, wasConnected: boolean): string | undefined => {
     if (wasConnected && !reachability.isConnected(to)) return `the connection to ${to} was lost`
     return reachability.hasQuorum() ? undefined : "this node is not connected to a majority of the voters"
   }
@@ -93,7 +93,7 @@ export const make = (options: Options) => {
     transfers.endWhere((begun) => {
       if (begun === undefined) return undefined
       if (leader === null || state.currentTerm <= begun.term) {
-        const detail = findObstacle(begun.to, begun.wasConnected)
+        const detail = findBlocker(begun.to, begun.wasConnected)
         return detail === undefined ? undefined : Effect.fail(unfinished(begun.to, detail))
       }
       return leader === begun.to

@@ -33,7 +33,7 @@ export class ByteWindow {
   }
 
   /** Whether another command may be sent, whatever its size. */
-  hasRoom(): boolean {
+  hasCapacity(): boolean {
     return this.bytes < minWindowBytes + this.recentBytes
   }
 }

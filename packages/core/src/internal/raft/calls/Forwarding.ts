@@ -140,7 +140,7 @@ export const make = (options: {
    */
   const forward: ForwardingNode["forward"] = Effect.fnUntraced(function* (leader, term, proposal, caller) {
     const { kind, machine, payload } = proposal
-    const transfer = options.admission.tryBegin(payload) ?? (yield* options.admission.awaitRoom(proposal))
+    const transfer = options.admission.tryBegin(payload) ?? (yield* options.admission.awaitCapacity(proposal))
     const outcome = yield* Deferred.make<Applied<Uint8Array>, Reason>()
     // The node may have stopped since the caller last checked, and then nothing would ever complete this
     // call.

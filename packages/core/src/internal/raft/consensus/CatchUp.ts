@@ -97,8 +97,8 @@ export const isSnapshotCheaper = (missingBytes: number, stateBytes: number | und
   stateBytes !== undefined && missingBytes > Math.max(stateBytes, alwaysReplayedBytes)
 
 /**
- * A peer that has missed more than the state's size gets a snapshot. Twice as much leaves room for a size
- * that is only an estimate.
+ * A peer that has missed more than the state's size gets a snapshot. Twice as much allows for a size that is
+ * only an estimate.
  */
 const retainedToState = 2
 

@@ -63,7 +63,7 @@ export const checkCandidate = (
 
 /**
  * Whether this leader expects that `peer` would lose an election because of its clock. It compares with the
- * majority's clock, so that a leader whose own clock is behind can still hand over.
+ * majority's clock, so that a leader whose own clock is behind can still transfer leadership.
  */
 export const isFarAhead = (state: NodeState, peer: NodeId, context: Readings): boolean => {
   if (!isLeader(state)) return false

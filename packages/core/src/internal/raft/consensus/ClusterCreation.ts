@@ -194,7 +194,7 @@ export const next = (creation: Creation): StoredCluster | undefined => {
   const { introductions, identity, membership, self } = creation
   const { cluster, storeId } = identity
   if (cluster?.isCreated === true) return undefined
-  // `checkPeer` admits a member of a created cluster only if that is this node's own cluster, or if the
+  // `checkPeer` accepts a member of a created cluster only if that is this node's own cluster, or if the
   // member is a leader that this node may join.
   const joined = Array.from(introductions.values()).find((peer) => peer.cluster?.isCreated === true)?.cluster
   if (joined) return joined

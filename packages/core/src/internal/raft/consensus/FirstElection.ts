@@ -75,7 +75,7 @@ const startsElectionBy = (state: NodeState, millis: number): NodeState => {
  * Whether this node has neither heard from a leader nor changed its term or vote since it started.
  */
 const isNew = ({ durability, lastLeaderContactMillis }: NodeState): boolean =>
-  lastLeaderContactMillis === Number.NEGATIVE_INFINITY && durability.hardStateTicket === 0
+  lastLeaderContactMillis === Number.NEGATIVE_INFINITY && durability.hardStateSeq === 0
 
 const mayStartEarly = (state: NodeState, context: Readings): boolean =>
   state.config.preVote &&

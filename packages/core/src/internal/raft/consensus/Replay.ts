@@ -9,8 +9,8 @@
  *   (`ElectionTimeout.deadlineWhileReplaying`).
  * - A transfer without a target goes to a preferred leader that keeps up, or else to the voter that has applied
  *   the most (`LeadershipTransfer.bestSuccessor`).
- * - A node that becomes the leader anyway, because it alone had the newest entries, hands over as soon as a
- *   voter can serve.
+ * - A node that becomes the leader anyway, because it alone had the newest entries, transfers leadership as
+ *   soon as a voter can serve.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
@@ -51,24 +51,24 @@ export const findSuccessor = (state: NodeState, index: number, context: Readings
 /**
  * The successor for a leader whose state machine has fallen `stalledMillis` behind the others: a voter that
  * has applied more than `appliedIndex` (thesis, section 3.10). A command that is slow on every node must not
- * make leadership bounce between nodes, so each of this node's recent `handovers` doubles the wait.
+ * make leadership bounce between nodes, so each of this node's recent `transfers` doubles the wait.
  */
 export const successorOfStalled = (
   state: NodeState,
   stall: {
     readonly stalledMillis: number
-    readonly handovers: number
+    readonly transfers: number
     readonly appliedIndex: number
     readonly nowMillis: number
     readonly wallMillis: number
   }
 ): NodeId | undefined => {
-  const { appliedIndex, handovers, nowMillis, stalledMillis, wallMillis } = stall
+  const { appliedIndex, transfers, nowMillis, stalledMillis, wallMillis } = stall
   const limitMillis = Math.max(
     stallInElectionTimeouts * state.config.electionTimeoutMillis,
     SlowDisk.stallTimeoutMillis(state, nowMillis)
   )
-  if (!isLeader(state) || stalledMillis < limitMillis * 2 ** handovers || LeadershipTransfer.isBusy(state))
+  if (!isLeader(state) || stalledMillis < limitMillis * 2 ** transfers || LeadershipTransfer.isBusy(state))
     return undefined
   return findSuccessor(state, appliedIndex + 1, { nowMillis, wallMillis, jitter: 0 })
 }

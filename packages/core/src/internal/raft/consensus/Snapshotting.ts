@@ -106,8 +106,8 @@ export const progressReply = (
   snapshotId: string,
   offset: number
 ): InstallSnapshotReply | undefined => {
-  const { hardStateTicket, durableTicket } = state.durability
-  if (leaderOf(state) !== leader || hardStateTicket > durableTicket) return undefined
+  const { hardStateSeq, durableSeq } = state.durability
+  if (leaderOf(state) !== leader || hardStateSeq > durableSeq) return undefined
   return toReply(state, snapshotId, offset, LogIndex.zero)
 }
 
@@ -155,7 +155,7 @@ export const onSnapshotReceived = (
   )
   emit({ _tag: "RestoreMachine", snapshot })
   const reply = toReply(installed, snapshot.id, 0, lastIndex)
-  StableStorage.sendAfter(installed, based.durability.lastTicket, from, reply, emit)
+  StableStorage.sendAfter(installed, based.durability.lastSeq, from, reply, emit)
   return installed
 }
 

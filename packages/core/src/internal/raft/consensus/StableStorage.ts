@@ -2,8 +2,8 @@
  * Changes to the persistent state, and the messages that wait until those changes are durable (paper, figure
  * 2: "updated on stable storage before responding to RPCs").
  *
- * The rules never wait for the disk. Every write gets a number, its ticket, and a message that depends on a
- * write is sent when that ticket is durable.
+ * The rules never wait for the disk. Every write gets a sequence number, and a message that depends on a
+ * write is sent when that write is durable.
  */
 import type { EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -25,10 +25,10 @@ export const setTermAndVote = (
   emit: Emit
 ): NodeState => {
   if (currentTerm === state.currentTerm && votedFor === state.votedFor) return state
-  const ticket = state.durability.lastTicket + 1
+  const writeSeq = state.durability.lastSeq + 1
   emit({
     _tag: "Persist",
-    ticket,
+    writeSeq,
     hardState: { currentTerm, votedFor },
     blocks: [],
     lastIndex: state.log.lastIndex
@@ -37,7 +37,7 @@ export const setTermAndVote = (
     ...state,
     currentTerm,
     votedFor,
-    durability: { ...state.durability, lastTicket: ticket, hardStateTicket: ticket }
+    durability: { ...state.durability, lastSeq: writeSeq, hardStateSeq: writeSeq }
   }
 }
 
@@ -55,10 +55,10 @@ export const appendBlocks = (
   const kept = truncateFrom === undefined ? state.log : RaftLog.truncateFrom(state.log, truncateFrom)
   let log = kept
   for (const block of blocks) log = RaftLog.append(log, block)
-  const ticket = state.durability.lastTicket + 1
+  const writeSeq = state.durability.lastSeq + 1
   emit({
     _tag: "Persist",
-    ticket,
+    writeSeq,
     ...(truncateFrom === undefined ? undefined : { truncateFrom }),
     blocks,
     committed: state.commitIndex,
@@ -66,11 +66,11 @@ export const appendBlocks = (
   })
   const durability: Durability =
     truncateFrom === undefined
-      ? { ...state.durability, lastTicket: ticket }
+      ? { ...state.durability, lastSeq: writeSeq }
       : {
           ...state.durability,
-          lastTicket: ticket,
-          truncationTicket: ticket,
+          lastSeq: writeSeq,
+          truncationSeq: writeSeq,
           durableIndex: LogIndex.min(state.durability.durableIndex, LogIndex.plus(truncateFrom, -1))
         }
   const { configurations } = state
@@ -106,10 +106,10 @@ export const setLogBase = (
   cutFrom: LogIndex.LogIndex | undefined,
   emit: Emit
 ): NodeState => {
-  const ticket = state.durability.lastTicket + 1
+  const writeSeq = state.durability.lastSeq + 1
   emit({
     _tag: "Persist",
-    ticket,
+    writeSeq,
     ...(cutFrom === undefined ? undefined : { truncateFrom: cutFrom }),
     base: log.base,
     blocks: [],
@@ -121,24 +121,24 @@ export const setLogBase = (
     log,
     durability: {
       ...state.durability,
-      lastTicket: ticket,
-      truncationTicket: cutFrom === undefined ? state.durability.truncationTicket : ticket,
+      lastSeq: writeSeq,
+      truncationSeq: cutFrom === undefined ? state.durability.truncationSeq : writeSeq,
       durableIndex: LogIndex.max(durable, log.base.index)
     }
   }
 }
 
-/** All writes up to a ticket are durable. */
+/** All writes up to a sequence number are durable. */
 export const persisted = (state: NodeState, event: Persisted): NodeState => {
   const { durability } = state
-  if (event.ticket <= durability.durableTicket) return state
+  if (event.writeSeq <= durability.durableSeq) return state
   // If the log was truncated after this write, its entries may have been replaced since.
-  const isAfterLastTruncation = event.ticket >= durability.truncationTicket
+  const isAfterLastTruncation = event.writeSeq >= durability.truncationSeq
   return {
     ...state,
     durability: {
       ...durability,
-      durableTicket: event.ticket,
+      durableSeq: event.writeSeq,
       durableIndex: isAfterLastTruncation
         ? LogIndex.max(durability.durableIndex, event.lastIndex as LogIndex.LogIndex)
         : durability.durableIndex
@@ -146,17 +146,17 @@ export const persisted = (state: NodeState, event: Persisted): NodeState => {
   }
 }
 
-/** Sends a message that depends on all writes up to `ticket`, as soon as they are durable. */
+/** Sends a message that depends on all writes up to `writeSeq`, as soon as they are durable. */
 export const sendAfter = (
   state: NodeState,
-  ticket: number,
+  writeSeq: number,
   to: NodeId,
   message: RaftMessage,
   emit: Emit
 ): void =>
-  ticket <= state.durability.durableTicket
+  writeSeq <= state.durability.durableSeq
     ? emit({ _tag: "SendNow", to, message })
-    : emit({ _tag: "SendWhenDurable", ticket, to, message })
+    : emit({ _tag: "SendWhenDurable", writeSeq, to, message })
 
 /** Sends a reply in the current term, once the term and the vote are durable. */
 export const sendWhenTermAndVoteAreDurable = (
@@ -164,4 +164,4 @@ export const sendWhenTermAndVoteAreDurable = (
   to: NodeId,
   message: RaftMessage,
   emit: Emit
-): void => sendAfter(state, state.durability.hardStateTicket, to, message, emit)
+): void => sendAfter(state, state.durability.hardStateSeq, to, message, emit)

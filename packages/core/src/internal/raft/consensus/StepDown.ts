@@ -77,7 +77,7 @@ const isOvertaken = (state: LeaderState): boolean =>
  */
 const diskProgress = (state: LeaderState, context: Readings): Leader["disk"] => {
   const { durability, role } = state
-  const { durableTicket, lastTicket } = durability
-  const isMoving = durableTicket === lastTicket || durableTicket > role.disk.durableTicket
-  return isMoving || !isOvertaken(state) ? { durableTicket, sinceMillis: context.nowMillis } : role.disk
+  const { durableSeq, lastSeq } = durability
+  const isMoving = durableSeq === lastSeq || durableSeq > role.disk.durableSeq
+  return isMoving || !isOvertaken(state) ? { durableSeq, sinceMillis: context.nowMillis } : role.disk
 }

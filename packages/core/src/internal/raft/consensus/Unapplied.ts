@@ -8,7 +8,7 @@
  * so a lost or delayed reply does no lasting harm.
  *
  * - Only committed entries count. Applying them needs nothing from the leader, so a full follower always frees
- *   up room eventually, even if it is needed for every commit, including a new leader's first entry.
+ *   up capacity eventually, even if it is needed for every commit, including a new leader's first entry.
  * - The follower does the measuring, because the leader may have compacted the entries in question.
  * - The follower still appends whatever arrives, so it can exceed the limit by the entries that were in flight
  *   or not committed.

@@ -50,7 +50,7 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
   const { applier, node } = raft
   const copies = Copies.make(raft, engine)
   const turned = Latch.makeUnsafe(false)
-  const handOverIfStalled = makeHandover(raft, engine)
+  const transferIfStalled = makeTransfer(raft, engine)
   /** The results of the engine's last batch that the applier has not handed out yet, in reverse order. */
   let results: Array<Uint8Array> = []
 
@@ -101,7 +101,7 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
     copyForPeer: copies.copyForPeer,
     onTurn: (turn) => {
       turned.openUnsafe()
-      if (turn.after.role._tag === "Leader") handOverIfStalled(turn)
+      if (turn.after.role._tag === "Leader") transferIfStalled(turn)
     }
   }
 }
@@ -133,7 +133,7 @@ const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: num
   return { commands, entries, lastIndex }
 }
 
-/** The handover backoff is reset after this long without a handover. */
+/** The transfer backoff is reset after this long without a transfer. */
 const forgetMillis = 600_000
 
 /**
@@ -145,8 +145,8 @@ const forgetMillis = 600_000
  * only while, at each check, a voter has applied all that was committed at the previous check, a quarter of
  * that lag ago.
  */
-const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
-  let [handovers, lastMillis] = [0, Number.NEGATIVE_INFINITY]
+const makeTransfer = ({ applier, calls, node }: Raft, engine: Engine) => {
+  let [transfers, lastMillis] = [0, Number.NEGATIVE_INFINITY]
   let check = { term: 0, commitIndex: 0, dueMillis: 0 }
   let keepsUpSinceMillis = 0
   return ({ after, nowMillis }: Turn): void => {
@@ -166,24 +166,24 @@ const makeHandover = ({ applier, calls, node }: Raft, engine: Engine) => {
     const keptUpMillis = nowMillis - keepsUpSinceMillis
     const hungMillis = Math.min(keptUpMillis, 1000 * engine.callSeconds())
     const stalledMillis = Math.min(lagMillis, Math.max(hungMillis, keptUpMillis / 3))
-    if (nowMillis - lastMillis > forgetMillis) handovers = 0
+    if (nowMillis - lastMillis > forgetMillis) transfers = 0
     const to = Replay.successorOfStalled(after, {
       stalledMillis,
-      handovers,
+      transfers,
       // A preferred leader that is only a little less slow would not help.
       appliedIndex: Math.max(applier.appliedIndex(), checkedIndex - 1),
       nowMillis,
       wallMillis
     })
     if (to === undefined) return
-    handovers += 1
+    transfers += 1
     lastMillis = nowMillis
     node.supervisor.runFork(
       Effect.logWarning(
-        `This leader is handing over to ${to}, because its state machine lags ${lagMillis} ms behind the log. Check the engine and its disk`
+        `This leader is transferring leadership to ${to}, because its state machine lags ${lagMillis} ms behind the log. Check the engine and its disk`
       ).pipe(
         Effect.andThen(calls.admin.transferLeadership(to, "Automatic")),
-        Effect.catch(({ message }) => Effect.logWarning(`The handover failed: ${message}`)),
+        Effect.catch(({ message }) => Effect.logWarning(`The leadership transfer failed: ${message}`)),
         Effect.asVoid
       )
     )

@@ -5,9 +5,9 @@
  * (thesis, section 3.10).
  *
  * The successor may be stopping too, as when a whole cluster is closed. If it has not begun its election, it
- * declines, and the leader tries the next one. If it has, it finishes that election and then hands over in
- * turn. So the remaining nodes have a leader for as long as they form a quorum, and no step waits for a
- * timer.
+ * declines, and the leader tries the next one. If it has, it finishes that election and then transfers
+ * leadership in turn. So the remaining nodes have a leader for as long as they form a quorum, and no step
+ * waits for a timer.
  *
  * A node with state machines then refuses new commands, and waits for those that are in its log or on their
  * way to the leader. Otherwise its clients could not know whether it is safe to send them to another node.
@@ -37,7 +37,7 @@ const bounded = (
 
 /** The first step, on every kind of node. */
 export const transferLeadership = (raft: Raft, exit: Exit.Exit<unknown, unknown>) =>
-  bounded(raft, exit, handOver(raft))
+  bounded(raft, exit, tryTransfer(raft))
 
 /**
  * The second step. It is not for `Raft` and `OnDiskRaft`, whose commands wait for the application's code:
@@ -46,7 +46,7 @@ export const transferLeadership = (raft: Raft, exit: Exit.Exit<unknown, unknown>
 export const finishCommands = (raft: Raft, exit: Exit.Exit<unknown, unknown>) =>
   raft.node.store.isVolatile === true ? Effect.void : bounded(raft, exit, raft.calls.finishProposals)
 
-const handOver = Effect.fnUntraced(function* (raft: Raft) {
+const tryTransfer = Effect.fnUntraced(function* (raft: Raft) {
   const { state, supervisor } = raft.node
   supervisor.beginStop()
   // One step each for an election, a first commit and a transfer already under way, plus one attempt per
@@ -60,7 +60,7 @@ const handOver = Effect.fnUntraced(function* (raft: Raft) {
   }
 })
 
-/** `undefined` if this node has no leadership to hand over, or no successor. */
+/** `undefined` if this node has no leadership to transfer, or no successor. */
 const nextStep = ({ calls, node, statusWatch }: Raft): Effect.Effect<unknown, unknown> | undefined => {
   const state = node.state()
   const { config, role } = state

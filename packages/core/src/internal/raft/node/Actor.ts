@@ -35,7 +35,7 @@ export const run = Effect.fnUntraced(function* (
     const { actions, after, before } = turn
     calls.settle(turn)
 
-    outbox.release(actions, after.durability.durableTicket)
+    outbox.release(actions, after.durability.durableSeq)
     if (actions.some(isPersist)) yield* Queue.offerAll(node.writes, actions.filter(isPersist))
     snapshotIndex = installedIndex(actions) ?? snapshotIndex
     if (after.commitIndex > before.commitIndex)

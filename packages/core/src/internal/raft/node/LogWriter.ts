@@ -2,8 +2,8 @@
  * Writes the log to storage: a fiber that takes writes from a Queue.
  *
  * While a write is in progress, all later ones wait and are then written together (group commit). After each
- * write the actor receives the ticket up to which everything is durable. A failed write stops the node and is
- * never retried.
+ * write the actor receives the sequence number up to which everything is durable. A failed write stops the
+ * node and is never retried.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -42,8 +42,8 @@ export const run = (node: Writer): Effect.Effect<never, StorageError> =>
       const pausedMillis = pauses.ownTotalAt(endMillis) - pausedBeforeMillis
       const writeMillis = Math.max(0, endMillis - startMillis - pausedMillis)
       health.onWritten(writeMillis, pausedMillis)
-      const { ticket, lastIndex } = batch.at(-1)!
-      onPersisted({ _tag: "Persisted", ticket, lastIndex, writeMillis })
+      const { writeSeq, lastIndex } = batch.at(-1)!
+      onPersisted({ _tag: "Persisted", writeSeq, lastIndex, writeMillis })
       yield* Metric.update(RaftMetrics.fsyncSeconds, writeMillis / 1000)
     }
   }).pipe(Effect.provideService(OnBlockingFsync, node.pauses.onBlockingFsync))

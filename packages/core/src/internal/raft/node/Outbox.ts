@@ -14,21 +14,21 @@ export class Outbox {
     this.send = send
   }
 
-  /** Sends a turn's messages, and any that were waiting for writes up to `durableTicket`. */
-  release(actions: ReadonlyArray<Action>, durableTicket: number): void {
+  /** Sends a turn's messages, and any that were waiting for writes up to `durableSeq`. */
+  release(actions: ReadonlyArray<Action>, durableSeq: number): void {
     for (const action of actions) {
       if (action._tag === "SendNow") this.send(action.to, action.message)
       else if (action._tag === "SendWhenDurable") this.holdBack(action)
     }
-    if (this.heldBack.length > 0) this.releaseUpTo(durableTicket)
+    if (this.heldBack.length > 0) this.releaseUpTo(durableSeq)
   }
 
-  private releaseUpTo(durableTicket: number): void {
+  private releaseUpTo(durableSeq: number): void {
     const { heldBack } = this
     // Usually all held messages wait for the same write.
-    if (heldBack.every(({ ticket }) => ticket > durableTicket)) return
-    this.heldBack = heldBack.filter(({ ticket }) => ticket > durableTicket)
-    for (const { message, ticket, to } of heldBack) if (ticket <= durableTicket) this.send(to, message)
+    if (heldBack.every(({ writeSeq }) => writeSeq > durableSeq)) return
+    this.heldBack = heldBack.filter(({ writeSeq }) => writeSeq > durableSeq)
+    for (const { message, writeSeq, to } of heldBack) if (writeSeq <= durableSeq) this.send(to, message)
   }
 
   /**
@@ -36,8 +36,8 @@ export class Outbox {
    */
   private holdBack(action: SendWhenDurable): void {
     const repeated = this.heldBack.findLastIndex(
-      ({ message, ticket, to }) =>
-        to === action.to && ticket === action.ticket && message._tag === action.message._tag
+      ({ message, writeSeq, to }) =>
+        to === action.to && writeSeq === action.writeSeq && message._tag === action.message._tag
     )
     if (repeated >= 0) this.heldBack.splice(repeated, 1)
     this.heldBack.push(action)

@@ -50,7 +50,7 @@ export const make = Effect.fnUntraced(function* (node: LeadingNode) {
   const fibers = yield* FiberMap.make<NodeId>()
   const latchesOf = new Map<NodeId, Latches>()
   /**
-   * Held while a copy exists. Two copies might not fit on the volume, or leave no room for retained entries.
+   * Held while a copy exists. Two copies might not fit on the volume, or leave no space for retained entries.
    */
   const copying = Semaphore.makeUnsafe(1)
 

@@ -64,9 +64,9 @@ export const make = (node: Sources) => {
   /** Entries that a leader has reported as committed. */
   const unapplied = new Backlog(resolutionMillis, node.readableIndex)
   unapplied.add(commitIndex, Number.NEGATIVE_INFINITY)
-  /** Writes to the log, by ticket. */
-  const unflushed = new Backlog(resolutionMillis, () => node.state().durability.durableTicket)
-  unflushed.add(durability.lastTicket, startMillis)
+  /** Writes to the log, by sequence number. */
+  const unflushed = new Backlog(resolutionMillis, () => node.state().durability.durableSeq)
+  unflushed.add(durability.lastSeq, startMillis)
   /**
    * When this node last had contact with a quorum as the leader of an earlier term. `NodeState` does not keep
    * this.
@@ -193,8 +193,8 @@ export const make = (node: Sources) => {
         for (const event of events) committed = Math.max(committed, leaderCommitIn(event, after))
       // These entries may have been committed at any time since the previous contact.
       if (committed > unapplied.end) unapplied.add(committed, contactMillis(before, nowMillis))
-      const { lastTicket } = after.durability
-      if (lastTicket > unflushed.end) unflushed.add(lastTicket, nowMillis)
+      const { lastSeq } = after.durability
+      if (lastSeq > unflushed.end) unflushed.add(lastSeq, nowMillis)
     },
     /**
      * A write to the log took `writeMillis`, not counting the `pausedMillis` for which the process was

@@ -30,7 +30,7 @@ export const textBytes = (value: string): number => 4 + toUtf8.encode(value).byt
 const scratch = new Uint8Array(8)
 const scratchView = new DataView(scratch.buffer)
 
-/** Writes starting at `start`. The buffer must have room for the message. */
+/** Writes starting at `start`. The buffer must have space for the message. */
 export class Writer {
   /** The position of the next byte. */
   at: number

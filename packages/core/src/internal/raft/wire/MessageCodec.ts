@@ -135,7 +135,7 @@ const configurationBytes = ({ configuration }: WithConfiguration): number =>
 
 /**
  * Encodes a message into a new buffer and returns it. To avoid a copy, pass a `target` such as a send buffer,
- * with room for {@link encodedBytes} bytes at `offset`. Throws a `RangeError` if the message does not fit.
+ * with space for {@link encodedBytes} bytes at `offset`. Throws a `RangeError` if the message does not fit.
  *
  * **Example**
  *
@@ -161,7 +161,7 @@ export const encode = (
   write(writer, message)
   // A typed array ignores writes beyond its end.
   if (writer.at > target.byteLength)
-    throw new RangeError(`the target has no room for the ${message._tag} message`)
+    throw new RangeError(`the target has no space for the ${message._tag} message`)
   return target
 }
 

@@ -2,9 +2,9 @@
  * Sends the calls of a client to a node that can process them.
  *
  * A caller sends its request on the current connection and awaits a `Deferred`. If there is no connection, or
- * no room on it, the call waits in the backlog. The router's fiber connects to one node after the other, and
- * sends the backlog in order. Calls have no fibers or timers of their own, unless they have less time than
- * the client's timeout.
+ * no capacity on it, the call waits in the backlog. The router's fiber connects to one node after the other,
+ * and sends the backlog in order. Calls have no fibers or timers of their own, unless they have less time
+ * than the client's timeout.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -305,7 +305,7 @@ export class Router {
     return new Unreachable({ waitedMillis, detail: this.dialer.endpoints.explain() })
   }
 
-  /** Sends waiting calls in order, whenever the connection has room. */
+  /** Sends waiting calls in order, whenever the connection has capacity. */
   sendBacklog(connection: Connection): Effect.Effect<never> {
     const send = Effect.sync(() => {
       for (const call of this.backlog) {

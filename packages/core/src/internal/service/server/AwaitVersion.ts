@@ -25,7 +25,7 @@ export const awaitVersion = (
   // A node without a leader may not have heard from its peers yet.
   const maySwitch = () =>
     NodeState.leaderOf(node.state()) === null ||
-    (node.admission.commonVersion(replica.machine) >= refusal.needed && replica.upgradeFailure === undefined)
+    (node.rollout.commonVersion(replica.machine) >= refusal.needed && replica.upgradeFailure === undefined)
 
   return Effect.gen(function* () {
     while (replica.version() < refusal.needed) {

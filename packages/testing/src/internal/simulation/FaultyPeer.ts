@@ -2,7 +2,7 @@
  * Messages of a process that does not follow the protocol: well-formed, but with wrong contents. They are
  * derived from the state of the receiver, so that it does not reject them too early.
  *
- * An outsider does not send a newer configuration that contains both itself and the receiver: a node must
+ * A faulty peer does not send a newer configuration that contains both itself and the receiver: a node must
  * accept that, because others may have joined while it was unreachable (see `raft/consensus/MessageCheck`).
  */
 import { Configurations, LogEntry, Membership, type NodeState } from "@effect-raft/core/unstable"
@@ -11,7 +11,7 @@ import { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 
 /** The id of a process that is not a member. */
-export const outsider = NodeId.make("outsider")
+export const id = NodeId.make("outsider")
 
 /** Returns an integer from 0 up to, but not including, `bound`. */
 export type Draw = (bound: number) => number

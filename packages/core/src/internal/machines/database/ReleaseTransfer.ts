@@ -34,7 +34,7 @@ interface Refused {
 
 /** The others are dropped, because their callers send them again. */
 const maxRefused = 8
-/** After this time without a handover, the next one begins at once. */
+/** After this time without a transfer, the next one begins at once. */
 const backoffResetMillis = 60_000
 
 export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, inner: Check) {
@@ -121,11 +121,11 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
    * that each leader serves its own callers first. It stays well below the request timeout of those who
    * wait.
    */
-  const toBackoffMillis = (handovers: number): number =>
-    Math.min(config.requestTimeoutMillis / 4, (config.electionTimeoutMillis / 2) * (2 ** handovers - 1))
+  const toBackoffMillis = (transfers: number): number =>
+    Math.min(config.requestTimeoutMillis / 4, (config.electionTimeoutMillis / 2) * (2 ** transfers - 1))
 
   const run = Effect.gen(function* () {
-    let handovers = 0
+    let transfers = 0
     let lastMillis = -Infinity
     while (true) {
       const commands = (yield* Queue.takeAll(refused)).filter(({ term }) => leads(term))
@@ -135,10 +135,10 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
         yield* Effect.sleep(config.heartbeatIntervalMillis)
         continue
       }
-      if (nowMillis() - lastMillis > backoffResetMillis) handovers = 0
-      yield* Effect.sleep(toBackoffMillis(handovers))
+      if (nowMillis() - lastMillis > backoffResetMillis) transfers = 0
+      yield* Effect.sleep(toBackoffMillis(transfers))
       if (!leads(commands[0]!.term) || !releases.withOtherApi().includes(voter)) continue
-      handovers += 1
+      transfers += 1
       lastMillis = nowMillis()
       yield* Effect.logInfo(
         `Transferring leadership to ${voter}, because a command of ${machine.name} needs the release on that node`

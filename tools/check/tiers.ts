@@ -1,15 +1,15 @@
 /**
- * The three floors of the core and the utilities below them (see docs/ARCHITECTURE.md) as rules for the
- * linter. A file may import from its own folder, from the folders before it on its floor, and from the floors
+ * The three tiers of the core and the utilities below them (see docs/ARCHITECTURE.md) as rules for the
+ * linter. A file may import from its own folder, from the folders before it in its tier, and from the tiers
  * below. That also holds for imports of types.
  *
- * Each public module belongs to a floor and obeys its rule, so none is a way upward. One that is not listed
- * is on the top floor.
+ * Each public module belongs to a tier and obeys its rule, so none is a way upward. One that is not listed is
+ * in the top tier.
  */
 import { matchesGlob } from "node:path/posix"
 import type { OxlintOverride } from "oxlint"
 
-const floors = [
+const tiers = [
   // General utilities, which know nothing of Raft.
   { name: "util", folders: [], publicModules: ["RaftConfig"] },
   {
@@ -72,7 +72,7 @@ const databaseImporters = [
 
 const notTheDatabase = {
   group: ["**/database/**"],
-  message: "Only the files that tools/check/floors.ts lists may import the database's"
+  message: "Only the files that tools/check/tiers.ts lists may import the database's"
 }
 
 const source = "packages/core/src"
@@ -108,19 +108,19 @@ const forbid = (glob: string, patterns: Array<{ group: Array<string> }>): Array<
   ]
 }
 
-const ofFloors = floors.flatMap(({ folders, name, publicModules }, level): Array<OxlintOverride> => {
-  const isTop = level === floors.length - 1
-  const allowedModules = floors.slice(0, level + 1).flatMap((floor) => floor.publicModules)
+const ofTiers = tiers.flatMap(({ folders, name, publicModules }, level): Array<OxlintOverride> => {
+  const isTop = level === tiers.length - 1
+  const allowedModules = tiers.slice(0, level + 1).flatMap((tier) => tier.publicModules)
 
   /** `toSource` is the relative path from the files to `src`. */
   const restrict = (glob: string, toSource: string, laterFolders: Array<string> = []) => {
     const upward = {
       group: [
-        ...floors.slice(level + 1).map((above) => `**/${above.name}/**`),
+        ...tiers.slice(level + 1).map((above) => `**/${above.name}/**`),
         ...laterFolders.flatMap((folder) => [`../${folder}/**`, `**/${name}/${folder}/**`]),
         ...(isTop ? [] : [`${toSource}/*.ts`, ...allowedModules.map((module) => `!${toSource}/${module}.ts`)])
       ],
-      message: "Imports in the core only point downward: see tools/check/floors.ts"
+      message: "Imports in the core only point downward: see tools/check/tiers.ts"
     }
     return forbid(glob, [neverInCore, upward])
   }
@@ -135,4 +135,4 @@ const ofFloors = floors.flatMap(({ folders, name, publicModules }, level): Array
   ]
 })
 
-export const overrides = [...forbid(`${source}/*.ts`, [neverInCore]), ...ofFloors]
+export const overrides = [...forbid(`${source}/*.ts`, [neverInCore]), ...ofTiers]

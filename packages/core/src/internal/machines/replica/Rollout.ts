@@ -31,7 +31,7 @@ export const toAttributes = (
   [attribute]: machines.map((machine) => `${machine.id}:${highestVersion(machine, config)}`).join()
 })
 
-export type Admission = ReturnType<typeof make>
+export type Rollout = ReturnType<typeof make>
 
 export const make = (
   { peers, state }: Pick<RaftHandle<unknown>, "peers" | "state">,

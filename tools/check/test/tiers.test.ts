@@ -1,10 +1,10 @@
-/** Runs the linter with the rules of the floors on small files that import upward and downward. */
+/** Runs the linter with the rules of the tiers on small files that import upward and downward. */
 import { spawnSync } from "node:child_process"
 import * as fs from "node:fs"
 import * as os from "node:os"
 import * as path from "node:path"
 import { expect, it, onTestFinished } from "vitest"
-import { overrides } from "../floors.ts"
+import { overrides } from "../tiers.ts"
 
 const upward = {
   "internal/util/A.ts": "../raft/model/LogIndex.ts",
@@ -23,7 +23,7 @@ const upward = {
   "internal/machines/backup/A.ts": "../database/DatabaseFiles.ts",
   "internal/service/node/B.ts": "../../machines/database/DatabaseFiles.ts",
   "RaftNode.ts": "./internal/machines/database/DatabaseFiles.ts",
-  // A file that may import the database still obeys its floor.
+  // A file that may import the database still obeys its tier.
   "internal/machines/backup/EntrySummary.ts": "../../service/node/Wiring.ts",
   "internal/raft/node/E.ts": "../../../RaftError.ts",
   "RaftError.ts": "./internal/service/node/Wiring.ts",
@@ -44,7 +44,7 @@ const downward = {
 }
 
 it("the linter refuses each import of a type from above, also by way of a public module, and the database to all but a few files", () => {
-  const root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), "floors-")))
+  const root = fs.realpathSync(fs.mkdtempSync(path.join(os.tmpdir(), "tiers-")))
   onTestFinished(() => fs.rmSync(root, { recursive: true }))
   const toPath = (file: string) => path.join(root, "packages/core/src", file)
   fs.writeFileSync(path.join(root, ".oxlintrc.json"), JSON.stringify({ overrides }))

@@ -5,13 +5,13 @@ import type { Leader } from "../../../src/internal/raft/consensus/NodeState.ts"
 import * as Progress from "../../../src/internal/raft/consensus/Progress.ts"
 import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
-import { CatchUpRoom } from "../../../src/internal/raft/node/CatchUpRoom.ts"
+import { CatchUpThrottle } from "../../../src/internal/raft/node/CatchUpThrottle.ts"
 
 const peer = NodeId.make("n2")
 
 const start = () => {
   const seen = { nowMillis: 0, begun: [] as Array<NodeId> }
-  const room = new CatchUpRoom(
+  const throttle = new CatchUpThrottle(
     () => seen.nowMillis,
     100,
     (id) => seen.begun.push(id)
@@ -23,10 +23,10 @@ const start = () => {
       appliedIndex: LogIndex.make(applied),
       matchIndex: LogIndex.make(stored)
     })
-    room.observe({ progress } as Leader, leader, (seen.nowMillis += 2000))
-    return room.isNeeded
+    throttle.observe({ progress } as Leader, leader, (seen.nowMillis += 2000))
+    return throttle.isNeeded
   }
-  return { room, seen, observe }
+  return { throttle, seen, observe }
 }
 
 it.each([
@@ -36,24 +36,24 @@ it.each([
   { peer: "gains by itself", from: 500, to: 800, isNeeded: false },
   { peer: "is down", from: 500, to: 500, isNeeded: false },
   { peer: "only stores late", from: 900, to: 1100, stored: 1110, isNeeded: false }
-])("a peer that $peer gets room: $isNeeded", ({ from, isNeeded, stored, to }) => {
+])("a peer that $peer needs the throttle: $isNeeded", ({ from, isNeeded, stored, to }) => {
   const { observe } = start()
   observe(1000, from)
   expect(observe(1200, to, stored)).toBe(isNeeded)
 })
 
-it("the room is announced once, and lasts until the peer has caught up", () => {
+it("the throttle is announced once, and lasts until the peer has caught up", () => {
   const { observe, seen } = start()
   const needed = [observe(1000, 750), observe(1200, 950), observe(1300, 1150), observe(1400, 1350)]
   expect([needed, seen.begun]).toEqual([[false, true, true, false], [peer]])
 })
 
 it("a leader rests for as long as it has worked, and a pause in a handler does not count as work", () => {
-  const { room, seen } = start()
+  const { throttle, seen } = start()
   const cost = new CommandCost("Work", false)
   cost.onHandled(60_000)
-  room.onAdmitted(cost.handlerMillis)
-  expect([899, 900].map((nowMillis) => ((seen.nowMillis = nowMillis), room.isResting()))).toEqual([
+  throttle.onAdmitted(cost.handlerMillis)
+  expect([899, 900].map((nowMillis) => ((seen.nowMillis = nowMillis), throttle.isResting()))).toEqual([
     true,
     false
   ])
