@@ -86,14 +86,14 @@ it.live("a waiter whose read is refused in a load spike keeps its place, and get
     const { etcd, first, kv, second } = yield* setUp
     const held = yield* etcd.call("Lock", { name, lease: first })
     const refused = yield* Latch.make(false)
-    const overloaded: typeof kv = {
+    const refusing: typeof kv = {
       ...kv,
       watch: (range, options) =>
         refused.isOpen()
           ? kv.watch(range, options)
           : Stream.fromEffect(Effect.andThen(refused.open, overloaded))
     }
-    const waiter = yield* Effect.forkChild(LockService.acquire(overloaded, "job", second, undefined))
+    const waiter = yield* Effect.forkChild(LockService.acquire(refusing, "job", second, undefined))
     yield* refused.await
     yield* etcd.call("Unlock", { key: held.key })
     assert.strictEqual((yield* Fiber.join(waiter)).own.key, lockKeyOf("job", second))
@@ -105,12 +105,12 @@ it.live("a waiter that gives up leaves no key, although its first deletion is re
     const { etcd, first, kv, second, untilKeys } = yield* setUp
     yield* etcd.call("Lock", { name, lease: first })
     let attempts = 0
-    const overloaded: typeof kv = {
+    const refusing: typeof kv = {
       ...kv,
       delete: (key, options) =>
         Effect.suspend(() => (++attempts === 1 ? overloaded : kv.delete(key, options)))
     }
-    yield* Effect.raceFirst(LockService.acquire(overloaded, "job", second, undefined), untilKeys(2))
+    yield* Effect.raceFirst(LockService.acquire(refusing, "job", second, undefined), untilKeys(2))
     assert.strictEqual(attempts, 2)
     yield* untilKeys(1)
   })

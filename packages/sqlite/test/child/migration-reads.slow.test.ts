@@ -66,29 +66,27 @@ const startSlowFollower = Effect.gen(function* () {
 const asAnn = Effect.provideService(Caller.Current, { kind: "web", id: "ann" })
 const forkNow = Effect.forkChild({ startImmediately: true })
 
-it.live(
-  "a slow follower answers from the old schema, but authorizes no user whom the leader has revoked",
-  () =>
-    Effect.gen(function* () {
-      const { fast, finish, slow } = yield* startSlowFollower
-      const reads = [slow.Look(), Stream.mkString(Stream.take(slow.Look.changes(), 1))]
-      const outcomes = asAnn(
-        Effect.forEach(
-          reads,
-          Effect.catch(({ reason }) => Effect.succeed(specificOf(reason)._tag)),
-          { concurrency: 2 }
-        )
+it.live("a slow follower answers from the old schema, but denies a user whom the leader has revoked", () =>
+  Effect.gen(function* () {
+    const { fast, finish, slow } = yield* startSlowFollower
+    const reads = [slow.Look(), Stream.mkString(Stream.take(slow.Look.changes(), 1))]
+    const outcomes = asAnn(
+      Effect.forEach(
+        reads,
+        Effect.catch(({ reason }) => Effect.succeed(specificOf(reason)._tag)),
+        { concurrency: 2 }
       )
-      expect(yield* outcomes).toEqual([oldBook, oldBook])
+    )
+    expect(yield* outcomes).toEqual([oldBook, oldBook])
 
-      yield* fast.Revoke()
-      const [afterwards, ready] = [yield* forkNow(outcomes), yield* forkNow(slow.node.ready)]
-      // Reads are confirmed in order, and the other machine is unchanged.
-      expect(yield* Effect.replicateEffect(slow.counter.Get(), 3)).toEqual([0, 0, 0])
-      expect(ready.pollUnsafe()).toBeUndefined()
-      yield* finish
-      expect(yield* Fiber.join(afterwards)).toEqual(["AccessDenied", "AccessDenied"])
-    })
+    yield* fast.Revoke()
+    const [afterwards, ready] = [yield* forkNow(outcomes), yield* forkNow(slow.node.ready)]
+    // Reads are confirmed in order, and the other machine is unchanged.
+    expect(yield* Effect.replicateEffect(slow.counter.Get(), 3)).toEqual([0, 0, 0])
+    expect(ready.pollUnsafe()).toBeUndefined()
+    yield* finish
+    expect(yield* Fiber.join(afterwards)).toEqual(["AccessDenied", "AccessDenied"])
+  })
 )
 
 it.live("a page that has seen the migrated state does not get the old one from a slow follower", () =>

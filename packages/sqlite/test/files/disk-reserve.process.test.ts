@@ -159,18 +159,16 @@ describe("on the event loop", () => {
     "SELECT rowid FROM rows ORDER BY -id",
     "SELECT rowid FROM rows WHERE value IN ('a', 'b', 'c') ORDER BY -id",
     "SELECT rowid FROM rows WHERE -id IN (SELECT value FROM json_each('[1]')) ORDER BY -id"
-  ])(
-    "an uncounted sort of one table stays as long as the disk has space for the database twice: %s",
-    (text) =>
-      Effect.gen(function* () {
-        const { files } = yield* start
-        files.state.db.exec("CREATE INDEX by_value ON rows (value)")
-        const enoughBytes = diskReserveBytes + 2 * files.state.usedBytes()
-        shrinkDisk(enoughBytes, 0)
-        expect(isMoved(files.state, text)).toBe(false)
-        shrinkDisk(enoughBytes - 1, 0)
-        expect(isMoved(files.state, text)).toBe(true)
-      })
+  ])("an uncounted sort of one table stays while the disk has space for the database twice: %s", (text) =>
+    Effect.gen(function* () {
+      const { files } = yield* start
+      files.state.db.exec("CREATE INDEX by_value ON rows (value)")
+      const enoughBytes = diskReserveBytes + 2 * files.state.usedBytes()
+      shrinkDisk(enoughBytes, 0)
+      expect(isMoved(files.state, text)).toBe(false)
+      shrinkDisk(enoughBytes - 1, 0)
+      expect(isMoved(files.state, text)).toBe(true)
+    })
   )
 
   /** The next run of `sort` fails as on a full disk, where SQLite also rolls back the open transaction. */

@@ -1,7 +1,6 @@
 /**
  * Our HTTP API and etcd's JSON gateway through the same client: `node:http`, with a connection for each
- * caller. It is too expensive for callers that give up in a load spike, so those are in
- * `overload/HttpUsers.ts`.
+ * caller. It is too expensive for callers that give up in a spike, so those are in `overload/HttpUsers.ts`.
  */
 import * as Effect from "effect/Effect"
 import * as NodeHttp from "node:http"

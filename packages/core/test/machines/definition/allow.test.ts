@@ -237,7 +237,7 @@ it("a client that may not forward web users cannot read their idempotency keys",
 })
 
 /**
- * Asks `authorize` for each kind of call, with rules that lack the checks that the compiler wraps them in.
+ * Asks `authorize` for each kind of call, with rules that lack the checks the compiler wraps them in.
  */
 const authorizeUnchecked = (verdict: unknown) => {
   const { machine } = Notes.internals

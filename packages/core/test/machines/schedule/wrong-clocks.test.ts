@@ -156,15 +156,13 @@ if (includesSlow)
   it("simulated clusters with wrong clocks stay safe and elect a leader", () =>
     WrongClockRuns.run({ first: 1, last: scaled(10) }))
 
-it.effect(
-  "the leader of two voters transfers leadership when it stops, even if the last entry is a day old",
-  () =>
-    Effect.gen(function* () {
-      const { cluster, first, jump, leader } = yield* start(2)
-      for (const nodeId of cluster.nodeIds) jump(nodeId, 1 / 365)
-      yield* cluster.advance("1 second")
-      const before = yield* cluster.node(first).status
-      yield* cluster.stop(leader)
-      assert.strictEqual((yield* cluster.node(first).status).term, before.term + 1)
-    })
+it.effect("a stopping leader of two voters transfers leadership, even if its last entry is a day old", () =>
+  Effect.gen(function* () {
+    const { cluster, first, jump, leader } = yield* start(2)
+    for (const nodeId of cluster.nodeIds) jump(nodeId, 1 / 365)
+    yield* cluster.advance("1 second")
+    const before = yield* cluster.node(first).status
+    yield* cluster.stop(leader)
+    assert.strictEqual((yield* cluster.node(first).status).term, before.term + 1)
+  })
 )

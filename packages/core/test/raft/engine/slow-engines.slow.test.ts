@@ -38,13 +38,11 @@ it.effect.each([
   [1900, 0],
   [1200, 0],
   [1e9, 700]
-])(
-  "a leader whose apply takes $0 ms transfers leadership once to a voter that needs $1 ms",
-  ([own, others]) =>
-    Effect.map(runWith([own!, others!, others!]), ({ answered, leader, term }) => {
-      assert.deepStrictEqual([leader === "n1", term], [false, 2])
-      assert.isAbove(answered, 250)
-    })
+])("a leader whose apply takes $0 ms transfers once to a voter that needs $1 ms", ([own, others]) =>
+  Effect.map(runWith([own!, others!, others!]), ({ answered, leader, term }) => {
+    assert.deepStrictEqual([leader === "n1", term], [false, 2])
+    assert.isAbove(answered, 250)
+  })
 )
 
 it.effect.each([1100, 1900, 3000, 7000])("nodes whose apply takes %i ms keep their leader", (millis) =>

@@ -50,16 +50,14 @@ whileReplaying("a transfer without a target goes to the node that can serve", (c
   })
 )
 
-whileReplaying(
-  "if only the replaying node has the newest entries, it is elected and transfers leadership",
-  (cluster) =>
-    Effect.gen(function* () {
-      yield* cluster.kill(n3)
-      yield* cluster.at(n2).Append({ text: "only on n1 and n2" })
-      yield* cluster.kill(n2)
-      yield* cluster.start(n3)
-      yield* cluster.until("n3 leads", () => cluster.leaders().includes(n3), { within: "1500 millis" })
-      yield* servesWithin(cluster, 100)
-      assert.include(yield* cluster.read((journal) => journal.slice(), n3), "only on n1 and n2")
-    })
+whileReplaying("a replaying node with the newest log is elected, and then transfers leadership", (cluster) =>
+  Effect.gen(function* () {
+    yield* cluster.kill(n3)
+    yield* cluster.at(n2).Append({ text: "only on n1 and n2" })
+    yield* cluster.kill(n2)
+    yield* cluster.start(n3)
+    yield* cluster.until("n3 leads", () => cluster.leaders().includes(n3), { within: "1500 millis" })
+    yield* servesWithin(cluster, 100)
+    assert.include(yield* cluster.read((journal) => journal.slice(), n3), "only on n1 and n2")
+  })
 )

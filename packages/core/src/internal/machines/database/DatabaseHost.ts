@@ -49,7 +49,7 @@ export const make = Effect.fnUntraced(function* (node: Host, disk: DatabaseFiles
 })
 
 /**
- * The default quota. A node also needs space for its log, and for two copies while it installs a snapshot.
+ * The default quota. A node also needs space for its log and for two copies while it installs a snapshot.
  */
 const defaultShareOfDisk = 1 / 4
 
