@@ -35,9 +35,9 @@ interface Flooded {
 }
 
 const flood = (flooded: Flooded): void => {
-  const { answer, room } = flooded.visitor
+  const { answer, capacity } = flooded.visitor
   for (;;) {
-    flooded.capacity = room!()
+    flooded.capacity = capacity!()
     if (flooded.capacity !== "Now") return
     answer({ _tag: "Done", id: flooded.answers, bytes: new Uint8Array(answerBytes) })
     flooded.answers += 1
@@ -141,9 +141,10 @@ describe("a client that does not read", () => {
         {},
         {
           ...clientService,
-          accept: ({ answer, room }) => {
+          accept: ({ answer, capacity }) => {
             const resume = () => {
-              while (answered < asked && room!() === "Now") answer({ _tag: "Done", id: answered++, bytes })
+              while (answered < asked && capacity!() === "Now")
+                answer({ _tag: "Done", id: answered++, bytes })
               // More than the first answer: the node has begun to write.
               if (answered > 1) Deferred.doneUnsafe(waiting, Effect.void)
             }

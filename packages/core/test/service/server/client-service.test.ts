@@ -24,7 +24,7 @@ const connect = (cluster: Nodes, nodeId: NodeId, capacity: () => Capacity = () =
   const answers: Array<ClientAnswer> = []
   const connection = cluster.local(nodeId).clientService.accept({
     machineName: cluster.hosted(nodeId).machine.name,
-    room: capacity,
+    capacity,
     answer: (answer) => void answers.push(answer)
   })
   return {
