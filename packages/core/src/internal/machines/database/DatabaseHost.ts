@@ -111,12 +111,7 @@ const startEvaluation = Effect.fnUntraced(function* (
   const inner = MachineCalls.makeSteps(node)
   const gate = MigrationGate.make(node, replica)
   const transfer = yield* ReleaseTransfer.make(node, replica.machine, inner.check)
-  const evaluator = yield* Evaluator.make(
-    node,
-    replica,
-    disk,
-    (proposal) => inner.checkMachine(proposal) ?? calls.admit(proposal)
-  )
+  const evaluator = yield* Evaluator.make(node, replica, disk, inner.checkMachine)
   const timeouts = {
     timeoutMillis: config.requestTimeoutMillis,
     nowMillis,
@@ -137,10 +132,10 @@ const startEvaluation = Effect.fnUntraced(function* (
       gate.pending !== undefined && entry !== undefined && needsHandlers(entry)
         ? Effect.flatMap(Effect.result(gate.wait), call)
         : inner.afterCreation(entry, call),
-    dispatch: (proposal) => {
-      if (gate.pending !== undefined && needsHandlers(proposal)) return gate.refusal()
-      if (!evaluator.accepts(proposal)) return inner.dispatch(proposal)
-      return inner.checkMachine(proposal) ?? evaluator.enqueue(proposal)
+    chooseQueue: (entry) => {
+      if (gate.pending !== undefined && needsHandlers(entry)) return gate.refusal()
+      if (!evaluator.accepts(entry)) return inner.chooseQueue(entry)
+      return inner.checkMachine(entry) ?? evaluator.enqueue
     },
     queued: () => inner.queued() + evaluator.queue.size
   }

@@ -19,6 +19,7 @@ import type { Gate } from "../host/Machines.ts"
 import { withMigration } from "../errors/Migrations.ts"
 
 export interface MigrationGate extends Gate {
+  readonly refusal: () => SpecificReason
   readonly open: () => void
   /** The node stops: ends all waits. */
   readonly failAll: (reason: SpecificReason) => void
