@@ -249,6 +249,12 @@ describe("with a list of preferred leaders", () => {
     expect(targets(node, 600)).toEqual(["n5"])
   })
 
+  it("an override that has ended stays ended if the best voter fails again", () => {
+    const node = appointedBy("n3", { isManual: true })
+    targets(loses(node, "n5"), 100)
+    expect(targets(node, 500, "n5")).toEqual(["n4"])
+  })
+
   it("an operator's transfer stands while the best voter is down", () => {
     expect(targets(appointedBy("n4", { isManual: true }), 2000, "n5")).toEqual([])
   })

@@ -10,7 +10,7 @@
  * - A transfer without a target goes to a preferred leader that keeps up, or else to the voter that has applied
  *   the most (`LeadershipTransfer.bestSuccessor`).
  * - A node that becomes the leader anyway, because it alone had the newest entries, transfers leadership as
- *   soon as a voter can serve.
+ *   soon as a voter can serve. A preferred leader that was elected by a transfer gets a grace period first.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
