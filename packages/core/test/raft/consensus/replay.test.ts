@@ -99,20 +99,21 @@ it("a leader whose state machine is stalled transfers leadership to a voter that
   // The last entry is a day old, which must not make n2's clock look far ahead.
   const wallMillis = 86_400_000
   node.receives("n2", { ...Build.accepted({ term: 1, match: 1 }), appliedIndex: index(1), wallMillis })
-  const successor = (stalledMillis: number, transfers = 0, appliedIndex = 0) =>
-    Replay.successorOfStalled(node.state, {
-      stalledMillis,
-      transfers,
-      appliedIndex,
-      nowMillis: node.nowMillis,
-      wallMillis
-    })
-  expect([successor(399), successor(400), successor(400, 0, 1)]).toEqual([undefined, "n2", undefined])
-  expect([successor(1599, 2), successor(1600, 2)]).toEqual([undefined, "n2"])
+  const { nowMillis, state } = node
+  const successor = (applied: number) =>
+    Replay.findSuccessor(state, applied, { nowMillis, wallMillis, jitter: 0 })
+  const isStalled = (millis: number, transfers = 0) => Replay.isStalled(state, millis, transfers, nowMillis)
+  expect([successor(1), successor(2)]).toEqual(["n2", undefined])
+  expect([isStalled(399), isStalled(400), isStalled(1599, 2), isStalled(1600, 2)]).toEqual([
+    false,
+    true,
+    false,
+    true
+  ])
 })
 
 it("a leader whose state machine is stalled keeps leading if no voter can succeed it", () => {
   const { nowMillis, state } = follower({ term: 1, voters: 1 }).timesOut()
-  const stall = { stalledMillis: 60_000, transfers: 0, appliedIndex: 0, nowMillis, wallMillis: 0 }
-  expect([state.role._tag, Replay.successorOfStalled(state, stall)]).toEqual(["Leader", undefined])
+  const successor = Replay.findSuccessor(state, 0, { nowMillis, wallMillis: 0, jitter: 0 })
+  expect([state.role._tag, successor]).toEqual(["Leader", undefined])
 })

@@ -107,8 +107,7 @@ export const make = Effect.fnUntraced(function* (node: Host, machine: Machine, i
   /** Asks the preferred leaders one after the other, and then all other voters at once. */
   const findVoter = Effect.fnUntraced(function* (commands: ReadonlyArray<Refused>) {
     const voters = new Set(releases.withOtherApi().filter(isVoter))
-    const readings = { nowMillis: nowMillis(), wallMillis: node.wallMillis(), jitter: 0 }
-    for (const preferred of preferredSuccessors(state(), readings)) {
+    for (const preferred of preferredSuccessors(state(), NodeState.readClocks(node))) {
       if (!voters.delete(preferred)) continue
       const found = yield* findAmong([preferred], commands)
       if (Option.isSome(found)) return found

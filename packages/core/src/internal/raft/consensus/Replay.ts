@@ -49,26 +49,14 @@ export const findSuccessor = (state: NodeState, index: number, context: Readings
   LeadershipTransfer.bestSuccessor(state, context, ({ appliedIndex }) => appliedIndex >= index)
 
 /**
- * The successor for a leader whose state machine has fallen `stalledMillis` behind the others: a voter that
- * has applied more than `appliedIndex` (thesis, section 3.10). A command that is slow on every node must not
- * make leadership bounce between nodes, so each of this node's recent `transfers` doubles the wait.
+ * Whether a leader whose state machine has fallen `stalledMillis` behind the others should transfer its
+ * leadership (thesis, section 3.10). A command that is slow on every node must not make leadership bounce
+ * between nodes, so each of this node's recent `transfers` doubles the wait.
  */
-export const successorOfStalled = (
-  state: NodeState,
-  stall: {
-    readonly stalledMillis: number
-    readonly transfers: number
-    readonly appliedIndex: number
-    readonly nowMillis: number
-    readonly wallMillis: number
-  }
-): NodeId | undefined => {
-  const { appliedIndex, transfers, nowMillis, stalledMillis, wallMillis } = stall
+export const isStalled = (state: NodeState, stalledMillis: number, transfers: number, nowMillis: number) => {
   const limitMillis = Math.max(
     stallInElectionTimeouts * state.config.electionTimeoutMillis,
     SlowDisk.stallTimeoutMillis(state, nowMillis)
   )
-  if (!isLeader(state) || stalledMillis < limitMillis * 2 ** transfers || LeadershipTransfer.isBusy(state))
-    return undefined
-  return findSuccessor(state, appliedIndex + 1, { nowMillis, wallMillis, jitter: 0 })
+  return isLeader(state) && stalledMillis >= limitMillis * 2 ** transfers && !LeadershipTransfer.isBusy(state)
 }

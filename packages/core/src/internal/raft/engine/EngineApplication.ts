@@ -137,8 +137,8 @@ const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: num
 const forgetMillis = 600_000
 
 /**
- * Transfers the leadership when the engine hangs or is slow (see `Replay.successorOfStalled`). Call it after
- * each turn of a leader.
+ * Transfers the leadership when the engine hangs or is slow (see `Replay.isStalled`). Call it after each turn
+ * of a leader.
  *
  * It is not enough that a voter is ahead: equally slow engines take turns at that, because their batches end
  * at different times. But none of them lags less than half as much as another. So the leader's lag counts
@@ -152,9 +152,9 @@ const makeTransfer = ({ applier, calls, node }: Raft, engine: Engine) => {
   return ({ after, nowMillis }: Turn): void => {
     const { commitIndex, config, currentTerm: term } = after
     if (term === check.term && nowMillis < check.dueMillis) return
-    const wallMillis = node.wallMillis()
+    const readings = { nowMillis, wallMillis: node.wallMillis(), jitter: 0 }
     const checkedIndex = check.commitIndex
-    const successor = Replay.findSuccessor(after, checkedIndex, { nowMillis, wallMillis, jitter: 0 })
+    const successor = Replay.findSuccessor(after, checkedIndex, readings)
     if (term !== check.term || successor === undefined) keepsUpSinceMillis = nowMillis
     const lagMillis = node.health.current().lagMillis ?? 0
     check = {
@@ -167,14 +167,9 @@ const makeTransfer = ({ applier, calls, node }: Raft, engine: Engine) => {
     const hungMillis = Math.min(keptUpMillis, 1000 * engine.callSeconds())
     const stalledMillis = Math.min(lagMillis, Math.max(hungMillis, keptUpMillis / 3))
     if (nowMillis - lastMillis > forgetMillis) transfers = 0
-    const to = Replay.successorOfStalled(after, {
-      stalledMillis,
-      transfers,
-      // A preferred leader that is only a little less slow would not help.
-      appliedIndex: Math.max(applier.appliedIndex(), checkedIndex - 1),
-      nowMillis,
-      wallMillis
-    })
+    if (!Replay.isStalled(after, stalledMillis, transfers, nowMillis)) return
+    // A preferred leader that is only a little less slow would not help.
+    const to = Replay.findSuccessor(after, Math.max(applier.appliedIndex() + 1, checkedIndex), readings)
     if (to === undefined) return
     transfers += 1
     lastMillis = nowMillis

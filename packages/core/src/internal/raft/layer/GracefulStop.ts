@@ -70,8 +70,7 @@ const nextStep = ({ calls, node, statusWatch }: Raft): Effect.Effect<unknown, un
   if (role.transfer !== undefined) return awaitChange()
   // A new leader learns from the first replies which voters could succeed it.
   if (state.commitIndex < role.termStartIndex) return calls.confirmRead({ mayUseLease: false })
-  const readings = { nowMillis: node.nowMillis(), wallMillis: node.wallMillis(), jitter: 0 }
-  return LeadershipTransfer.bestSuccessor(state, readings) === undefined
+  return LeadershipTransfer.bestSuccessor(state, NodeState.readClocks(node)) === undefined
     ? undefined
     : calls.admin.transferLeadership(null, "Drain")
 }
