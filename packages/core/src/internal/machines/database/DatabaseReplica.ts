@@ -22,7 +22,7 @@ import { RowStore } from "./RowStore.ts"
 import { Kind } from "../model/EntryKinds.ts"
 
 export interface DatabaseReplica extends Replica.Replica {
-  /** Changes with all that a handler can see. */
+  /** Identifies the current version of the state, so that a stale evaluation can be detected. */
   readonly stateName: () => StateName
   readonly replayCheck: ReplayCheck
   /** The migrations that the state has had. Replaced at each change. */
