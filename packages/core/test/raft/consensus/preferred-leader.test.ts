@@ -255,6 +255,17 @@ describe("with a list of preferred leaders", () => {
     expect(targets(node, 500, "n5")).toEqual(["n4"])
   })
 
+  it("an override ends if the second best has just recovered when the best one fails", () => {
+    const node = appointedBy("n3", { isManual: true })
+    targets(loses(node, "n4"), 100)
+    expect(targets(node, 500, "n5")).toEqual(["n4"])
+  })
+
+  it("a transfer that is due waits for the target's next reply", () => {
+    const node = listing()
+    expect([targets(node, 480), targets(node, 40, "n5"), targets(node, 20)]).toEqual([[], [], ["n5"]])
+  })
+
   it("an operator's transfer stands while the best voter is down", () => {
     expect(targets(appointedBy("n4", { isManual: true }), 2000, "n5")).toEqual([])
   })
