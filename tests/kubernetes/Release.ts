@@ -19,6 +19,15 @@ export const until = (script: string, accept: (output: string) => boolean = () =
     Effect.retry(Schedule.spaced("2 seconds").pipe(Schedule.upTo({ duration: "4 minutes" })))
   )
 
+/** A cordon keeps a pod down only if its volume is on that machine, so this cordons all. */
+export const whileCordoned = <A, E>(during: Effect.Effect<A, E>) =>
+  Effect.acquireUseRelease(
+    sh(`nodes=$(kubectl get nodes --field-selector spec.unschedulable=false --output name)
+        kubectl cordon $nodes >/dev/null; echo $nodes`),
+    () => during,
+    (nodes) => Effect.orDie(sh(`kubectl uncordon ${nodes}`))
+  )
+
 const wordsOf = (text: string) => text.split(/\s+/).filter((word) => word !== "")
 
 /** The fewest pods that have run at the same time, by the lines of a watch that began with three or more. */

@@ -16,14 +16,6 @@ const { until } = Release
 Suite.forEachApplication(({ imageOf, install, kind, name, release, test }) => {
   const { pods, read, underWrites, upgrade } = release
 
-  /** A cordon keeps a pod down only if its volume is on that machine, so this cordons all. */
-  const whileCordoned = <A, E>(during: Effect.Effect<A, E>) =>
-    Effect.acquireUseRelease(
-      sh(`nodes=$(kubectl get nodes --field-selector spec.unschedulable=false --output name)
-          kubectl cordon $nodes >/dev/null; echo $nodes`),
-      () => during,
-      (nodes) => Effect.orDie(sh(`kubectl uncordon ${nodes}`))
-    )
   const restart = sh(`kubectl rollout restart statefulset/${name}`)
 
   test("is created with three commands, and the command in a pod needs no flags", function* () {
@@ -83,7 +75,7 @@ Suite.forEachApplication(({ imageOf, install, kind, name, release, test }) => {
       expect(yield* sh(`kubectl logs ${name}-2`)).toContain("is delaying its shutdown")
       expect(yield* read(2, ".status.containerStatuses[0].ready")).toBe("false")
     })
-    yield* underWrites(whileCordoned(whileDown))
+    yield* underWrites(Release.whileCordoned(whileDown))
   })
 
   test("lets a machine be drained", function* () {

@@ -39,8 +39,14 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     sh(`kubectl delete pvc ${ordinals.map((at) => `data-${name}-${at}`).join(" ")} --wait=false`).pipe(
       Effect.andThen(release.deletePods(ordinals, "--now"))
     )
+  // `status` fails without a leader.
+  const awaitNoLeader = until(`kubectl exec ${name}-1 -- effect-raft status || true`, (text) =>
+    text.includes("NoLeader")
+  )
+  // The survivor may lead for another election timeout, and an empty pod that started in that time would join
+  // it.
   const loseTwoVolumes = Effect.andThen(
-    loseVolumes(0, 2),
+    Release.whileCordoned(Effect.andThen(loseVolumes(0, 2), awaitNoLeader)),
     Effect.forEach([0, 2], (at) => awaitLog(at, "can only join through the leader"))
   )
 
