@@ -151,6 +151,8 @@ describe("a transaction changes nothing", () => {
     assert.strictEqual(store.current.index.byteLength, 20_000)
     store.quotaBytes = 19_000
     assert.strictEqual(tag(put("k1", 1002), put("k2", 999)), "Done")
+    // A deletion frees no space for its own transaction. Every release must decide that in the same way.
+    assert.throws(() => tag(remove("k3"), remove("k4"), put("new", 50)), QuotaExceeded)
     assert.strictEqual(tag(remove("k3"), remove("k4")), "Done")
     assert.strictEqual(tag(put("new", 1000)), "Done")
   })
