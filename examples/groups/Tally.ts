@@ -33,12 +33,15 @@ export class Tally extends SqlMachine.Service<Tally>()("app/Tally", {
         meta.schedule("Vote", { song }, { after: `${seconds} seconds`, key: `vote/${song}` })
       }
     },
+    // A group that is over its quota must still be able to split.
     Open: {
       payload: { count },
+      freesSpace: true,
       apply: (sql, { count }) => save(sql, Shard.setPhase(load(sql), count, "open"))
     },
     Seal: {
       payload: { count },
+      freesSpace: true,
       apply: (sql, { count }) => save(sql, Shard.setPhase(load(sql), count, "sealed"))
     },
     // Drops the other groups' songs from the next batch, and answers whether none are left.

@@ -29,6 +29,7 @@ export class Orders extends SqlMachine.Service<Orders>()("app/Orders", {
     Forget: {
       payload: { customer: Schema.String, item: Schema.optional(Schema.String) },
       success: Schema.Array(Schema.Int),
+      freesSpace: true,
       apply: (sql, { customer, item }) => {
         const all = db.deleteFrom("orders").where("customer", "=", customer).returning("id")
         const deleted = execute(sql, item === undefined ? all : all.where("item", "=", item))

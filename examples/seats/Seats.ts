@@ -8,6 +8,7 @@ export class Seats extends StateMachine.Service<Seats>()("app/Seats", {
     Refund: {
       payload: { id: Schema.String },
       error: NotHeld,
+      freesSpace: true,
       apply: ({ seats }, { id }) =>
         find(seats, id)?.isSold === true
           ? { state: { seats: HashMap.remove(seats, id) } }

@@ -35,6 +35,7 @@ export class SeatsV0 extends StateMachine.Service<SeatsV0>()("app/Seats", {
     },
     Release: {
       payload: { id: Schema.String },
+      freesSpace: true,
       apply: ({ seats }, { id }) => ({ state: { seats: HashMap.remove(seats, id) } })
     }
   },

@@ -15,6 +15,8 @@ class Owner extends StateMachine.Service<Owner>()("app/Owner", {
       success: Schema.String,
       // Under overload it does not wait behind the other commands, so that the owner keeps its lease.
       renewsLease: true,
+      // The owner also keeps its lease while the machine is over its quota.
+      freesSpace: true,
       apply: (owner, { client }, meta) => {
         const isOwned = owner !== null && !StateMachine.hasLeaseEnded({ ...owner, ttlMillis }, meta)
         if (isOwned && owner.client !== client) return { state: owner, success: owner.client }
@@ -25,6 +27,7 @@ class Owner extends StateMachine.Service<Owner>()("app/Owner", {
 }) {}
 // guide: end
 
+import { Heap } from "@effect-raft/core/RaftNode"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -43,6 +46,26 @@ it.effect("an owner that does not renew its lease is replaced after its duration
     yield* cluster.advance("1 second")
     owners.push(yield* cluster.client(Owner).Claim({ client: "b" }))
     assert.deepStrictEqual(owners, ["a", "a", "a", "b"])
+  })
+)
+
+it.effect("an owner that renews its lease keeps it while the heap is over its quota", () =>
+  Effect.gen(function* () {
+    let usedBytes = 0
+    const cluster = yield* Effect.provideService(RaftTest.make(Owner, { size: 1 }), Heap, {
+      limitBytes: 1000,
+      usedBytes: () => usedBytes,
+      allocatedBytes: () => usedBytes,
+      requestCollection: Effect.void
+    })
+    const owner = cluster.client(Owner)
+    usedBytes = 900
+    for (let renewal = 0; renewal < 4; renewal++) {
+      yield* owner.Claim({ client: "a" })
+      yield* cluster.advance("4 seconds")
+    }
+    assert.isTrue((yield* cluster.node("n1").status).machines[0]!.isOverQuota)
+    assert.strictEqual(yield* owner.Claim({ client: "b" }), "a")
   })
 )
 

@@ -23,6 +23,7 @@ const handlers = SqlMachine.implement(contract, {
     allow: (sql, { channel, id }, caller) =>
       sql.get`SELECT 1 FROM messages WHERE id = ${id} AND channel = ${channel} AND author = ${caller.id}` !==
       undefined,
+    freesSpace: true,
     apply: (sql, { id }) => {
       sql.run`DELETE FROM messages WHERE id = ${id}`
       sql.run`DELETE FROM words WHERE rowid = ${id}`

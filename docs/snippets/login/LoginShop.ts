@@ -17,6 +17,7 @@ const Seats = SqlMachine.implement(contract, {
     allow: (sql, { seat }, caller) =>
       isCustomer(sql, {}, caller) &&
       sql.get`SELECT 1 FROM seats WHERE seat = ${seat} AND owner = ${caller.id}` !== undefined,
+    freesSpace: true,
     apply: (sql, { seat }) => {
       sql.run`DELETE FROM seats WHERE seat = ${seat}`
     }

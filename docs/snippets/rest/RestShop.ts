@@ -45,6 +45,7 @@ export class RestShop extends SqlMachine.Service<RestShop>()("app/RestShop", {
     },
     EndSession: {
       payload: { id: Schema.String },
+      freesSpace: true,
       apply: (sql, { id }) => {
         sql.run`DELETE FROM sessions WHERE id = ${id}`
       }

@@ -42,6 +42,8 @@ export const Orders = SqlMachine.implement(Contract.merge(orders, internal), {
   Pay: { maxAttempts: 8, onFailure: "Cancel" },
   Settle: {
     allow: serverOnly,
+    // The customer has been charged, so record that even if the database is over its quota.
+    freesSpace: true,
     apply: (sql, { orderId }, meta) => {
       const order = endPayment(sql, orderId, "paid")
       if (order === undefined) return
@@ -52,6 +54,7 @@ export const Orders = SqlMachine.implement(Contract.merge(orders, internal), {
   },
   Cancel: {
     allow: serverOnly,
+    freesSpace: true,
     apply: (sql, { orderId }, meta) => {
       const order = endPayment(sql, orderId, "failed")
       if (order === undefined) return

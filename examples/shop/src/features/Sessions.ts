@@ -31,6 +31,7 @@ export const Sessions = SqlMachine.implement(internal, {
   },
   EndSession: {
     allow: serverOnly,
+    freesSpace: true,
     apply: (sql, { guest }, meta) => {
       sql.run`DELETE FROM sessions WHERE guest = ${guest}`
       meta.cancel(`session ${guest}`)
