@@ -1,4 +1,5 @@
 /** What an evaluation records, what it leaves behind, and its limits. */
+import * as Caller from "@effect-raft/core/Caller"
 import { CommandDefect } from "@effect-raft/core/StateMachine"
 import { assert, describe, expect, it } from "@effect/vitest"
 import * as Result from "effect/Result"
@@ -89,7 +90,7 @@ it("a failure after the handler, as of the reply's encoding, undoes the command"
   const database = inMemory([schema])
   const context = { timestampMillis: 0, seed: 0, maxBytes: 1000, isOverdue: () => false }
   const run = () => {
-    database.command({}, insert(1))
+    database.command({ caller: Caller.web("ann") }, insert(1))
     throw new Error("invalid reply")
   }
   evaluation.evaluate(database, () => {

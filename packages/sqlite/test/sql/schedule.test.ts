@@ -5,6 +5,8 @@ import { assert, it } from "@effect/vitest"
 import * as Cron from "effect/Cron"
 import * as TestClock from "effect/testing/TestClock"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
@@ -62,6 +64,47 @@ it.effect("two clusters that schedule jobs at the same index and time give them 
     assert.lengthOf(new Set(ids), 4)
   })
 )
+
+it.effect("a timer that violates a constraint is kept as failed, logs its line, and can be retried", () => {
+  class Invoices extends SqlMachine.Service<Invoices>()("test/Invoices", {
+    migrations: ["CREATE TABLE invoices (id INTEGER PRIMARY KEY); INSERT INTO invoices VALUES (1)"],
+    commands: {
+      Plan: { apply: (_sql, _, meta) => meta.schedule("Bill", {}) },
+      Bill: {
+        apply: (sql) => {
+          sql.run`INSERT INTO invoices VALUES (1)`
+        }
+      },
+      Repair: {
+        apply: (sql) => {
+          sql.run`DELETE FROM invoices`
+        }
+      }
+    },
+    queries: { Count: { success: Schema.Int, read: (sql) => sql.all`SELECT id FROM invoices`.length } }
+  }) {}
+  const lines: Array<string> = []
+  return Effect.gen(function* () {
+    const [invoices, node] = [yield* Invoices, yield* RaftNode.RaftNode]
+    yield* invoices.Plan()
+    yield* TestClock.adjust("1 second")
+    const [item] = yield* node.scheduled({ state: "Failed" })
+    assert.include(item?.lastError, "Unique constraint violated: invoices.id")
+    assert.match(lines.join("\n"), /constraint violated.*schedule\.test\.ts\S*:\d+/s)
+
+    yield* invoices.Repair()
+    yield* node.retryScheduled(item!.id)
+    yield* TestClock.adjust("1 second")
+    assert.deepEqual([yield* invoices.Count(), yield* node.scheduled()], [1, []])
+  }).pipe(
+    Effect.provide(
+      Layer.provide(
+        Invoices.layerMemory,
+        Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])
+      )
+    )
+  )
+})
 
 class Letters extends SqlMachine.Service<Letters>()("test/Letters", {
   migrations: ["CREATE TABLE rows (id INTEGER PRIMARY KEY)"],

@@ -1,4 +1,5 @@
 /** Runs commands on a database as a single node does: it evaluates them, and replays their writes. */
+import * as Caller from "@effect-raft/core/Caller"
 import type { CaptureContext } from "@effect-raft/core/unstable"
 import type { Database, Outcome } from "../../src/internal/sql/Database.ts"
 import { evaluation } from "../../src/internal/sql/Evaluation.ts"
@@ -20,7 +21,11 @@ export const capture = (
   const context = { timestampMillis, seed: index, maxBytes: 2 ** 24, isOverdue: () => false, ...options }
   let outcome: Outcome = {}
   const writes = evaluation.capture(database, context, () => {
-    outcome = database.command(overQuota ? { overQuota } : {}, handle, handler)
+    outcome = database.command(
+      { caller: Caller.web("ann"), ...(overQuota && { overQuota }) },
+      handle,
+      handler
+    )
     return outcome.error === undefined
   })
   return { outcome, writes }
