@@ -15,6 +15,16 @@ export const progressBugs: ReadonlyArray<Bug> = [
     machine: "OverloadedStore"
   },
   {
+    name: "a lane is charged for a round trip in which the links were idle",
+    claim: "each kind of command gets an equal share of the leader's time (docs/concepts/overload.md)",
+    file: "raft/node/LogAdmission.ts",
+    find: "links.bytes < minWindowBytes ? targetMillis : 0",
+    replace: "0",
+    unseen: "the bounds that hold for every plan are too loose for it",
+    test: "core/test/raft/node/log-admission.slow",
+    title: "large commands between regions"
+  },
+  {
     name: "after a lost append, each rejection has the window sent again",
     seed: 72,
     claim: "a node gets only the entries that it has missed (docs/concepts/catching-up.md)",
