@@ -68,5 +68,42 @@ export const plannedBugs: ReadonlyArray<Bug> = [
     replace: "",
     test: "core/test/service/server/forwarding",
     title: "is refused again"
+  },
+  {
+    ...common,
+    name: "planned: a leader gives up a transfer while its target stores its vote",
+    file: "raft/consensus/LeadershipTransfer.ts",
+    find: "timeoutNowHeartbeat < 0 ?",
+    replace: "timeoutNowHeartbeat < -1 ?",
+    test: "core/test/raft/node/leadership-transfer",
+    title: "disks that take 200 ms"
+  },
+  {
+    ...common,
+    name: "planned: on slow disks, a silent target blocks writes for many election timeouts",
+    file: "raft/consensus/LeadershipTransfer.ts",
+    find: "2 * state.config.electionTimeoutMillis",
+    replace: "Infinity",
+    test: "core/test/raft/consensus/leadership-transfer",
+    title: "at most two election timeouts"
+  },
+  {
+    ...common,
+    name: "planned: a new leader transfers to a preferred voter that is replaying",
+    file: "raft/consensus/LeadershipTransfer.ts",
+    find: "appliedIndex >= firstAppliedIndex",
+    replace: "appliedIndex >= 0 * firstAppliedIndex",
+    test: "core/test/raft/consensus/preferred-leader",
+    title: "passes over a voter that is replaying"
+  },
+  {
+    name: "planned: a pause of the leader ends an operator's override",
+    claim: "a manual transfer overrides the preference (docs/reference/operating.md)",
+    unseen: "the simulator accepts any leader",
+    file: "raft/consensus/Pauses.ts",
+    find: "moved(catchUp.roundMillis)",
+    replace: "catchUp.roundMillis",
+    test: "core/test/raft/consensus/preferred-leader",
+    title: "after a pause of its own process"
   }
 ]

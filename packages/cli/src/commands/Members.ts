@@ -351,7 +351,7 @@ export const transfer = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    "Transfer leadership to another voter. Writes wait for at most an election timeout; if the other node does not " +
+    "Transfer leadership to another voter. Writes wait for at most two election timeouts, or three on slow disks; if the other node does not " +
       "take over in that time, the current leader stays. A leader that is stopped with SIGTERM does this automatically. " +
       "Exit codes: 0 done, or it is already the leader; 1 refused; 2 wrong usage; 3 no reachable leader, and nothing has changed; " +
       "4 not done in time, but it may still take effect."

@@ -90,6 +90,26 @@ describe("a leader abandons a transfer", () => {
     expect(node.actionsOf("TransferAbandoned")).toHaveLength(1)
   })
 
+  /** For how long the leader waits, from the moment at which its target has the whole log. */
+  const measureWait = (node: Subject): number => {
+    const sentMillis = accepted(node, "n3", 2).nowMillis
+    while (node.actionsOf("TransferAbandoned").length === 0 && node.nowMillis < 1000)
+      accepted(node.waits(20), "n2", 2).heartbeatDue()
+    return node.nowMillis - sentMillis
+  }
+
+  it("only when the target has had a whole election timeout for its election", () => {
+    expect(measureWait(transfer(leading().proposes("a"), "n3").waits(60))).toBe(100)
+  })
+
+  it.each([
+    [40, 160],
+    [400, 200]
+  ])("later if its writes take %i ms, but at most two election timeouts later", (writeMillis, waitMillis) => {
+    const node = leading().proposes("a").hasWrittenIn(writeMillis, writeMillis)
+    expect(measureWait(transfer(node, "n3"))).toBe(waitMillis)
+  })
+
   it("and can start a transfer to another peer", () => {
     const node = transfer(leading().proposes("a"), "n3")
     for (let beat = 0; beat < 5; beat++) accepted(node.waits(20), "n2", 2).heartbeatDue()

@@ -4,7 +4,7 @@ import * as Replay from "../../../src/internal/raft/consensus/Replay.ts"
 import type { TimeoutNow } from "../../../src/internal/raft/model/RaftMessage.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import type { Given, Subject } from "../../support/consensus/Harness.ts"
-import { followerOf, leader, preCandidate, term } from "../../support/consensus/Harness.ts"
+import { candidate, followerOf, leader, preCandidate, term } from "../../support/consensus/Harness.ts"
 
 const preferring = (given: Partial<Given> = {}) => leader({ term: 4, preferredLeader: "n3", ...given })
 
@@ -148,6 +148,13 @@ describe("a leader that was elected by a transfer", () => {
     expect([run(node, 5000), node.role]).toEqual([[], "Leader"])
   })
 
+  it("keeps its leadership after a pause of its own process", () => {
+    const node = appointed()
+    run(node, 200)
+    node.pauses(120)
+    expect(run(node, 1000)).toEqual([])
+  })
+
   it("transfers leadership back after the preferred leader has restarted", () => {
     expect(run(loses(appointed(), "n3"), 500)).toEqual([500])
   })
@@ -211,6 +218,18 @@ describe("with a list of preferred leaders", () => {
     targets(node.proposes("a"), 60, "n5")
     expect(successorOf(node)).toBe("n4")
   })
+
+  it.each([0, 30])(
+    "a new leader passes over a voter that is replaying, also after a pause of %i ms",
+    (millis) => {
+      const node = candidate({ term: 4, voters: 5, preferredLeader: list, log: [3, 3] })
+      node.appliedIndex = 2
+      for (const peer of ["n2", "n3"]) node.receives(peer, Build.voteReply({ term: 4, granted: true }))
+      node.pauses(millis)
+      for (const peer of peers) acknowledges(node, peer, 3, peer === "n5" ? 0 : 2)
+      expect(successorOf(node)).toBe("n4")
+    }
+  )
 
   it("a listed voter goes before an unlisted one that has applied more", () => {
     const node = listing()

@@ -1,4 +1,5 @@
 /** Leadership transfer in clusters (thesis, section 3.10). */
+import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -82,6 +83,30 @@ clusterTest(
       assert.deepStrictEqual(cluster.leaders(), [leader])
     })
 )
+
+if (includesSlow)
+  for (const startMillis of [1000, 1111, 1222, 1333])
+    clusterTest(
+      `a transfer after ${startMillis} ms of writes to disks that take 200 ms fails no command without a session`,
+      {
+        size: 3,
+        network: LinkFaults.resolve({ requestDelay: [35, 35], replyDelay: [35, 35], inOrder: true })
+      },
+      Effect.fnUntraced(function* (cluster) {
+        const leader = yield* cluster.awaitLeader()
+        for (const nodeId of cluster.nodeIds)
+          yield* cluster.disk.setWriteLatency(cluster.ownerOf(nodeId), 200)
+        const write = Effect.delay(cluster.methods(leader).Append({ text: "x" }), 100)
+        const caller = (at: number) => Effect.delay(Effect.replicateEffect(write, 6), 6 * at)
+        const callers = yield* Effect.forkChild(
+          Effect.forEach(Array.from({ length: 16 }), (_, at) => caller(at), { concurrency: "unbounded" })
+        )
+        yield* cluster.advance(startMillis)
+        yield* cluster.drive(cluster.node(leader).transferLeadership({ to: othersOf(cluster, leader)[0]! }))
+        yield* cluster.drive(Fiber.join(callers), { within: "10 seconds" })
+        assert.lengthOf(yield* cluster.read((journal) => journal), 96)
+      })
+    )
 
 serviceClusterTest("start during a transfer fails with the target of the transfer", { size: 3 }, (cluster) =>
   Effect.gen(function* () {

@@ -48,8 +48,7 @@ export const readRounds = (): Invariant => {
 
 /**
  * Transfer Bound: during a leadership transfer a leader accepts no commands, so it cancels the transfer after
- * an election timeout (thesis, section 3.10). No transfer may remain at the first heartbeat after the
- * deadline.
+ * a timeout (thesis, section 3.10). No transfer may remain at the first heartbeat after the deadline.
  */
 export const transferBound = (): Invariant => {
   const property = "Transfer Bound"

@@ -135,7 +135,7 @@ export const make = (options: Options) => {
         )
       case "TransferAbandoned": {
         const detail = reachability.isConnected(action.to)
-          ? `${action.to} did not take over within an election timeout`
+          ? `${action.to} did not take over in time`
           : `${action.to} did not take over, because it is not connected`
         return transfers.end(action.requestId, Effect.fail(unfinished(action.to, detail)))
       }

@@ -32,6 +32,7 @@ export const initial = (
       roundMillis: nowMillis,
       appliedIndex,
       previousAppliedIndex: appliedIndex,
+      firstAppliedIndex: appliedIndex,
       sinceMillis: nowMillis,
       phase: "Steady"
     }))
