@@ -51,6 +51,22 @@ export const plannedBugs: ReadonlyArray<Bug> = [
   },
   {
     ...common,
+    name: "planned: a stop does not wait for the SQL commands in the log",
+    file: "machines/database/Batch.ts",
+    find: "proposal.onWait && constVoid",
+    replace: "proposal.onWait && undefined",
+    title: "with one voter"
+  },
+  {
+    ...common,
+    name: "planned: a stop drops the replies of SQL commands that it has waited for",
+    file: "machines/database/Evaluator.ts",
+    find: "report(at, entry.outcome as Outcome<Reply>)",
+    replace: "void at",
+    title: "with one voter"
+  },
+  {
+    ...common,
     name: "planned: a leader stops right after its transfer",
     package: "node",
     file: "Launch.ts",

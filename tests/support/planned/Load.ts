@@ -7,8 +7,6 @@ import * as Stream from "effect/Stream"
 import { balancer, behindBalancer } from "./ClientLinks.ts"
 import { type Caller, type Failure, type Running, schedulesMore } from "./States.ts"
 
-export const members = ["n1", "n2", "n3"]
-
 interface NamedCaller extends Caller {
   readonly name: string
   /** The node in whose process it runs. */
@@ -19,6 +17,7 @@ interface NamedCaller extends Caller {
 
 const connectAll = Effect.fnUntraced(function* (
   { local, remote }: Running,
+  members: ReadonlyArray<string>,
   transport: RaftClientTransport["Service"],
   backends: () => ReadonlyArray<string>
 ) {
@@ -51,18 +50,21 @@ const upTo = (millis: number) => Effect.flatMap(Random.nextBetween(1, millis), E
 export const start = Effect.fnUntraced(function* (
   running: Running,
   options: {
+    readonly members: ReadonlyArray<string>
     readonly transport: RaftClientTransport["Service"]
     readonly pauseMillis: number
     readonly problems: Set<string>
   }
 ) {
   const { cluster, jobs } = running
-  const { pauseMillis, problems, transport } = options
+  const { members, pauseMillis, problems, transport } = options
   /** The nodes that the balancer uses, and whose own callers are running. */
   const serving = new Set(members)
   /** The nodes whose own streams and locks have ended with them. */
   const interrupted = new Set<string | undefined>()
-  const callers = yield* connectAll(running, transport, () => Array.from(serving))
+  // A balancer without a healthy backend tries all of them.
+  const backends = () => (serving.size === 0 ? members : Array.from(serving))
+  const callers = yield* connectAll(running, members, transport, backends)
   yield* cluster.drive(Effect.forEach(callers, ({ count }) => count, { concurrency: "unbounded" }))
 
   /** How often each write may have been applied. */
@@ -164,8 +166,10 @@ export const start = Effect.fnUntraced(function* (
       Effect.suspend(() => {
         serving.delete(nodeId)
         interrupted.add(nodeId)
-        // Only a node with state machines finishes the calls of its own process.
-        const isIdle = () => running.remote !== undefined || (calls.get(nodeId) ?? 0) === 0
+        // Only a node with state machines finishes the calls of its own process, and only through a leader
+        // that stays.
+        const finishesCalls = running.remote !== undefined && members.length > 1
+        const isIdle = () => finishesCalls || (calls.get(nodeId) ?? 0) === 0
         return cluster.until(`${nodeId} has no calls`, isIdle)
       }),
     putBack: (nodeId: string) => void serving.add(nodeId)

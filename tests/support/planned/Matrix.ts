@@ -21,6 +21,7 @@ import * as Load from "./Load.ts"
 import { type Running, states } from "./States.ts"
 
 const electionTimeoutMillis = 1000
+const members = ["n1", "n2", "n3"]
 const spare = "n4"
 
 /** Round trips in milliseconds. `n1` leads at first. */
@@ -53,7 +54,8 @@ const makeOperator = (
   const restart = Effect.fnUntraced(function* (nodeId: string, isLaunched: boolean = true) {
     yield* stop(nodeId, isLaunched)
     yield* cluster.advance(500)
-    yield* cluster.start(nodeId)
+    // The start of a single voter may wait for its disk.
+    yield* cluster.drive(cluster.start(nodeId))
     do yield* cluster.advance(200)
     while ((yield* node(nodeId).status).health.state !== "Healthy")
     load.putBack(nodeId)
@@ -79,7 +81,10 @@ const makeOperator = (
   return { ...running, add, change, remove, restart }
 }
 
-type Operator = ReturnType<typeof makeOperator> & { readonly upgraded: Set<string> }
+type Operator = ReturnType<typeof makeOperator> & {
+  readonly upgraded: Set<string>
+  readonly voters: ReadonlyArray<string>
+}
 type Operation = (operator: Operator) => Effect.Effect<unknown, unknown>
 
 const atNode = (role: string, nodeId: string): Record<string, Operation> => ({
@@ -88,7 +93,7 @@ const atNode = (role: string, nodeId: string): Record<string, Operation> => ({
   [`the removal of the ${role}`]: ({ remove }) => remove(nodeId, { _tag: "Remove", nodeId }),
   [`the demotion of the ${role}`]: ({ change }) => change({ _tag: "Demote", nodeId }),
   [`the replacement of the ${role}`]: ({ add, remove }) => {
-    const voters = [...Load.members.filter((member) => member !== nodeId), spare]
+    const voters = [...members.filter((member) => member !== nodeId), spare]
     return Effect.andThen(add(false), remove(nodeId, { _tag: "ReplaceVoters", voters, mayRemove: [nodeId] }))
   },
   [`a backup of the ${role}`]: ({ backUp, cluster }) => cluster.drive(backUp(nodeId))
@@ -99,19 +104,33 @@ const operations: Record<string, Operation> = {
   ...atNode("follower", "n3"),
   "a transfer": ({ cluster, node }) => cluster.drive(node("n1").transferLeadership({ to: "n3" })),
   "a new member": ({ add }) => add(true),
-  "a rolling restart": ({ restart }) => Effect.forEach(Load.members, (nodeId) => restart(nodeId)),
-  "an upgrade": ({ restart, upgraded }) =>
-    Effect.forEach(Load.members.toReversed(), (nodeId) => {
+  "a rolling restart": ({ restart }) => Effect.forEach(members, (nodeId) => restart(nodeId)),
+  "an upgrade": ({ restart, upgraded, voters }) =>
+    Effect.forEach(voters.toReversed(), (nodeId) => {
       upgraded.add(nodeId)
       return restart(nodeId)
     })
 }
 
-export type Case = readonly [operation: string, state: keyof typeof states, distance: keyof typeof distances]
+/** The others need a second voter, or leave the callers no node to go to. */
+const withOneVoter = [
+  "a restart of the leader",
+  "the release of the leader's layer",
+  "a backup of the leader",
+  "a new member",
+  "an upgrade"
+]
+
+export type Case = readonly [
+  operation: string,
+  state: keyof typeof states,
+  distance: keyof typeof distances,
+  size?: "with one voter"
+]
 
 const keysOf = <Key extends string>(record: Record<Key, unknown>) => Object.keys(record) as Array<Key>
 
-export const allCases: ReadonlyArray<Case> = keysOf(operations)
+const withThreeVoters = keysOf(operations)
   .flatMap((operation) =>
     keysOf(states).flatMap((state) => keysOf(distances).map((distance): Case => [operation, state, distance]))
   )
@@ -123,12 +142,22 @@ export const allCases: ReadonlyArray<Case> = keysOf(operations)
       operation !== "the release of the leader's layer" || distance !== "with a far follower"
   )
 
+export const allCases: ReadonlyArray<Case> = [
+  ...withThreeVoters,
+  ...withThreeVoters
+    .filter(
+      ([operation, , distance]) => withOneVoter.includes(operation) && distance !== "with a far follower"
+    )
+    .map(([operation, state, distance]): Case => [operation, state, distance, "with one voter"])
+]
+
 const linkOf = (roundTripMillis: number): LinkFaults.LinkSettings => {
   const delay = [roundTripMillis / 2, 0.55 * roundTripMillis] as const
   return { ...LinkFaults.reliable, requestDelayMillis: delay, replyDelayMillis: delay, inOrder: true }
 }
 
-const run = Effect.fnUntraced(function* ([operation, state, distance]: Case, seed: string) {
+const run = Effect.fnUntraced(function* ([operation, state, distance, size]: Case, seed: string) {
+  const voters = size === undefined ? members : ["n1"]
   const { ofN3, usual } = distances[distance]
   const problems = new Set<string>()
   const upgraded = new Set<string>()
@@ -145,8 +174,8 @@ const run = Effect.fnUntraced(function* ([operation, state, distance]: Case, see
   })
   const running = yield* states[state](
     {
-      size: 3,
-      spares: 1,
+      size: voters.length,
+      spares: members.length + 1 - voters.length,
       seed,
       trace: false,
       isDeterministic: false,
@@ -172,17 +201,21 @@ const run = Effect.fnUntraced(function* ([operation, state, distance]: Case, see
     cluster.network.configureLink({ from: "n3", to: other }, linkOf(ofN3))
     cluster.network.configureLink({ from: other, to: "n3" }, linkOf(ofN3))
   }
+  // Otherwise a single voter would commit in no time, and a stop would never meet a command in its log.
+  if (voters.length === 1) yield* cluster.disk.setWriteLatency(cluster.ownerOf("n1"), 20)
   yield* cluster.advance(1000)
 
   // Closing a session or releasing a lock takes time.
   const callers = yield* Effect.acquireRelease(Scope.make(), (scope) =>
     Effect.orDie(cluster.drive(Scope.close(scope, Exit.void), { within: "1 minute" }))
   )
-  // Calls within a zone take hardly any time, so longer pauses keep their number down.
+  // Calls within a zone take hardly any time, so longer pauses keep their number down. A single voter has its
+  // disk for that.
   const options = {
+    members: voters,
     problems,
     transport: withDelay(transport, usual / 2),
-    pauseMillis: usual === 2 ? 200 : 20
+    pauseMillis: usual === 2 && voters.length > 1 ? 200 : 20
   }
   const load = yield* Scope.provide(Load.start(running, options), callers)
   // The clients behind the balancer first try to reach the leader.
@@ -190,7 +223,7 @@ const run = Effect.fnUntraced(function* ([operation, state, distance]: Case, see
   isLoaded = true
   beforeClosing = load.wakeIdleCallers
   const operator = makeOperator(running, load, { problems, maxStopMillis: 400 + 8 * ofN3 })
-  yield* withListener(operations[operation]!({ ...operator, upgraded }))
+  yield* withListener(operations[operation]!({ ...operator, upgraded, voters }))
   // A lock that is no longer renewed is lost within its ttl.
   yield* cluster.advance(state === "store" ? 4000 : 1000)
   yield* load.check
@@ -199,8 +232,8 @@ const run = Effect.fnUntraced(function* ([operation, state, distance]: Case, see
 
 /** Defines the test of a case. */
 export const test = (given: Case): void => {
-  const [operation, state, distance] = given
-  const name = `${operation} fails no call: ${state}, ${distance}`
+  const [operation, ...conditions] = given
+  const name = `${operation} fails no call: ${conditions.join(", ")}`
   const seed = `${process.env["RAFT_SEED"] ?? ""}${name}`
   it.effect(name, () =>
     Effect.map(TestStopwatch.provide(virtually(seed, run(given, seed))), (problems) =>
