@@ -44,3 +44,16 @@ it.effect.each([
     expect([children().length, warnings]).toEqual([count, []])
   })
 )
+
+it.effect("the files of several groups are read one after the other", () =>
+  Effect.gen(function* () {
+    const path = `${yield* temporaryDirectory}/state.0.db`
+    NodeFs.writeFileSync(path, new Uint8Array(8 * megabytes))
+    const children = watchChildren()
+    const read = Effect.map(Prewarm.run(path, 8 * megabytes), () => children().length)
+    const started = yield* Effect.all([read, read, read], { concurrency: 3 })
+    // The next child may have been started by the time that the first read returns.
+    expect(Math.min(...started)).toBeLessThan(3)
+    expect(children()).toHaveLength(3)
+  })
+)
