@@ -73,6 +73,26 @@ const spawn = () => {
   })
 }
 
+/** On Linux, this line changes whenever the process computes or reads a page. */
+const readUsage = (pid: number) =>
+  Effect.try(() => process.getBuiltinModule("node:fs").readFileSync(`/proc/${pid}/stat`, "utf8"))
+
+const [maxIdleSeconds, maxStartSeconds] = [5, 60]
+
+/** Node hangs at its start if it cannot create all of its threads. On a slow host it still makes progress. */
+const failIfStalled = Effect.fnUntraced(function* (pid: number) {
+  let [idleSeconds, previous] = [0, ""]
+  for (let seconds = 0; seconds < maxStartSeconds && idleSeconds < maxIdleSeconds; seconds++) {
+    const usage = yield* readUsage(pid).pipe(
+      Effect.orElseSucceed(() => undefined),
+      Effect.delay("1 second")
+    )
+    idleSeconds = usage === previous ? idleSeconds + 1 : 0
+    previous = usage ?? ""
+  }
+  return yield* new ChildEnded({ message: "it hung at its start; check the limit of processes and threads" })
+})
+
 /**
  * The process is killed when the Scope closes. It also ends when its parent does. Paths in its calls must be
  * absolute.
@@ -131,7 +151,7 @@ export const start = Effect.gen(function* () {
       return Deferred.await(reply)
     }).pipe(Effect.onInterrupt(() => kill(started)))
 
-  const hello = yield* send(ProgramUrl.url)
+  const hello = yield* Effect.raceFirst(send(ProgramUrl.url), failIfStalled(started.pid))
   // Except on Linux, a package manager may have replaced the binary since this process started.
   if (!("value" in hello) || hello.value !== process.versions["sqlite"])
     return yield* new ChildEnded({
