@@ -165,6 +165,25 @@ describe("the files", () => {
     })
   )
 
+  it.effect("name an earlier generation that may be deleted if the start or the first commit fails", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* withRows(3)
+      yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(0))
+      const advice = /If the disk is full, delete the outdated \S+state\.0\.db, unless you put state\.1\.db/
+
+      const unopenable = yield* afterCrash(directory)
+      NodeFs.rmSync(NodePath.join(unopenable, "state.1.db-wal"))
+      NodeFs.mkdirSync(NodePath.join(unopenable, "state.1.db-wal"))
+      assert.match((yield* Effect.flip(open(unopenable))).message, advice)
+      NodeFs.rmSync(NodePath.join(unopenable, "state.0.db"))
+      assert.notInclude((yield* Effect.flip(open(unopenable))).message, "delete")
+
+      const full = yield* open(yield* afterCrash(directory))
+      full.state.db.exec("PRAGMA max_page_count = 1")
+      assert.throws(() => full.commit(new Uint8Array(100_000)), advice)
+    })
+  )
+
   it.effect("of an operator stay, whatever their names begin with", () =>
     Effect.gen(function* () {
       const crashed = yield* afterCrash((yield* withRows(3)).directory)
