@@ -1,6 +1,6 @@
 /**
  * Real processes behind HAProxy go through a rolling restart, under callers on all four ports. No caller has
- * a session or repeats a call, so each would see a write whose outcome is unknown.
+ * a session or repeats a call that a node has seen, so each would see a write whose outcome is unknown.
  */
 import { writeFileSync } from "node:fs"
 import * as NodeHttp from "node:http"
