@@ -16,6 +16,16 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     aim: Aims.all(Aims.laggards, Aims.busy)
   },
   {
+    name: "a snapshot is restored before it is installed",
+    claim: "the state machine is never ahead of the commit index (paper, figure 2)",
+    file: "raft/snapshots/SnapshotRestorer.ts",
+    find: "if (meta.lastIndex > commitIndex()) return",
+    replace: "",
+    unseen: "two snapshots must arrive within one turn, which few plans cause",
+    test: "core/test/raft/node/applier",
+    title: "only when the actor has installed it"
+  },
+  {
     name: "a snapshot keeps the entries behind a conflict",
     seed: 160,
     claim: "a log without the snapshot's last entry is discarded whole (paper, figure 13, step 7)",

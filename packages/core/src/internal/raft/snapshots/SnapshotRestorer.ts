@@ -87,16 +87,20 @@ export const make = (
 
   /**
    * Replaces the state with the newest snapshot on disk, which must cover `index`. `onReplaced` is called in
-   * the same step, so no other fiber sees the new state with the previous index.
+   * the same step, so no other fiber sees the new state with the previous index. It does nothing if that
+   * snapshot ends after `commitIndex`: the snapshot has only just arrived, and the actor has yet to install
+   * it.
    */
   const restore = Effect.fnUntraced(function* (
     index: LogIndex.LogIndex,
-    onReplaced: (restored: Restored) => void
+    onReplaced: (restored: Restored) => void,
+    commitIndex: () => number = () => Infinity
   ) {
     const reader = yield* snapshots.reader
     if (reader === undefined || reader.meta.lastIndex < index)
       return yield* new MachineFailure({ index, detail: "there is no snapshot on disk that covers it" })
     const { meta, sizeBytes } = reader
+    if (meta.lastIndex > commitIndex()) return
     const hasArrived = arriving?.meta.id === meta.id && arriving.bytes === sizeBytes
     const arrived = hasArrived ? arriving : undefined
     arriving = undefined
