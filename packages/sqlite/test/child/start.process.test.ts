@@ -1,14 +1,18 @@
 /** A stopped process stands in for a child that hangs at its start. Virtual time sets the limits. */
 import { assert, describe, expect, it, onTestFinished, vi } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as TestClock from "effect/testing/TestClock"
 import NodeChildProcess from "node:child_process"
 import NodeFs from "node:fs"
 import * as Child from "../../src/internal/child/Child.ts"
+import * as Stopwatch from "../../src/internal/sql/Stopwatch.ts"
 import * as Children from "../../../../tests/support/fixtures/SqlChildren.ts"
 
 const startStopped = Effect.gen(function* () {
+  const clock = yield* Clock.Clock
+  onTestFinished(Stopwatch.replace(() => clock.currentTimeMillisUnsafe()))
   const spawn = vi.spyOn(NodeChildProcess, "spawn")
   onTestFinished(() => spawn.mockRestore())
   const starting = yield* Effect.forkChild(Child.start, { startImmediately: true })
@@ -33,6 +37,16 @@ describe.runIf(process.platform === "linux")("a child that has not started yet",
       yield* TestClock.adjust("7 seconds")
       expect((yield* Effect.flip(Fiber.join(starting))).message).toContain("hung at its start")
       expect(Children.isRunning(started.pid!)).toBe(false)
+    })
+  )
+
+  it.effect("is not killed by a TestClock that runs ahead of the real time", () =>
+    Effect.gen(function* () {
+      const { started, starting } = yield* startStopped
+      onTestFinished(Stopwatch.replace(() => 0))
+      yield* TestClock.adjust("2 minutes")
+      started.kill("SIGCONT")
+      expect((yield* Fiber.join(starting)).isRunning()).toBe(true)
     })
   )
 

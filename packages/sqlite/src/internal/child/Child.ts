@@ -7,6 +7,7 @@ import * as Data from "effect/Data"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
+import { stopwatch } from "../sql/Stopwatch.ts"
 import type { Calls, Reply } from "./main.ts"
 import * as ProgramUrl from "./ProgramUrl.ts"
 import * as SpaceGuard from "./SpaceGuard.ts"
@@ -77,16 +78,14 @@ const spawn = () => {
 const readUsage = (pid: number) =>
   Effect.try(() => process.getBuiltinModule("node:fs").readFileSync(`/proc/${pid}/stat`, "utf8"))
 
-const [maxIdleSeconds, maxStartSeconds] = [5, 60]
-
 /** Node hangs at its start if it cannot create all of its threads. On a slow host it still makes progress. */
 const failIfStalled = Effect.fnUntraced(function* (pid: number) {
   let [idleSeconds, previous] = [0, ""]
-  for (let seconds = 0; seconds < maxStartSeconds && idleSeconds < maxIdleSeconds; seconds++) {
-    const usage = yield* readUsage(pid).pipe(
-      Effect.orElseSucceed(() => undefined),
-      Effect.delay("1 second")
-    )
+  for (let seconds = 0; seconds < 60 && idleSeconds < 5; seconds++) {
+    // The child needs real time, however fast a test moves its clock.
+    const untilMillis = stopwatch.now() + 900
+    while (stopwatch.now() < untilMillis) yield* Effect.sleep("1 second")
+    const usage = yield* Effect.orElseSucceed(readUsage(pid), () => undefined)
     idleSeconds = usage === previous ? idleSeconds + 1 : 0
     previous = usage ?? ""
   }
