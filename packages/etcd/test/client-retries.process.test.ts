@@ -33,9 +33,9 @@ const connect = Effect.fnUntraced(function* (disturb: (session: Http2.Http2Sessi
   )
   const { port } = server.address() as AddressInfo
   const etcd = yield* EtcdClient.make({ endpoint: `127.0.0.1:${port}`, timeout: "1 minute" })
-  const put = etcd.call("Put", { key: Uint8Array.of(1) })
+  const put = etcd.call("Put", { key: Uint8Array.of(1), value: new Uint8Array(1_200_000) })
   yield* put
-  return { put, calls: () => calls, connections: () => sockets.length }
+  return { etcd, put, calls: () => calls, connections: () => sockets.length }
 })
 
 it.live("a call that crosses a GOAWAY is sent again on a new connection", () =>
@@ -46,6 +46,18 @@ it.live("a call that crosses a GOAWAY is sent again on a new connection", () =>
     )
     yield* put
     assert.deepStrictEqual([calls(), connections()], [3, 2])
+  })
+)
+
+it.live("a call with a header that HTTP/2 forbids is refused, and opens no connection", () =>
+  Effect.gen(function* () {
+    const { connections, etcd } = yield* connect(() => undefined)
+    const call = etcd.call("Put", { key: Uint8Array.of(1) }, { connection: "close" })
+    assert.include(
+      yield* Effect.catchDefect(Effect.as(call, ""), (defect) => Effect.succeed(String(defect))),
+      "forbids the header connection"
+    )
+    assert.strictEqual(connections(), 1)
   })
 )
 
