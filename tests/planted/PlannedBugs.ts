@@ -53,7 +53,7 @@ export const plannedBugs: ReadonlyArray<Bug> = [
     ...common,
     name: "planned: a stop does not wait for the SQL commands in the log",
     file: "machines/database/Batch.ts",
-    find: "proposal.onWait && constVoid",
+    find: "proposal.onWait && (() => {})",
     replace: "proposal.onWait && undefined",
     title: "with one voter"
   },
