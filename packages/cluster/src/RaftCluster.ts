@@ -144,7 +144,8 @@ export const layer = (
 /**
  * A runner for tests, which needs no port. Use it as part of `app` in `RaftTest.make`, or on
  * `StateMachine.layerMemory`. The runners of a test cluster share 12 shards and talk in memory, even across a
- * partition. A killed node's work is reassigned immediately.
+ * partition. A killed node's work is reassigned immediately. A runner that stops interrupts its running steps
+ * at once.
  *
  * **Example**
  *
@@ -165,7 +166,9 @@ export const layer = (
 export const layerMemory: Layer.Layer<Services, never, ClusterMachine | RaftNode> = Layer.unwrap(
   RaftNode.useSync(({ nodeId }) => {
     const runnerAddress = Option.some(MemoryRunners.toAddress(nodeId))
-    const config = ShardingConfig.layer({ ...shardingDefaults, shardsPerGroup: 12, runnerAddress })
+    // Nobody advances a `TestClock` while a test ends, so a grace period would never be over.
+    const settings = { ...shardingDefaults, entityTerminationTimeout: 0, shardsPerGroup: 12, runnerAddress }
+    const config = ShardingConfig.layer(settings)
     return Layer.merge(
       Layer.orDie(RaftClusterStorage.layer(Layer.provide(MemoryRunners.layer, config))),
       DeadRunners.layer(MemoryRunners.probe)
