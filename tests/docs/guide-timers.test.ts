@@ -71,7 +71,7 @@ it.effect("a signup expires after a day, unless it is confirmed", () => {
 // guide: end
 
 it.effect("a signup whose mail keeps failing is removed", () => {
-  const mailer = Layer.succeed(Mailer, { send: () => Effect.die("no such mailbox") })
+  const mailer = Layer.succeed(Mailer, { send: () => Effect.fail(new Error("no such mailbox")) })
   return Effect.gen(function* () {
     const signups = yield* Signups
     yield* signups.Register({ email: "ann@example.com" })

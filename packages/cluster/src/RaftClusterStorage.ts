@@ -18,6 +18,7 @@ import * as WakeUps from "./internal/runner/WakeUps.ts"
 import { LocalRunner } from "./internal/storage/LocalRunner.ts"
 import * as RaftMessageStorage from "./internal/storage/RaftMessageStorage.ts"
 import * as RaftRunnerStorage from "./internal/storage/RaftRunnerStorage.ts"
+import * as Defects from "./internal/workflows/Defects.ts"
 
 export {
   AlreadyAnswered,
@@ -62,7 +63,8 @@ export const layer = <A, E, R>(
     Layer.provide(RunnerChanges.layer, RaftRunnerStorage.layer)
   )
   const watchShutdown = Layer.effectDiscard(LocalRunner.use(({ shutdown }) => shutdown.watch))
-  return Layer.mergeAll(watchShutdown, ClusterWorkflowEngine.layer, WakeUps.layer).pipe(
+  const engine = Layer.provide(Defects.layer, ClusterWorkflowEngine.layer)
+  return Layer.mergeAll(watchShutdown, engine, WakeUps.layer).pipe(
     Layer.provideMerge(FencedSingletons.layer),
     Layer.provide(LocalRunner.layer),
     Layer.provideMerge(Layer.provideMerge(sharding, storages))

@@ -1,4 +1,5 @@
 /** Errors that aren't `instanceof Error`: those of another realm, and of classes that don't extend it. */
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { inspect } from "node:util"
 import * as Vm from "node:vm"
 import { describeViolation } from "@effect-raft/sqlite/internal/sql/Errors"
@@ -73,10 +74,11 @@ class Till extends StateMachine.Service<Till>()("test/Till", {
 it.effect.each([
   { handler: () => Effect.fail(new SdkException()), reason: "SdkException: card declined" },
   {
-    handler: () => Promise.reject(new Error("late")) as never,
-    reason: "the handler of Charge must return an Effect. Wrap an async function in Effect.tryPromise"
+    handler: () => Promise.reject(new Error("late")) as unknown as Effect.Effect<never, SdkException>,
+    reason: "the handler of Charge must return an Effect. Wrap an async function in Effect.tryPromise",
+    isDefect: true
   }
-])("a failed job's onFailure and annotated log lines say: $reason", ({ handler, reason }) => {
+])("a failed job's onFailure and annotated log lines say: $reason", ({ handler, isDefect, reason }) => {
   const warnings: Array<object> = []
   const logger = Logger.make(({ fiber, message }) => {
     if (String(message).endsWith(reason)) warnings.push(fiber.getRef(References.CurrentLogAnnotations))
@@ -89,5 +91,7 @@ it.effect.each([
     expect((yield* till.Last()).message).toBe(reason)
     expect(warnings).toMatchObject([1, 2].map((attempt) => ({ job: "Charge", attempt })))
     expect(warnings[0]).toHaveProperty("jobId")
-  }).pipe(Effect.provide(Layer.provide(node, Logger.layer([logger]))))
+  }).pipe(Effect.provide(Layer.provide(node, Logger.layer([logger]))), (test) =>
+    isDefect === true ? RaftTest.expectFailure(reason)(test) : test
+  )
 })

@@ -148,6 +148,7 @@ describe.each([
   it.effect("keeps a timer as failed", () =>
     Effect.gen(function* () {
       const cluster = yield* start
+      yield* cluster.expectFailure("the timer Pass failed")
       yield* cluster.drive(cluster.at(Gate, "n1").Later())
       yield* cluster.advance(100)
       const listed = yield* cluster.drive(cluster.node("n1").scheduled())

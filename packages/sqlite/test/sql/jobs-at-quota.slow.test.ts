@@ -62,6 +62,7 @@ const checkOut = Effect.fnUntraced(function* <E>(record: Effect.Effect<void, E, 
 
 it.effect.each([
   ["fails with the refusal", settle],
+  ["dies with it", Effect.orDie(settle)],
   ["wraps it", Effect.mapError(settle, (cause) => new Error("could not settle", { cause }))]
 ] as const)("a job that %s runs again only when there is space, and keeps its attempts", ([, record]) =>
   Effect.gen(function* () {

@@ -102,7 +102,8 @@ it.effect("a timer that violates a constraint is kept as failed, logs its line, 
         Invoices.layerMemory,
         Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])
       )
-    )
+    ),
+    RaftTest.expectFailure("the timer Bill failed")
   )
 })
 
@@ -147,7 +148,7 @@ it.effect("a cron of a SQL machine continues after a run that has thrown", () =>
       rows.map(({ minute }) => minute),
       [60, 180, 240]
     )
-  }).pipe(Effect.provide(Ticks.layerMemory))
+  }).pipe(Effect.provide(Ticks.layerMemory), RaftTest.expectFailure("as asked"))
 )
 
 if (includesSlow)

@@ -206,6 +206,7 @@ it.effect.each<readonly [message: string, migrate: () => unknown]>([
     const lines = yield* errorsOf(
       Effect.gen(function* () {
         const cluster = yield* TestCluster.make(machine, { size: 1, seed: "1" })
+        yield* cluster.expectFailure(message)
         const methods = yield* cluster.connect(cluster.nodeIds[0]!)
         yield* cluster.advance("5 seconds")
         assert.strictEqual(yield* cluster.drive(methods.Total()), 0)

@@ -129,7 +129,7 @@ it.effect("a job that dies is logged with its stack trace and the escaped text",
     const [message, place] = yield* readLog
     expect(message).toContain(escaped)
     expect(place).toMatch(frame)
-  })
+  }).pipe(RaftTest.expectFailure("the job Print failed"))
 )
 
 it.effect("a client's request that cannot be decoded is logged without a stack trace", () => {

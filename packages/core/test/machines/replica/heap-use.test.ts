@@ -123,6 +123,7 @@ it.effect(
         }
       }) {}
       assert.isTrue(yield* acceptsAt(300))
+      yield* cluster.expectFailure("a faulty migration")
       yield* withHeap(cluster.deploy("n1", Broken))
       yield* cluster.advance("70 seconds")
       assert.strictEqual(attempts, 2)

@@ -268,6 +268,7 @@ for (const [what, faulty] of [
     { size: 3, program: Old },
     ({ cluster, install }) =>
       Effect.gen(function* () {
+        yield* cluster.expectFailure("the upgrade to version 1 failed")
         yield* cluster.awaitLeader()
         yield* cluster.at().Append({ text: "a" })
         for (const program of [faulty, Old]) {

@@ -103,6 +103,7 @@ if (includesSlow)
   it.effect("over the quota, a timer that would multiply is failed", () =>
     Effect.gen(function* () {
       const { cluster, growTo, notes } = yield* start({})
+      yield* cluster.expectFailure("a timer may schedule only one more")
       yield* notes.Double()
       yield* growTo(400)
       yield* cluster.advance("35 seconds")

@@ -1,5 +1,6 @@
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
+import * as Context from "effect/Context"
 import * as Cron from "effect/Cron"
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
@@ -79,9 +80,12 @@ it.effect(
 )
 
 it.effect("a run that throws does not end its cron", () =>
-  Effect.map(runFor(makeRelease(everyMinute, 2 * minute), 3 * minute), (times) =>
-    assert.deepEqual(times, [minute, 3 * minute])
-  )
+  Effect.gen(function* () {
+    const Runs = makeRelease(everyMinute, 2 * minute)
+    const runs = Context.get(yield* Layer.build(Runs.layerMemory), Runs)
+    yield* TestClock.adjust(3 * minute)
+    assert.deepEqual(yield* runs.state(), [minute, 3 * minute])
+  }).pipe(RaftTest.expectFailure("as asked"))
 )
 
 it.effect(

@@ -1,3 +1,4 @@
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -28,7 +29,7 @@ it.effect.each([
   ["throws", () => assert.fail("no route")]
 ] as const)(
   "a job that %s is repeated under one id, with a jittered exponential backoff, and shows its error",
-  ([, fail]) =>
+  ([how, fail]) =>
     Effect.gen(function* () {
       const attempts: Array<{ id: string; attempt: number; second: number }> = []
       const clock = yield* Effect.clockWith(Effect.succeed)
@@ -60,7 +61,7 @@ it.effect.each([
         failingJobs: 0,
         oldestOverdue: null
       })
-    }).pipe(inMemory)
+    }).pipe(inMemory, how === "fails" ? Effect.asVoid : RaftTest.expectFailure("no route"))
 )
 
 it.effect(

@@ -1,3 +1,4 @@
+import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -110,7 +111,7 @@ describe("a timer in layerMemory", () => {
       for (const name of ["throws", "fails", "next"]) yield* orders.Plan({ name, after: 1 })
       yield* TestClock.adjust("1 minute")
       assert.deepEqual([yield* orders.Fired(), yield* count], [["next"], 1])
-    }).pipe(inMemory)
+    }).pipe(inMemory, RaftTest.expectFailure("as asked"))
   )
 
   it.effect("appears in `committed` like any command", () =>

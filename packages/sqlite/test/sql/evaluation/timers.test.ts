@@ -30,6 +30,7 @@ class Bells extends SqlMachine.Service<Bells>()("test/Bells", {
 it.effect("a timer that throws is failed with its error", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Bells)
+    yield* cluster.expectFailure("cracked")
     onBadTimer = () => assert.fail("cracked")
     yield* cluster.client(Bells).Plan()
     yield* cluster.advance("3 seconds")

@@ -157,10 +157,10 @@ export interface ClusterControl<E = never> {
   readonly advance: (duration: Duration.Input) => Effect.Effect<void>
 
   /**
-   * Declares that a node is expected to stop on its own, or a fiber of its `app` to die, which would
-   * otherwise fail the test. From now on, the test accepts failures whose message matches this text or
-   * pattern, such as "BinaryTooOld", on the given node or, by default, on any node. If no such failure
-   * occurs, the test fails when it ends.
+   * Declares that a node is expected to stop on its own, or to have a defect in code without a caller, such
+   * as a timer, a job or a fiber of its `app`. That would otherwise fail the test. From now on, the test
+   * accepts failures whose message matches this text or pattern, such as "BinaryTooOld", on the given node
+   * or, by default, on any node. If no such failure occurs, the test fails when it ends.
    */
   readonly expectFailure: (matching: string | RegExp, nodeId?: string) => Effect.Effect<void>
 

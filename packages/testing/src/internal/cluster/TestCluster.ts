@@ -82,11 +82,13 @@ export const make = <Self, Name extends string, State, Command, Methods>(
     const { disk: logs = MemoryDisk.make(), states } = options
     const disk = states === undefined ? logs : SimulatedDatabases.disks(logs, states)
 
-    const started = yield* TestNodes.make<LocalNode.LocalNode>({ ...options, disk }, (violate) => {
+    const started = yield* TestNodes.make<LocalNode.LocalNode>({ ...options, disk }, (violate, tools) => {
       const compare = Divergence.makeTracer(listed, (found) =>
         violate(new Violation("Divergence", found.nodeId, found.message))
       )
-      const checks = options.checks && MachineChecks.make(listed, options.checks, violate)
+      const onThrow = (nodeId: string, detail: string) =>
+        tools.report({ property: "Handler", address: tools.addressOf(nodeId), detail })
+      const checks = options.checks && MachineChecks.make(listed, options.checks, { onThrow, violate })
       const machinesOf = (nodeId: NodeId) => {
         const running = toList(versionOf(nodeId))
           .map(({ internals }) => checks?.withChecks(internals.machine, nodeId) ?? internals.machine)
@@ -97,7 +99,7 @@ export const make = <Self, Name extends string, State, Command, Methods>(
         start: (nodeOptions, nodeId) =>
           Effect.andThen(
             checkSameCore(toList(versionOf(nodeId))),
-            LocalNode.start(machinesOf(nodeId), nodeOptions)
+            LocalNode.start(machinesOf(nodeId), nodeOptions, tools.onDefectAt(nodeId))
           ),
         servicesOf: (node, { nodeId }) =>
           toContext(toList(versionOf(nodeId)) as ReadonlyArray<AnyClass>, node, {}),

@@ -37,6 +37,8 @@ interface Item {
   readonly key: string | undefined
 }
 
+const runEnds: ReadonlyArray<string> = ["Fire", "Done", "AttemptFailed", "Failed"]
+
 export class ScheduleCheck {
   private readonly pending = new Map<string, Item>()
   private readonly failed = new Map<string, Item>()
@@ -49,17 +51,22 @@ export class ScheduleCheck {
   private last = { index: 0, timestampMillis: 0 }
   /** The new items and the cancelled keys of the command after it. */
   private steps: Array<Item | string> = []
+  private readonly names = new Map<LogEntry["machine"], string>()
   private readonly counters: Coverage.Counters
   private readonly onWrong: (what: string) => void
+  /** Whether a timer or job of each name has run. Several runs may share it. */
+  private readonly hasRun: Map<string, boolean>
 
-  constructor(counters: Coverage.Counters, onWrong: (what: string) => void) {
+  constructor(counters: Coverage.Counters, onWrong: (what: string) => void, hasRun: Map<string, boolean>) {
+    this.hasRun = hasRun
     this.counters = counters
     this.onWrong = onWrong
   }
 
   /** The machine, whose calls to `meta` are recorded when a command is applied for the first time. */
-  readonly around = (machine: Machine): Machine =>
-    intercept(machine, ({ execute }) => ({
+  readonly around = (machine: Machine): Machine => {
+    this.names.set(machine.id, machine.name)
+    return intercept(machine, ({ execute }) => ({
       execute: (command, meta) => {
         if (meta.index <= this.last.index) return execute(command, meta)
         const steps = machine.isDatabase
@@ -75,6 +82,7 @@ export class ScheduleCheck {
         }
       }
     }))
+  }
 
   readonly makeTracer = (nodeId: NodeId): RaftTrace.RaftTracer => ({
     onApplied: (entry, reply) => {
@@ -110,6 +118,7 @@ export class ScheduleCheck {
       if (key !== undefined) this.remove(this.byKey.get(key))
       if (typeof step === "string") continue
       this.pending.set(step.id, step)
+      this.note(entry, step, false)
       if (key !== undefined) this.byKey.set(key, step)
     }
   }
@@ -120,15 +129,15 @@ export class ScheduleCheck {
    */
   private applySchedule(logEntry: LogEntry, applied: EntryResult.EntryResult): void {
     const entry = ScheduleEntry.decode(logEntry.payload)
-    if (entry._tag === "SetCron")
-      this.crons.set(toItemId(logEntry, 0), {
-        name: entry.name,
-        isJob: entry.kind === "Job",
-        firedMillis: -Infinity
-      })
+    if (entry._tag === "SetCron") {
+      const cron = { name: entry.name, isJob: entry.kind === "Job", firedMillis: -Infinity }
+      this.crons.set(toItemId(logEntry, 0), cron)
+      this.note(logEntry, cron, false)
+    }
     if (!("id" in entry)) return
     const item = this.pending.get(entry.id)
     const dueMillis = logEntry.timestampMillis
+    if (item !== undefined && runEnds.includes(entry._tag)) this.note(logEntry, item, true)
     if (entry._tag === "Fire") this.expected.set(logEntry.index, this.fire(item, dueMillis, applied))
     else if (applied._tag === "Ignored") this.counters.firingsSuppressed += 1
     else if (entry._tag === "FireCron") this.fireCron(entry, logEntry)
@@ -141,6 +150,11 @@ export class ScheduleCheck {
       this.failed.set(item.id, item)
       if (entry.onFailure !== undefined) this.addDueItem(logEntry, entry.onFailure.name, false)
     }
+  }
+
+  private note({ machine }: LogEntry, { isJob, name }: Pick<Item, "isJob" | "name">, hasRun: boolean): void {
+    const item = `The ${isJob ? "job" : "timer"} ${name} of ${this.names.get(machine)}`
+    if (this.hasRun.get(item) !== true) this.hasRun.set(item, hasRun)
   }
 
   private addDueItem(entry: LogEntry, name: string, isJob: boolean): void {

@@ -137,7 +137,7 @@ const workloadSchema = OptionSchema.struct<ServiceWorkload<never, never, never>>
 })
 
 const serviceSchema = OptionSchema.struct<SimulateServiceOptions<never, never, never>>()({
-  ...Struct.omit(schema.fields, ["app", "heartbeatIntervalMillis", "withDatabase"]),
+  ...Struct.omit(schema.fields, ["app", "expectFailure", "heartbeatIntervalMillis", "withDatabase"]),
   ...checksSchema.fields,
   faults: Schema.optional(Schema.Literals(["swarm", "none"])),
   config: Schema.optional(NodeOptions.config)

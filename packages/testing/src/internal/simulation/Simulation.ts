@@ -65,6 +65,10 @@ export interface Application {
 export interface RunOptions extends Run.Options {
   /** Whether the handlers and the workload's `invariant` are checked, which costs time. Default: false. */
   readonly checksHandlers?: boolean
+  /** Whether the message of a defect is one that the test intends. */
+  readonly isExpected?: (message: string) => boolean
+  /** Collects, over several runs, whether each kind of timer and job that was scheduled has ever run. */
+  readonly hasRun?: Map<string, boolean>
 }
 
 /** {@link runApplication} for one machine. */
@@ -89,20 +93,19 @@ export const runApplication = (
   options: RunOptions = {},
   alongside?: Alongside<unknown, unknown, unknown>
 ): Report<unknown, unknown> =>
-  Run.execute(plan, options, (started) =>
-    simulate(started, application, options.checksHandlers ?? false, alongside)
-  )
+  Run.execute(plan, options, (started) => simulate(started, application, options, alongside))
 
 /** Runs clients and faults, ends the faults, waits for recovery, and checks the results. */
 const simulate = Effect.fnUntraced(function* (
   run: Run.Run<MachineCall<unknown, unknown>>,
   { app, releaseOf, workloads, ...application }: Application,
-  checksHandlers: boolean,
+  { checksHandlers = false, hasRun = new Map(), isExpected }: RunOptions,
   alongside: Alongside<unknown, unknown, unknown> | undefined
 ) {
   const { counters, plan, testbed } = run
   const worldClock = yield* Clock.Clock
   const failWith = (property: string) => (detail: string) => void testbed.failures.fail({ property, detail })
+  if (isExpected !== undefined) testbed.failures.expect(({ detail }) => isExpected(detail))
   const checksProgress = plan.checksProgress === true
   const hasSpike = checksProgress || plan.faults.some(({ fault }) => fault._tag === "Rush")
   const machines = hasSpike ? [...application.machines, Callers.Ballast] : application.machines
@@ -114,7 +117,7 @@ const simulate = Effect.fnUntraced(function* (
       SessionClients.make(machine.id, counters, failWith("Sessions"), !hasOtherClients && !hasSpike)
     ])
   )
-  const schedules = new ScheduleCheck(counters, failWith("Schedule"))
+  const schedules = new ScheduleCheck(counters, failWith("Schedule"), hasRun)
   const states =
     plan.withDatabase &&
     new DatabaseDisk({

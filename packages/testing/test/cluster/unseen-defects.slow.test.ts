@@ -1,0 +1,286 @@
+/** A defect that no caller sees fails the test with its line, in each of the three ways to test. */
+import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import * as Leadership from "@effect-raft/core/Leadership"
+import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import { assert, describe, expect, it } from "@effect/vitest"
+import * as Cause from "effect/Cause"
+import * as Cron from "effect/Cron"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
+import * as ManagedRuntime from "effect/ManagedRuntime"
+import * as Metric from "effect/Metric"
+import * as Schema from "effect/Schema"
+import type * as Scope from "effect/Scope"
+import * as TestClock from "effect/testing/TestClock"
+import * as Activity from "effect/workflow/Activity"
+import * as Workflow from "effect/workflow/Workflow"
+import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
+import * as RaftTest from "../../src/RaftTest.ts"
+
+/** The line that each failure must show. */
+const bug = (): never => {
+  throw new Error("a typo")
+}
+const bugLine = /at bug \(\S*unseen-defects\.slow\.test\.ts\S*:\d+/
+
+class Declined extends Schema.TaggedError<Declined>()("Declined", {}) {}
+
+/** What differs from a healthy application. */
+interface Parts {
+  readonly timer?: () => { readonly error: Declined }
+  readonly cron?: () => never
+  readonly onFailure?: () => never
+  readonly job?: Effect.Effect<unknown, unknown>
+  readonly task?: Effect.Effect<unknown, unknown>
+  readonly workflow?: Effect.Effect<
+    void,
+    Declined,
+    Workflow.Execution<"Flow"> | Scope.Scope | WorkflowServices
+  >
+  readonly migrate?: () => never
+}
+type WorkflowServices = Effect.Services<ReturnType<typeof step>>
+
+const step = (execute: Effect.Effect<void, Declined>) =>
+  Activity.make({ name: "step", error: Declined, execute })
+
+const shared = {
+  jobs: { Work: { maxAttempts: 1, timeout: "2 seconds", onFailure: "Undo" } },
+  crons: { often: { cron: Cron.parseUnsafe("* * * * * *"), run: "Tick" } }
+} as const
+
+const defineSql = ({ cron, onFailure, timer }: Parts) =>
+  class App extends SqlMachine.Service<App>()("test/App", {
+    ...shared,
+    migrations: ["CREATE TABLE rows (id INTEGER)"],
+    commands: {
+      Start: {
+        apply: (_sql, _, meta) => {
+          meta.schedule("Later", {}, { after: 100 })
+          meta.schedule("Work", {})
+        }
+      },
+      Later: { error: Declined, apply: () => timer?.() },
+      Tick: { apply: () => cron?.() },
+      Undo: { apply: () => onFailure?.() }
+    }
+  }) {}
+type App = ReturnType<typeof defineSql>
+
+/** It has the same methods as the SQL machine, so the tests use that one's type. */
+const defineInMemory = ({ cron, migrate, onFailure, timer }: Parts) => {
+  class First extends StateMachine.Service<First>()("test/App", {
+    ...shared,
+    state: Schema.Struct({}),
+    initial: {},
+    commands: {
+      Start: {
+        apply: (state, _, meta) => {
+          meta.schedule("Later", {}, { after: 100 })
+          meta.schedule("Work", {})
+          return { state }
+        }
+      },
+      Later: { error: Declined, apply: (state) => timer?.() ?? { state } },
+      Tick: { apply: (state) => cron?.() ?? { state } },
+      Undo: { apply: (state) => onFailure?.() ?? { state } }
+    }
+  }) {}
+  if (migrate === undefined) return First as unknown as App
+  class Second extends StateMachine.Service<Second>()("test/App", {
+    previous: First,
+    state: Schema.Struct({ added: Schema.Int }),
+    migrate,
+    commands: {}
+  }) {}
+  return Second as unknown as App
+}
+
+const Flow = Workflow.make("Flow", { payload: {}, error: Declined, idempotencyKey: () => "only" })
+
+const makeApp = (App: App, { job = Effect.void, task = Effect.void, workflow }: Parts) => {
+  const others = Layer.merge(
+    App.layerJobs({ Work: () => job }),
+    Leadership.layer("task", () => task)
+  )
+  if (workflow === undefined) return others
+  // `Flow.execute` would hash the id with a promise, for which a simulation cannot wait.
+  const start = WorkflowEngine.use((engine) =>
+    engine.execute(Flow, { executionId: "1", payload: {}, discard: true })
+  )
+  return Leadership.layer("starter", () => start).pipe(
+    Layer.provide(Flow.toLayer(() => workflow)),
+    Layer.provide(RaftCluster.layerMemory),
+    Layer.merge(others)
+  )
+}
+
+type Way = (App: App, parts: Parts, expected?: string) => Effect.Effect<unknown, unknown>
+
+const ways: Record<string, Way> = {
+  layerMemory: (App, parts, expected) =>
+    App.use((app) => Effect.andThen(app.Start(), TestClock.adjust("3 seconds"))).pipe(
+      Effect.provide(
+        Layer.provideMerge(makeApp(App, parts), StateMachine.layerMemory([App, ClusterMachine]))
+      ),
+      expected === undefined ? Effect.asVoid : RaftTest.expectFailure(expected)
+    ),
+  make: Effect.fnUntraced(function* (App, parts, expected) {
+    const cluster = yield* RaftTest.make([App, ClusterMachine], { app: makeApp(App, parts), trace: false })
+    if (expected !== undefined) yield* cluster.expectFailure(expected)
+    yield* cluster.client(App).Start()
+    yield* cluster.advance("3 seconds")
+  }, Effect.scoped),
+  simulate: (App, parts, expectFailure) =>
+    RaftTest.simulate(
+      [App, ClusterMachine],
+      RaftTest.workload(App, { next: () => ({ _tag: "Start" as const }) }),
+      {
+        app: makeApp(App, parts),
+        expectFailure,
+        faults: "none",
+        runs: 1,
+        size: 3,
+        operationsPerSecond: 2,
+        duration: "3 seconds"
+      }
+    )
+}
+
+const defects: Record<string, Parts> = {
+  "a timer": { timer: bug },
+  "a cron": { cron: bug },
+  "a job": { job: Effect.sync(bug) },
+  "an onFailure": { job: Effect.fail(new Declined()), onFailure: bug },
+  "a leader's task": { task: Effect.delay(Effect.sync(bug), 1500) },
+  "a workflow": { workflow: Effect.sync(bug) },
+  "an activity": { workflow: step(Effect.sync(bug)) },
+  "a compensation": {
+    workflow: Effect.andThen(
+      Flow.withCompensation(Effect.void, () => Effect.ignore(step(Effect.sync(bug)))),
+      Effect.fail(new Declined())
+    )
+  },
+  "the finalizer of a job that times out": { job: Effect.ensuring(Effect.never, Effect.sync(bug)) },
+  "a migrate": { migrate: bug }
+}
+
+const outcomes: Parts = {
+  timer: () => ({ error: new Declined() }),
+  job: Effect.fail(new Declined()),
+  task: Effect.fail(new Declined()),
+  workflow: step(Effect.fail(new Declined()))
+}
+
+const describeFailure = (test: Effect.Effect<unknown, unknown>) =>
+  Effect.map(Effect.exit(test), (exit) => (Exit.isSuccess(exit) ? "it passes" : Cause.pretty(exit.cause)))
+
+for (const [kind, define] of Object.entries({ "in memory": defineInMemory, "in SQL": defineSql }))
+  for (const [name, way] of Object.entries(ways))
+    describe(`${kind}, with ${name}`, () => {
+      // A SQL migration has a caller: the node does not start, or `deploy` fails.
+      const rows = Object.entries(defects).filter(([, { migrate }]) => !migrate || define === defineInMemory)
+      it.effect.each(rows)(
+        "%s that throws fails with its line, and passes with an expectation",
+        ([, parts]) =>
+          Effect.gen(function* () {
+            assert.match(yield* describeFailure(way(define(parts), parts)), bugLine)
+            yield* way(define(parts), parts, "a typo")
+          })
+      )
+
+      it.effect("declared errors pass, and then an expectation fails", () =>
+        Effect.gen(function* () {
+          yield* way(define(outcomes), outcomes)
+          assert.include(
+            yield* describeFailure(way(define(outcomes), outcomes, "a typo")),
+            "but there was none"
+          )
+        })
+      )
+    })
+
+it.effect("an expectation does not hide another defect", () =>
+  Effect.gen(function* () {
+    const parts = { timer: bug, job: Effect.die("another") }
+    for (const way of Object.values(ways))
+      assert.include(yield* describeFailure(way(defineSql(parts), parts, "a typo")), "another")
+  })
+)
+
+it.effect("a job and a task may use orDie on a call that a partition fails", () =>
+  Effect.gen(function* () {
+    const App = defineSql({})
+    let failures = 0
+    const call = App.use((app) => app.Tick({}, { failFast: true })).pipe(
+      Effect.delay("200 millis"),
+      Effect.tapError(() => Effect.sync(() => failures++)),
+      Effect.orDie
+    )
+    const app = Layer.merge(
+      App.layerJobs({ Work: () => call }),
+      Leadership.layer("task", () => Effect.forever(call))
+    )
+    const cluster = yield* RaftTest.make(App, { app })
+    yield* cluster.client(App).Start()
+    const leader = yield* cluster.awaitLeader()
+    for (const other of cluster.nodeIds) if (other !== leader) yield* cluster.kill(other)
+    yield* cluster.advance("5 seconds")
+    assert.isAtLeast(failures, 2)
+  })
+)
+
+it("outside a test, layerMemory keeps answering after a timer has thrown, and dies when it is released", async () => {
+  const App = defineSql({ timer: bug })
+  const hasLogged = Promise.withResolvers<void>()
+  const logger = Logger.make(({ message }) => String(message).includes("a typo") && hasLogged.resolve())
+  const runtime = ManagedRuntime.make(Layer.provide(App.layerMemory, Logger.layer([logger])))
+  await runtime.runPromise(App.use((app) => app.Start()))
+  await hasLogged.promise
+  await runtime.runPromise(App.use((app) => app.Start()))
+  assert.match(await runtime.dispose().then(() => "it resolves", String), /the timer Later failed.*a typo/)
+})
+
+it.effect("a workflow that dies is logged with the line of its activity", () => {
+  const lines: Array<string> = []
+  const logger = Logger.make(({ cause, message }) => lines.push(`${String(message)} ${Cause.pretty(cause)}`))
+  const parts = { workflow: step(Effect.sync(bug)) }
+  return ways["layerMemory"]!(defineSql(parts), parts, "a typo").pipe(
+    Effect.provide(Logger.layer([logger])),
+    Effect.map(() =>
+      assert.match(
+        lines.find((line) => line.startsWith("The activity step of the workflow Flow (1) died")) ?? "",
+        bugLine
+      )
+    )
+  )
+})
+
+it.effect.each(["layerMemory", "make"])("with %s, a test ends while an activity is running", (name) =>
+  Effect.gen(function* () {
+    let isRunning = false
+    const parts = {
+      workflow: step(
+        Effect.andThen(
+          Effect.sync(() => (isRunning = true)),
+          Effect.never
+        )
+      )
+    }
+    yield* ways[name]!(defineSql(parts), parts)
+    assert.isTrue(isRunning)
+  })
+)
+
+it.effect("the failures of a leader's task are counted", () =>
+  Effect.gen(function* () {
+    const app = Leadership.layer("sweeper", () => Effect.fail(new Declined()))
+    const cluster = yield* RaftTest.make(defineSql({}), { app, size: 1 })
+    yield* cluster.advance("5 seconds")
+    const series = (yield* Metric.snapshot).filter(({ id }) => id === "raft_leader_task_failures_total")
+    expect(series).toMatchObject([{ attributes: { name: "sweeper", node: "n1" }, state: { count: 3 } }])
+  }).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
+)
