@@ -32,7 +32,10 @@ const introduction: ClusterIdentity.Introduction = {
 }
 
 /** The handshakes of n1, a member of a created cluster unless it is empty. */
-const make = Effect.fnUntraced(function* ({ isEmpty } = { isEmpty: false }) {
+const make = Effect.fnUntraced(function* ({
+  isEmpty = false,
+  onRestart = () => {}
+}: { isEmpty?: boolean; onRestart?: (peer: string) => void } = {}) {
   const { state } = follower({ term: 1, membership })
   return Handshakes.make({
     self: n1,
@@ -47,6 +50,7 @@ const make = Effect.fnUntraced(function* ({ isEmpty } = { isEmpty: false }) {
     peerAddress: () => undefined,
     onAddress: () => undefined,
     onStore: () => undefined,
+    onRestart,
     guard: undefined,
     onCreated: () => undefined
   })
@@ -130,5 +134,24 @@ it.effect("a node remembers a limited number of refused processes", () =>
     for (let count = 0; count < 1000; count++)
       handshakes.onIntroduced(Build.id(`stranger-${count}`), ClusterIdentity.encodeIntroduction(introduction))
     assert.lengthOf(handshakes.refusals(), 100)
+  }).pipe(Effect.scoped)
+)
+
+it.effect("a new run of a member is a restart, but a new connection or a refused process is not", () =>
+  Effect.gen(function* () {
+    const restarts: Array<string> = []
+    const handshakes = yield* make({ onRestart: (peer) => void restarts.push(peer) })
+    const introduce = (runId: number, isAlsoConnected: boolean) =>
+      handshakes.onIntroduced(
+        n2,
+        ClusterIdentity.encodeIntroduction({ ...introduction, cluster, runId }),
+        isAlsoConnected
+      )
+    introduce(2, false)
+    introduce(2, false)
+    introduce(3, true)
+    assert.isEmpty(restarts)
+    introduce(4, false)
+    assert.deepStrictEqual(restarts, [n2])
   }).pipe(Effect.scoped)
 )

@@ -1,7 +1,7 @@
 /**
  * Connects the queues of a port to Node's event loop, and tells operators about the requests that they shed.
  */
-import { BoundedLog, Monotonic } from "@effect-raft/core/unstable"
+import { Monotonic, Problems } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -64,7 +64,7 @@ export const make = Effect.fnUntraced(function* (
 ): Effect.fn.Return<PortQueues> {
   const clock = yield* Clock.Clock
   const context = yield* Effect.context()
-  const warn = BoundedLog.make("Warn", 1)
+  const report = Problems.makeReporter()
   const utilization = measureUtilization()
 
   const makeQueue = (kind: keyof PortQueues) => {
@@ -82,8 +82,9 @@ export const make = Effect.fnUntraced(function* (
         counter.updateUnsafe(1, context)
         // This must be cheap, so only one in each second gets as far as the log's own limit.
         const second = Math.floor(Monotonic.millisOf(clock) / 1000)
-        if (second !== warnedSecond) Effect.runForkWith(context)(warn(kind, describe()))
+        if (second === warnedSecond) return
         warnedSecond = second
+        Effect.runForkWith(context)(report({ topic: `${port} ${kind}`, text: describe(), isLoad: true }))
       }
     })
   }

@@ -43,6 +43,7 @@ export const make = (
     replayCheck.beforeMigration(name, clock.index)
     lastHandler.machine = machine.name
     lastHandler.name = name
+    lastHandler.meta = undefined
     try {
       const scripts = batch.migrations.map(({ sql }) => sql)
       const failure = machine.migrations!.run(state, scripts, clock)

@@ -3,13 +3,13 @@
  * loop for a fifth of the election timeout. No heartbeat is sent or received meanwhile, so longer blocks
  * cause elections.
  */
-import { lastHandler, type Subscribe } from "../model/Handler.ts"
-import * as LogThrottle from "../../util/LogThrottle.ts"
+import * as Effect from "effect/Effect"
+import * as CallerLoad from "../model/CallerLoad.ts"
+import { lastCaller, lastHandler, type Subscribe } from "../model/Handler.ts"
+import * as Sender from "../model/Sender.ts"
+import * as Problems from "../../util/Problems.ts"
 import type { Restoration } from "../../raft/model/Snapshot.ts"
 import { type Machine, intercept } from "../definition/Machine.ts"
-
-/** The least time between two warnings about the same step. */
-const quietMillis = 60_000
 
 const lessWork = "do less work in it"
 const fewerColdRows =
@@ -33,24 +33,30 @@ export type SlowSteps = ReturnType<typeof make>
 export const make = (
   electionTimeoutMillis: number,
   nowMillis: () => number,
-  warn: (message: string) => void
+  runFork: (effect: Effect.Effect<void>) => unknown
 ) => {
-  const throttle = LogThrottle.make(quietMillis)
-  const report = (name: string, millis: number, cure: string): void => {
-    if (throttle(name, nowMillis()) === undefined) return
-    warn(
+  const report = Problems.makeReporter()
+  const blame = (name: string, millis: number, cure: string): void => {
+    const text =
       `${name} blocked the event loop for ${Math.round(millis)} ms. Stalls close to the election timeout ` +
-        `(${electionTimeoutMillis} ms) cause elections: ${cure}, or raise electionTimeout`
+      `(${electionTimeoutMillis} ms) cause elections: ${cure}, or raise electionTimeout`
+    const caller = lastCaller()
+    const warning = Effect.annotateLogs(
+      report({ topic: name, text, mustRecur: true }),
+      caller === undefined ? {} : { caller: Sender.describe(caller) }
     )
+    runFork(Problems.unlessStarved(millis, electionTimeoutMillis / 5, warning))
   }
   /** The end of the last slow step. A step that contains it is not blamed for that time again. */
   let blamedUntilMillis = -Infinity
   /** Like `time`, for a step that has run, and whose caller reads the clock anyway. */
   const check = (name: string, beganMillis: number, endMillis: number, cure = lessWork): void => {
     const millis = endMillis - Math.max(beganMillis, blamedUntilMillis)
+    const caller = CallerLoad.isMeasuring() ? lastCaller() : undefined
+    if (caller !== undefined) CallerLoad.charge(caller, millis)
     if (5 * millis >= electionTimeoutMillis) {
       blamedUntilMillis = endMillis
-      report(
+      blame(
         lastHandler.name === undefined ? name : `${lastHandler.machine}: ${lastHandler.name}`,
         millis,
         2 * lastHandler.diskMillis >= millis ? fewerColdRows : cure
@@ -60,7 +66,7 @@ export const make = (
     lastHandler.diskMillis = 0
   }
   const time: Timer = (name, step, cure) => {
-    const { diskMillis, name: outer } = lastHandler
+    const { diskMillis, meta, name: outer } = lastHandler
     lastHandler.name = undefined
     lastHandler.diskMillis = 0
     const beganMillis = nowMillis()
@@ -69,6 +75,7 @@ export const make = (
     } finally {
       check(name, beganMillis, nowMillis(), cure)
       lastHandler.name = outer
+      lastHandler.meta = meta
       lastHandler.diskMillis = diskMillis
     }
   }

@@ -159,7 +159,7 @@ export const make = (node: Sources) => {
     const warnOfClock = makeClockWarning(node.nowMillis)
     let logged = "Healthy"
     yield* Effect.sleep(limitMillis)
-    const warnOfSlowness = Slowness.makeWarnings(electionTimeoutMillis, node.nowMillis, pausedMillis)
+    const warnOfSlowness = Slowness.makeWarnings(electionTimeoutMillis, pausedMillis)
     while (true) {
       yield* Effect.sleep(electionTimeoutMillis)
       const reason = whyOutdated()

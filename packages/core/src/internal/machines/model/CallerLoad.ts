@@ -1,0 +1,40 @@
+/**
+ * Finds out whose calls keep an overloaded process busy. It measures only for a moment after calls were shed,
+ * so a healthy node does not pay for it. The nodes of a process share the measurement, as they share the
+ * event loop.
+ */
+import * as Effect from "effect/Effect"
+import type { Caller } from "../../../Caller.ts"
+import * as Sender from "./Sender.ts"
+
+/** Roughly what a command costs the node that receives it, which may never run its handler. */
+export const receivingMillis = 0.1
+
+let millisByCaller: Map<string, number> | undefined
+
+export const isMeasuring = (): boolean => millisByCaller !== undefined
+
+export const charge = ({ id, kind }: Caller, millis: number): void => {
+  if (millisByCaller === undefined) return
+  // The same certificate is a client on arrival, and may be an operator in the handler.
+  const name = Sender.describe({ id, kind: kind === "operator" && id !== null ? "client" : kind })
+  millisByCaller.set(name, (millisByCaller.get(name) ?? 0) + millis)
+}
+
+/** Measures for a second, and logs the busiest caller. */
+export const logBusiest: Effect.Effect<void> = Effect.gen(function* () {
+  if (isMeasuring()) return
+  const measured = (millisByCaller = new Map<string, number>())
+  yield* Effect.ensuring(
+    Effect.sleep("1 second"),
+    Effect.sync(() => (millisByCaller = undefined))
+  )
+  const [busiest, ...others] = Array.from(measured).toSorted(([, a], [, b]) => b - a)
+  if (busiest === undefined || busiest[1] === 0) return
+  const [caller, millis] = busiest
+  const percent = Math.round((100 * millis) / others.reduce((sum, [, own]) => sum + own, millis))
+  const who = caller === "operator" ? "the nodes' own processes, or clients without a certificate" : caller
+  yield* Effect.logWarning(`Of the load in the last second, ${percent} % came from ${who}`).pipe(
+    Effect.annotateLogs({ caller })
+  )
+})
