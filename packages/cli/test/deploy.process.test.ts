@@ -55,7 +55,7 @@ const metrics = Effect.gen(function* () {
 describe("the files in deploy", () => {
   scenario("name only metrics that a node has", () =>
     Effect.gen(function* () {
-      const named = found("monitoring/*", /\b(raft|kv|tls|cluster)_\w+/g)
+      const named = found("monitoring/*", /\b(raft|kv|tls|cluster|process|nodejs)_\w+/g)
       expect(named.size).toBeGreaterThan(15)
       const existing = yield* metrics
       const unknown = [...named].filter(

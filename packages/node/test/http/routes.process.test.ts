@@ -20,6 +20,7 @@ import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
 import { addresses, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Serving from "../support/Serving.ts"
 import { Total } from "../support/Total.ts"
@@ -192,6 +193,25 @@ it.live("/metrics samples the application's gauges first", () =>
     yield* server.onScrape(Metric.update(Metric.gauge("test_sampled"), 7))
     assert.match((yield* ask(`${server.url}/metrics`)).text, /^test_sampled 7$/m)
   })
+)
+
+it.live("/metrics has each metric of the process once, also if the application registers one of them", () =>
+  Effect.gen(function* () {
+    const { server } = yield* start()
+    const scrape = Effect.map(ask(`${server.url}/metrics`), ({ text }) =>
+      text.match(/^(process|nodejs)_.*/gm)!
+    )
+    const [started, resident, heap] = yield* scrape
+    assert.strictEqual(started, `process_start_time_seconds ${performance.timeOrigin / 1000}`)
+    assert.match(resident!, /^process_resident_memory_bytes [1-9]\d+$/)
+    assert.match(heap!, /^nodejs_heap_size_used_bytes [1-9]\d+$/)
+    assert.notMatch(yield* PrometheusMetrics.format(), /^(process|nodejs)_/m)
+
+    yield* Metric.update(Metric.gauge("process_resident_memory_bytes"), 7)
+    const lines = yield* scrape
+    assert.lengthOf(lines, 3)
+    assert.include(lines, "process_resident_memory_bytes 7")
+  }).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
 )
 
 it.live("an endless response ends without an error when the server stops", () =>
