@@ -83,13 +83,28 @@ describe("a caller", () => {
       name: "with an expired certificate",
       issue: (directory: string) =>
         authority.issue(directory, { name: "b", fromMillis: -2 * hourMillis, toMillis: -hourMillis }),
-      reason: /its certificate \(CN=b, DNS:b.*\) or another in its chain has expired \(it is valid until /
+      reason: /its certificate \(CN=b, DNS:b.*\) has expired \(it was valid until /
     },
     {
       name: "with a certificate that is not valid yet",
       issue: (directory: string) =>
         authority.issue(directory, { name: "b", fromMillis: hourMillis, toMillis: 2 * hourMillis }),
       reason: /CN=b.* is not valid yet \(it becomes valid on /
+    },
+    {
+      name: "whose authority has expired",
+      issue: (directory: string) =>
+        new Authority("old", authority, { fromMillis: -2 * hourMillis, toMillis: -hourMillis }).issue(
+          directory,
+          { name: "b" }
+        ),
+      reason: /CN=b.* has an authority in its chain that has expired/
+    },
+    {
+      name: "whose authority is not valid yet",
+      issue: (directory: string) =>
+        new Authority("early", authority, { fromMillis: hourMillis }).issue(directory, { name: "b" }),
+      reason: /CN=b.* has an authority in its chain that is not valid yet/
     },
     {
       name: "with a certificate of another authority",
