@@ -13,6 +13,7 @@ import {
   Ring
 } from "./picture/Ring.tsx"
 import { colourOf, tick } from "./picture/shapes.tsx"
+import { findBrokenLinks } from "./sentences.ts"
 import * as state from "./state.ts"
 
 const lookOf = ({ id, role, state, term }: NodeFrame): NodeLook => ({
@@ -29,10 +30,11 @@ export const Cluster = ({ frame, hello }: { readonly frame: Frame; readonly hell
   const ids = nodes.map(({ id }) => id)
   const geometry = geometryOf(ids, 142, 41)
   const isLinkCut = (one: string, other: string) => isCut(cut, one, other)
+  const broken = [...cut, ...findBrokenLinks(hello.members, frame, before(state.frames.value, frame, 1_000))]
   const up = nodes.filter(({ state }) => state === "up").map(({ id }) => id)
   return (
     <figure class="ring">
-      <Ring nodes={nodes.map(lookOf)} isCut={isLinkCut} geometry={geometry}>
+      <Ring nodes={nodes.map(lookOf)} isCut={(one, other) => isCut(broken, one, other)} geometry={geometry}>
         {hello.hasFaults && !hello.hasFixedLinks && <Cuts up={up} isCut={isLinkCut} geometry={geometry} />}
         <Traffic frame={frame} geometry={geometry} />
       </Ring>

@@ -73,7 +73,38 @@ const spareOf = (members: ReadonlyArray<Member>, taking: ReadonlyArray<string>):
     )
   )
 
+/** As {@link spareOf}, but as in `/ok-to-stop`, a majority needs every link between its nodes. */
+const spareWithout = (
+  broken: ReadonlyArray<Link>,
+  members: ReadonlyArray<Member>,
+  taking: ReadonlyArray<string>
+): number => {
+  const link = broken.find((ends) => ends.every((id) => taking.includes(id)))
+  if (link === undefined) return spareOf(members, taking)
+  const choices = link.map((end) => taking.filter((id) => id !== end))
+  return Math.max(...choices.map((rest) => spareWithout(broken, members, rest)))
+}
+
 const isUp = ({ state }: NodeFrame): boolean => state === "up"
+
+/**
+ * The links that are down between running voters, each once. One end's word is enough, because the other may
+ * not have noticed yet. It must have said so `earlier` too: a node that starts needs a moment to connect.
+ */
+export const findBrokenLinks = (
+  members: ReadonlyArray<Member>,
+  frame: Frame,
+  earlier = frame
+): ReadonlyArray<Link> => {
+  const isDown = ([one, other]: Link, { cut, nodes }: Frame) => {
+    const [from, to] = [one, other].map((id) => nodes.find((node) => node.id === id && isUp(node)))
+    const isMissed = from?.connected?.includes(other) === false || to?.connected?.includes(one) === false
+    return from !== undefined && to !== undefined && (isMissed || isCut(cut, one, other))
+  }
+  const voters = Array.from(new Set(votingSets(members).flat()))
+  const links = voters.flatMap((one, at) => voters.slice(at + 1).map((other): Link => [one, other]))
+  return links.filter((link) => isDown(link, frame) && isDown(link, earlier))
+}
 
 const healthProblems: Readonly<Record<string, string>> = {
   DiskStalled: "has a stalled disk",
@@ -135,7 +166,7 @@ const withoutLeader = (
     return `No node leads. ${count} of ${voters.length} ${count === 1 ? "is" : "are"} up, and ${needed} are needed.`
   }
   const reachedBy = (id: string) => up.filter((other) => !isCut(cut, id, other))
-  return up.some((id) => spareOf(members, reachedBy(id)) >= 0)
+  return voters.some((id) => up.includes(id) && spareOf(members, reachedBy(id)) >= 0)
     ? "No node leads. An election is under way."
     : "No node leads, because none reaches a majority."
 }
@@ -156,11 +187,12 @@ export const headline = ({ members }: Hello, frame: Frame, earlier: Frame = fram
   }
   const up = frame.nodes.filter(isUp)
   const leader = leaderOf(frame)
+  const broken = findBrokenLinks(members, frame, earlier)
   if (leader === undefined)
     return withoutLeader(
       members,
       up.map(({ id }) => id),
-      frame.cut
+      broken
     )
   const following = up.filter((node) => node.leader === leader.id)
   const idsOf = (nodes: ReadonlyArray<NodeFrame>) => nodes.map(({ id }) => id)
@@ -173,10 +205,12 @@ export const headline = ({ members }: Hello, frame: Frame, earlier: Frame = fram
     const healthProblem = describeHealth(node)
     return healthProblem === undefined ? [] : [`${node.id} ${healthProblem}`]
   })
+  if (broken.length === 1) sick.push(`the link between ${listed(broken[0]!)} is down`)
+  if (broken.length > 1) sick.push(`${broken.length} links between voters are down`)
   const leads = `${leader.id} leads${sick.length === 0 ? "" : `, but ${listed(sick)}`}`
   if (voters.length === 1) return sick.length === 0 ? `${leads}, and is the only voter.` : `${leads}.`
   const ready = idsOf(following.filter((node) => isNear(leader, node) && describeHealth(node) === undefined))
-  const spare = spareOf(members, ready)
+  const spare = spareWithout(broken, members, ready)
   if (spare <= 0) return `${leads}. No other node may fail.`
   const more = ready.length < voters.length ? "more " : ""
   return `${leads}. ${inWords(spare)} ${more}${spare === 1 ? "node" : "nodes"} may fail.`

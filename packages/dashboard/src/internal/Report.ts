@@ -65,6 +65,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
         term: status.term,
         leader: status.leader,
         health: status.health,
+        connected: raft["~autopilot"].connected(),
         ...(release && { release: { label: release.label, apiHash: release.apiHash } }),
         ...(status.archive && { archive: status.archive }),
         commit: status.commitIndex,

@@ -160,6 +160,66 @@ describe("the headline", () => {
   })
 })
 
+describe("the headline and the links", () => {
+  /** A cluster that n1 leads, in which both ends of these links have noticed that they are down. */
+  const without = (size: number, ...links: ReadonlyArray<string>): Array<Partial<NodeFrame>> => {
+    const ids = Array.from({ length: size }, (_, at) => `n${at + 1}`)
+    const isDown = (...ends: Array<string>) => links.includes(ends.toSorted().join(" "))
+    return ids.map((id) => ({
+      ...(id === "n1" && leads),
+      connected: ids.filter((other) => other !== id && !isDown(id, other))
+    }))
+  }
+  const named = "n1 leads, but the link between n2 and n3 is down."
+
+  it("names a link that is down, and counts only a majority that has all its links", () => {
+    assert.strictEqual(headline(frameOf(...without(3))), "n1 leads. One node may fail.")
+    assert.strictEqual(headline(frameOf(...without(3, "n2 n3"))), `${named} No other node may fail.`)
+    assert.include(headline({ ...frameOf(...without(3)), cut: [["n3", "n2"]] }), named)
+    assert.strictEqual(headline(frameOf(...without(5, "n2 n3"))), `${named} One node may fail.`)
+  })
+
+  it("spares more nodes if two links that are down have an end in common", () => {
+    const two = "n1 leads, but 2 links between voters are down."
+    assert.strictEqual(headline(frameOf(...without(5, "n2 n3", "n3 n4"))), `${two} One node may fail.`)
+    assert.strictEqual(headline(frameOf(...without(5, "n2 n3", "n4 n5"))), `${two} No other node may fail.`)
+  })
+
+  it("blames no link for a node that is down, and ignores the links of a learner", () => {
+    const [n1, n2, n3] = without(3, "n1 n3", "n2 n3")
+    assert.strictEqual(headline(frameOf(n1!, n2!, { ...n3, ...down })), "n1 leads. No other node may fail.")
+    assert.strictEqual(
+      headline(frameOf(...without(4, "n2 n4")), "voter", "voter", "voter", "learner"),
+      "n1 leads. One node may fail."
+    )
+  })
+
+  it("believes one end if the other runs a release that reports no connections", () => {
+    const cutOff = { connected: ["n1"] }
+    assert.include(headline(frameOf(leads, cutOff, {})), named)
+    assert.include(headline(frameOf(leads, {}, cutOff)), named)
+    assert.strictEqual(
+      headline(frameOf(leads, {}, { connected: ["n1", "n2"] })),
+      "n1 leads. One node may fail."
+    )
+  })
+
+  it("gives a node that has just started a moment to connect", () => {
+    const frame = frameOf(...without(3, "n2 n3"))
+    const members = moments.hello.members.slice(0, 3)
+    assert.isEmpty(Sentences.findBrokenLinks(members, frame, frameOf(leads, { connected: ["n1"] }, down)))
+  })
+
+  it("promises no election if the voters that are left have no link", () => {
+    const alone = { ...lost, connected: [] }
+    const frame = frameOf(down, alone, alone, lost)
+    assert.strictEqual(
+      headline(frame, "voter", "voter", "voter", "learner"),
+      "No node leads, because none reaches a majority."
+    )
+  })
+})
+
 describe("the line under it", () => {
   const elected: Note = { _tag: "Elected", atMillis: 88_041, node: "n2", term: 7, withoutLeaderMillis: 41 }
 
