@@ -57,6 +57,7 @@ export const Page = () => {
         {isCluster && <Verdict />}
         {isCluster && hello !== undefined && frame !== undefined && (
           <>
+            <Problems frame={frame} />
             <section class="cluster">
               <Cluster frame={frame} hello={hello} />
               <div class="all">
@@ -89,6 +90,24 @@ const Lost = ({ hello: { members, servedBy } }: { readonly hello: Hello }) => {
         </a>
       ))}
     </p>
+  )
+}
+
+/** Not a live region, because the age in each sentence changes every second. */
+const Problems = ({ frame }: { readonly frame: Frame }) => {
+  const items = frame.nodes.flatMap(({ id, problems = [], state }) =>
+    state === "up"
+      ? problems.map((text, at) => (
+          <li key={`${id} ${at}`}>
+            <b class="bad">{id} reports:</b> {text}
+          </li>
+        ))
+      : []
+  )
+  return items.length === 0 ? null : (
+    <ul class="problems" aria-label="Current problems">
+      {items}
+    </ul>
   )
 }
 

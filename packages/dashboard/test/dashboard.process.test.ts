@@ -1,5 +1,6 @@
 /** The dashboard on a node of a state machine that is not the key-value store. */
 import { RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
+import { Problems } from "@effect-raft/core/unstable"
 import { NodeHttp } from "@effect-raft/node"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -41,6 +42,20 @@ it.live("a node reports the name of its machine and its writes, and no keys", ()
     )
   }).pipe(Effect.provide([app, FetchHttpClient.layer]))
 )
+
+it.live("a node reports its connections and its current problems", () => {
+  const problems = ["The disk is slow (1 s ago)"]
+  const list = Layer.succeed(Problems.Current, {
+    current: () => problems,
+    add: () => {},
+    withoutCpuWait: () => 0
+  })
+  return Effect.gen(function* () {
+    const { url } = yield* NodeHttp.Server
+    const report = Option.getOrThrow(yield* Stream.runHead(Remote.reports(url)))
+    assert.deepStrictEqual([report.node.connected, report.node.problems], [[], problems])
+  }).pipe(Effect.provide([Layer.provide(app, list), FetchHttpClient.layer]))
+})
 
 it.live("a page of another site can neither press the buttons nor use up the streams", () =>
   Effect.gen(function* () {

@@ -2,7 +2,7 @@
  * What a node tells about itself, to its own page and to the nodes whose pages show it too: `GET /reports`,
  * one JSON text in each line.
  */
-import { RaftMetrics } from "@effect-raft/core/unstable"
+import { Problems, RaftMetrics } from "@effect-raft/core/unstable"
 import * as RaftNode from "@effect-raft/core/RaftNode"
 import type * as NodeHttp from "@effect-raft/node/NodeHttp"
 import { redactMachine, toMembers } from "@effect-raft/node/unstable"
@@ -48,6 +48,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
   Effect.gen(function* () {
     const status = yield* raft.status
     const log = yield* raft.log
+    const problems = (yield* Problems.Current)?.current() ?? []
     const members = toMembers(raft, server.url, status)
     const release = status.releases?.find(({ nodeId }) => nodeId === status.nodeId)
     const metrics = (yield* server.metrics).filter(
@@ -66,6 +67,7 @@ export const read = ({ notes, raft, sent, server }: Options): Effect.Effect<Repo
         leader: status.leader,
         health: status.health,
         connected: raft["~autopilot"].connected(),
+        ...(problems.length > 0 && { problems }),
         ...(release && { release: { label: release.label, apiHash: release.apiHash } }),
         ...(status.archive && { archive: status.archive }),
         commit: status.commitIndex,

@@ -126,6 +126,24 @@ it("the long terms and indexes of a restored cluster stay in their circles and r
   }
 })
 
+it("a cut link and the problems of running nodes are shown as text, until they end", async ({ open }) => {
+  const text = `No connection with n3 at <b>${"x".repeat(200)}</b> (4 s ago)`
+  const changes: Record<string, object> = {
+    n1: { problems: [text], connected: ["n2", "n5"] },
+    n4: { problems: ["This node went down after it said this"] }
+  }
+  const nodes = last.nodes.map((node) => ({ ...node, ...changes[node.id] }))
+  const server = await serve({ frames: [{ ...last, nodes }] })
+  const page = await open(server.url, { viewport: phone })
+  const list = page.getByRole("list", { name: "Current problems" })
+  assert.strictEqual(await list.textContent(), `n1 reports: ${text}`)
+  assert.strictEqual(await page.locator(":is([aria-live], [role=alert], [role=status]) li").count(), 0)
+  assert.strictEqual(await page.locator(".link.cut").count(), 1)
+  await checkAccess(page)
+  server.frame(later)
+  await list.waitFor({ state: "detached" })
+})
+
 it("the page of a node has no buttons for faults", async ({ open }) => {
   const page = await open((await serve({ hello: { ...moments.hello, hasFaults: false } })).url)
   await page.getByRole("button", { name: "More about n4" }).waitFor()
