@@ -16,6 +16,8 @@ export interface Problem {
   readonly logText?: string
   /** Whether a single report is normal, so that the problem is shown only from the second. */
   readonly mustRecur?: boolean
+  /** The length of a stall. A much longer one is logged even if its topic has just been. */
+  readonly millis?: number
   /** Whether calls cause it, so that the node should find out whose. */
   readonly isLoad?: boolean
   /** Ends the problem before it expires. */
@@ -41,7 +43,8 @@ export const makeReporter =
   (problem: Problem): Effect.Effect<void> =>
     Effect.flatMap(Current, (list) => {
       list?.add(problem)
-      return log(problem.topic, problem.logText ?? problem.text)
+      const magnitude = Math.floor(Math.log2(problem.millis ?? 1) / 2)
+      return log(`${problem.topic} ${magnitude}`, problem.logText ?? problem.text)
     })
 
 /** Whether a stall of `millis` has reached `limitMillis` only because the process got no CPU time. */

@@ -75,6 +75,15 @@ it("the log names the caller of a slow handler once, and each report leaves it o
   assert.notInclude(JSON.stringify(problems), "alice")
 })
 
+it("a single step is shown only if it has lasted for an election timeout", () => {
+  const mustRecur = [499, 500].map((millis) => {
+    const { problems, time } = make({ stepMillis: () => millis })
+    time("a read", () => {})
+    return problems[0]!.mustRecur
+  })
+  assert.deepStrictEqual(mustRecur, [true, false])
+})
+
 it("the caller of a shared live query is not read", () => {
   const { ask, callers } = make()
   ask({

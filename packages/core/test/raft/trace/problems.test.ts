@@ -51,6 +51,13 @@ it("a slow disk is reported each time and logged once, unless the process has la
   assert.deepStrictEqual([healthy.lines.length, starved.lines, starved.problems], [1, [], []])
 })
 
+it("a much longer stall is logged although a shorter one has just been", () => {
+  const { lines, run } = make()
+  const check = Slowness.makeWarnings(500, () => 0)
+  for (const millis of [300, 400, 20_000]) run(check(millis))
+  assert.deepStrictEqual(lines.join().match(/\d+ ms/g), ["300 ms", "20000 ms"])
+})
+
 it("shed calls are blamed on the CPU only if the process has lacked it", () => {
   const [healthy, starved] = [make(), make(() => 10)]
   for (const { run } of [healthy, starved]) {

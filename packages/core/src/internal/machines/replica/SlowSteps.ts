@@ -42,7 +42,7 @@ export const make = (
       `(${electionTimeoutMillis} ms) cause elections: ${cure}, or raise electionTimeout`
     const caller = lastCaller()
     const warning = Effect.annotateLogs(
-      report({ topic: name, text, mustRecur: true }),
+      report({ topic: name, text, millis, mustRecur: millis < electionTimeoutMillis }),
       caller === undefined ? {} : { caller: Sender.describe(caller) }
     )
     runFork(Problems.unlessStarved(millis, electionTimeoutMillis / 5, warning))
