@@ -33,7 +33,9 @@ export const make = (read = readSchedstat) => {
       const now = read()
       if (samples.push(now) <= windowSamples) return 0
       const then = samples.shift()!
-      return Math.round((100 * (now.waitedMillis - then.waitedMillis)) / (now.atMillis - then.atMillis))
+      // Under a `TestClock` the samples are only moments apart.
+      const millis = Math.max(now.atMillis - then.atMillis, windowSamples * 1000)
+      return Math.round((100 * (now.waitedMillis - then.waitedMillis)) / millis)
     },
     /** See `Problems.List`. The latest sample may be younger than the stall, so the one before is used. */
     withoutCpuWait: (millis: number): number => {

@@ -8,7 +8,7 @@ import * as Queue from "effect/Queue"
 import * as Schedule from "effect/Schedule"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
-import { a, anyPort, b, openNode, quietly, serveRaw } from "../support/Peers.ts"
+import { a, accept, anyPort, b, openNode, quietly, serveRaw } from "../support/Peers.ts"
 
 /** Opens the node `a` with the peer `b`, and returns its first problem. */
 const dial = Effect.fnUntraced(function* (address: string, options: Partial<TcpTransport.Options> = {}) {
@@ -43,6 +43,16 @@ it.live("the problem of a peer ends with its removal", () =>
 )
 
 const { peerProtocol } = Preamble
+
+it.live("a link that connects and keeps breaking is a problem", () =>
+  Effect.gen(function* () {
+    const welcome = Buffer.concat([Preamble.encode(peerProtocol), accept({})])
+    const address = yield* serveRaw(({ socket }) => socket.once("data", () => socket.end(welcome)))
+    const { problem } = yield* dial(address, { idleTimeout: "1 minute" })
+    assert.match(problem.text, /^The connection with b at .* has broken 4 times in a minute/)
+  }).pipe(quietly)
+)
+
 for (const [what, bytes, reason] of [
   ["rubbish", Buffer.from("call-555 all is well\n".repeat(5)), "another program answers at that address"],
   [

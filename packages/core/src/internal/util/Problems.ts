@@ -47,6 +47,14 @@ export const makeReporter =
       return log(`${problem.topic} ${magnitude}`, problem.logText ?? problem.text)
     })
 
+/**
+ * Returns a function that notes an event, and returns how many there have been in the last `windowMillis`.
+ */
+export const makeCounter = (windowMillis: number): ((nowMillis: number) => number) => {
+  let times: ReadonlyArray<number> = []
+  return (nowMillis) => (times = [...times.filter((at) => nowMillis - at < windowMillis), nowMillis]).length
+}
+
 /** Whether a stall of `millis` has reached `limitMillis` only because the process got no CPU time. */
 export const isCpuToBlame = (millis: number, limitMillis: number): Effect.Effect<boolean> =>
   Effect.map(Current, (list) => list !== undefined && list.withoutCpuWait(millis) < limitMillis)

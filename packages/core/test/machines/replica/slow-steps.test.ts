@@ -117,19 +117,25 @@ it.effect("the busiest caller is the one whose calls take longest, and is measur
     ask({ caller: Caller.web("expensive") })
     yield* TestClock.adjust("1 second")
     yield* Fiber.join(measuring)
-    assert.deepStrictEqual(warnings, ["Of the load in the last second, 75 % came from web:expensive"])
+    assert.deepStrictEqual(warnings, [
+      "Calls took 40 ms of the last second. Of that, 75 % came from web:expensive, and 25 % came from web:many"
+    ])
     assert.isFalse(CallerLoad.isMeasuring())
   })
 )
 
-it.effect("a node that only receives commands finds their caller too", () =>
+it.effect.each([
+  { count: 500, said: /^Calls took 50 ms .* 100 % came from web:alice$/ },
+  { count: 10, said: /^Calls took 1 ms of the last second, so the load is elsewhere/ }
+])("a node that only receives commands blames their caller only for many: $count", ({ count, said }) =>
   Effect.gen(function* () {
     const { provide, warnings } = make()
     const measuring = yield* Effect.forkChild(provide(CallerLoad.logBusiest), { startImmediately: true })
     const applied = Replica.make(machine).view()
-    Authorization.checkProposal(machine, applied, Caller.web("alice"), () => ({ _tag: "Get" }))
+    for (let call = 0; call < count; call++)
+      Authorization.checkProposal(machine, applied, Caller.web("alice"), () => ({ _tag: "Get" }))
     yield* TestClock.adjust("1 second")
     yield* Fiber.join(measuring)
-    assert.deepStrictEqual(warnings, ["Of the load in the last second, 100 % came from web:alice"])
+    assert.match(warnings.join(), said)
   })
 )

@@ -10,6 +10,9 @@ import * as Sender from "./Sender.ts"
 /** Roughly what a command costs the node that receives it, which may never run its handler. */
 export const receivingMillis = 0.1
 
+/** Below this in a second, the busiest caller is not the cause of an overload. */
+const minLoadMillis = 25
+
 let millisByCaller: Map<string, number> | undefined
 
 export const isMeasuring = (): boolean => millisByCaller !== undefined
@@ -21,7 +24,7 @@ export const charge = ({ id, kind }: Caller, millis: number): void => {
   millisByCaller.set(name, (millisByCaller.get(name) ?? 0) + millis)
 }
 
-/** Measures for a second, and logs the busiest caller. */
+/** Measures for a second, and logs the busiest callers. */
 export const logBusiest: Effect.Effect<void> = Effect.gen(function* () {
   if (isMeasuring()) return
   const measured = (millisByCaller = new Map<string, number>())
@@ -29,12 +32,17 @@ export const logBusiest: Effect.Effect<void> = Effect.gen(function* () {
     Effect.sleep("1 second"),
     Effect.sync(() => (millisByCaller = undefined))
   )
-  const [busiest, ...others] = Array.from(measured).toSorted(([, a], [, b]) => b - a)
-  if (busiest === undefined || busiest[1] === 0) return
-  const [caller, millis] = busiest
-  const percent = Math.round((100 * millis) / others.reduce((sum, [, own]) => sum + own, millis))
-  const who = caller === "operator" ? "the nodes' own processes, or clients without a certificate" : caller
-  yield* Effect.logWarning(`Of the load in the last second, ${percent} % came from ${who}`).pipe(
-    Effect.annotateLogs({ caller })
-  )
+  const sorted = Array.from(measured).toSorted(([, a], [, b]) => b - a)
+  const totalMillis = sorted.reduce((sum, [, millis]) => sum + millis, 0)
+  const took = `Calls took ${Math.round(totalMillis)} ms of the last second`
+  if (totalMillis < minLoadMillis)
+    return yield* Effect.logWarning(
+      `${took}, so the load is elsewhere: at the leader, or in requests that reach no state machine`
+    )
+  // Two, because a web server may call the machine itself for each request of a user.
+  const shares = sorted.slice(0, 2).map(([caller, millis]) => {
+    const who = caller === "operator" ? "the nodes' own processes or clients without a certificate" : caller
+    return `${Math.round((100 * millis) / totalMillis)} % came from ${who}`
+  })
+  yield* Effect.logWarning(`${took}. Of that, ${shares.join(", and ")}`)
 })
