@@ -58,6 +58,17 @@ it("a much longer stall is logged although a shorter one has just been", () => {
   assert.deepStrictEqual(lines.join().match(/\d+ ms/g), ["300 ms", "20000 ms"])
 })
 
+it("the warning about a pause names a leader's task that has run since the last check", () => {
+  const { problems, run } = make()
+  let pausedMillis = 0
+  const check = Slowness.makeWarnings(500, () => (pausedMillis += 300))
+  run(Slowness.asLeaderTask("planner", check(0)))
+  run(check(0))
+  run(check(0))
+  const named = problems.map(({ text }) => text.includes("A leader's task was running: planner."))
+  assert.deepStrictEqual(named, [true, true, false])
+})
+
 it("shed calls are blamed on the CPU only if the process has lacked it", () => {
   const [healthy, starved] = [make(), make(() => 10)]
   for (const { run } of [healthy, starved]) {
