@@ -108,11 +108,16 @@ export const startProgram = (
   start(args, input, { shell: 'shift 2 && exec "$PROGRAM" "$@"', env: { ...env, PROGRAM: path } })
 
 /** Starts a program in this directory. Its path begins at the root of the repository. */
-export const startExample = (directory: string, program: string, args: ReadonlyArray<string>) =>
+export const startExample = (
+  directory: string,
+  program: string,
+  args: ReadonlyArray<string>,
+  env: StartOptions["env"] = {}
+) =>
   start(args, "", {
     program: NodePath.join(root, program),
     shell: 'cd "$DIRECTORY" && exec "$@"',
-    env: { DIRECTORY: directory, NODE_COMPILE_CACHE: compileCache }
+    env: { ...env, DIRECTORY: directory, NODE_COMPILE_CACHE: compileCache }
   })
 
 /** Runs the command to its end. The test fails if it does not read an exit code other than 0. */

@@ -15,7 +15,8 @@ type Group = Extract<RaftError.RaftErrorReason, { readonly cause: RaftError.Spec
 const methodAdvice: Advice<RaftError.RaftErrorReason> = {
   NotLeader: "Retry at the leader.",
   NoLeader: "Check the quorum; retry. With `isRemoved`, call another node.",
-  Unreachable: "Check endpoints and certificates.",
+  Unreachable:
+    "Check endpoints and certificates. If it is not retryable and the client has worked before, the cluster may have been restored: build a new client.",
   Lagging: "Use another node.",
   NodeStopped: "Use another node.",
   RolloutPending: "Finish the deploy; retry.",

@@ -5,6 +5,10 @@ import { type Outcome, Permanent, Temporary } from "../../raft/errors/Reason.ts"
 /**
  * No node accepted a remote client's request within `waitedMillis`. The call had no effect.
  *
+ * If `isRetryable` is false, the nodes refuse this client. For a client that they have served before, that
+ * means that the cluster has been restored or recovered, and a new client is accepted. If that is refused
+ * too, its certificate, login or options are at fault.
+ *
  * @since 0.1.0
  * @category errors
  */

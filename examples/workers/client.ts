@@ -1,0 +1,33 @@
+/**
+ * A client of the pool: `node client.ts work NAME`, `node client.ts submit INPUT…` or `node client.ts feed`.
+ */
+import { Console, Effect } from "effect"
+import { NodeRaft } from "@effect-raft/node"
+import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
+import { withClient } from "./Calls.ts"
+import { type Event, Pool } from "./Pool.ts"
+import { nextEvents, work } from "./Worker.ts"
+
+const [role, ...words] = process.argv.slice(2)
+const endpoints = [201, 202, 203].map((offset) => `127.0.0.1:${Number(process.env["PORT"] ?? 7000) + offset}`)
+const client = NodeRaft.layerClient(Pool, { endpoints })
+
+const worker = work(words[0] ?? `worker-${process.pid}`, ({ input }) =>
+  Effect.andThen(Console.log(`working on ${input}`), Effect.sleep("200 millis"))
+)
+
+// The cursor outlives the client. A real reader would store it with what it derives from the events.
+let cursor: Event | null = null
+const printNext = Effect.gen(function* () {
+  for (const event of yield* nextEvents(cursor)) yield* Console.log((cursor = event).text)
+}).pipe(
+  Effect.catchTag("CursorLost", () =>
+    Effect.map(Console.log("the feed has changed, so it is read from its start"), () => (cursor = null))
+  )
+)
+
+const submit = Pool.use((pool) => Effect.forEach(words, (input) => pool.Submit({ input })))
+
+if (role === "submit") NodeRuntime.runMain(Effect.provide(submit, client))
+else if (role === "work") NodeRuntime.runMain(withClient(worker, client))
+else NodeRuntime.runMain(withClient(Effect.forever(printNext), client))
