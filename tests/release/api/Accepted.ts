@@ -24,6 +24,8 @@ export const accepted: Readonly<Record<string, ReadonlyArray<string>>> = {
     "core/RaftClientTransport.ServerHandshake was removed",
     "core/RaftClientTransport.checkHello was removed",
     "core/RaftNode.RaftNode.Service.clientService was removed",
+    // Every node has it, so only a fake of a node must adapt.
+    "node/Autopilot.layer(node).config.heartbeatInterval is new and required",
     // An option that accepts one more type. Only code that reads it from an options object must adapt.
     "core/OnDiskRaft.Options.preferredLeader can now also be readonly string[]",
     "core/OnDiskRaft.layer(options).preferredLeader can now also be readonly string[]",
