@@ -43,6 +43,7 @@ export const makeReporter =
   (problem: Problem): Effect.Effect<void> =>
     Effect.flatMap(Current, (list) => {
       list?.add(problem)
+      // Stalls within a factor of four share their allowance in the log.
       const magnitude = Math.floor(Math.log2(problem.millis ?? 1) / 2)
       return log(`${problem.topic} ${magnitude}`, problem.logText ?? problem.text)
     })

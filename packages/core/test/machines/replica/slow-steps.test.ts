@@ -126,7 +126,7 @@ it.effect("the busiest caller is the one whose calls take longest, and is measur
 
 it.effect.each([
   { count: 500, said: /^Calls took 50 ms .* 100 % came from web:alice$/ },
-  { count: 10, said: /^Calls took 1 ms of the last second, so the load is elsewhere/ }
+  { count: 10, said: /^Calls took 1 ms of the last second, so the load has ended or is elsewhere/ }
 ])("a node that only receives commands blames their caller only for many: $count", ({ count, said }) =>
   Effect.gen(function* () {
     const { provide, warnings } = make()

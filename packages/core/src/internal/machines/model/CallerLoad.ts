@@ -37,7 +37,7 @@ export const logBusiest: Effect.Effect<void> = Effect.gen(function* () {
   const took = `Calls took ${Math.round(totalMillis)} ms of the last second`
   if (totalMillis < minLoadMillis)
     return yield* Effect.logWarning(
-      `${took}, so the load is elsewhere: at the leader, or in requests that reach no state machine`
+      `${took}, so the load has ended or is elsewhere: at the leader, or in requests that reach no state machine`
     )
   // Two, because a web server may call the machine itself for each request of a user.
   const shares = sorted.slice(0, 2).map(([caller, millis]) => {
