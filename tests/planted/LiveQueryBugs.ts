@@ -48,7 +48,7 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
     name: "a slow live query runs ahead of its subscribers, outside of the node's budget",
     claim: "all slow live queries of a node get a quarter of its time (docs/reference/web.md)",
     file: "machines/live/LiveQueries.ts",
-    find: "if (needsTurn(computation) || needsTurn(permission)) wake(computation)\n    else if",
+    find: "if (needsSlot(computation) || needsSlot(permission)) wake(computation)\n    else if",
     replace: "if",
     unseen,
     test: "core/test/machines/live/time-budget.slow",

@@ -117,8 +117,8 @@ export const plannedBugs: ReadonlyArray<Bug> = [
     claim: "a manual transfer overrides the preference (docs/reference/operating.md)",
     unseen: "the simulator accepts any leader",
     file: "raft/consensus/Pauses.ts",
-    find: "moved(catchUp.roundMillis)",
-    replace: "catchUp.roundMillis",
+    find: "moved(voter.roundMillis)",
+    replace: "voter.roundMillis",
     test: "core/test/raft/consensus/preferred-leader",
     title: "after a pause of its own process"
   }

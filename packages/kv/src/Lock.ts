@@ -145,8 +145,8 @@ const acquire = (
   holderKey: Deferred.Deferred<string>
 ): Effect.Effect<Held, KvError.KvError<KvError.LockReason>> => {
   const key = keyOf(name, lease)
-  // A node that lags behind still forwards renewals. A waiter there would not notice its turn, and would
-  // block all after it.
+  // A node that lags behind still forwards renewals. A waiter there would not notice that it has the lock,
+  // and would block all after it.
   const readQueue = keysBelow(kv, name).pipe(
     Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
     Effect.timeoutOrElse({

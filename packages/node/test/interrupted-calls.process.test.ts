@@ -111,7 +111,7 @@ it.live("ten thousand interrupted calls leave no socket and no timer", () =>
       const { sockets, timers } = held()
       most = Math.max(most, timers)
       fewest = Math.min(fewest, sockets)
-      for (let turn = round % 9; turn > 0; turn--) yield* Effect.yieldNow
+      for (let tick = round % 9; tick > 0; tick--) yield* Effect.yieldNow
       yield* Fiber.interruptAll(fibers)
     }
     expect(most).toBeGreaterThan(before.timers)

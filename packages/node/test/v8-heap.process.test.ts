@@ -11,8 +11,8 @@ const program = `
     const { usedBytes } = yield* Heap
     const before = usedBytes()
     gc({ type })
-    // Finalizers run in a later turn of the event loop.
-    for (let turn = 0; turn < 50 && usedBytes() === before; turn++) yield* Effect.sleep(2)
+    // Finalizers run in a later tick of the event loop.
+    for (let tick = 0; tick < 50 && usedBytes() === before; tick++) yield* Effect.sleep(2)
     return usedBytes()
   })
   const sizes = Effect.forEach(["major", "minor", "major"], measureAfter).pipe(Effect.provide(layer))

@@ -195,8 +195,8 @@ export const layerGroup = <
     const admission = Admission.make({
       caller: (options as Options).caller,
       scope: yield* Effect.scope,
-      awaitTurn: (yield* startTimeSlices(subscriberSliceMillis)).awaitTurn,
-      awaitBodyTurn: (yield* startTimeSlices(subscriberSliceMillis)).awaitTurn,
+      awaitSlice: (yield* startTimeSlices(subscriberSliceMillis)).awaitSlice,
+      awaitBodySlice: (yield* startTimeSlices(subscriberSliceMillis)).awaitSlice,
       origins,
       limits,
       maxAgeMillis: maxConnectionAgeMillis

@@ -1,4 +1,4 @@
-/** Many subscribers share the encoding of an answer, and leave other fibers their turns. */
+/** Many subscribers share the encoding of an answer, and let other fibers run. */
 import * as Caller from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -36,8 +36,8 @@ const withSteps = Effect.updateService(Clock.Clock, (clock): Clock.Clock =>
   })
 )
 
-/** `trigger` makes each subscriber take a step. This fiber must get its turns in between. */
-const expectTurns = Effect.fnUntraced(function* <A, E, R>(trigger: Effect.Effect<A, E, R>) {
+/** `trigger` makes each subscriber take a step. This fiber must get to run in between. */
+const expectSlices = Effect.fnUntraced(function* <A, E, R>(trigger: Effect.Effect<A, E, R>) {
   const end = steps + subscribers
   const fiber = yield* Effect.forkChild(trigger)
   let longest = 0
@@ -114,7 +114,7 @@ const subscribeAll = Effect.fnUntraced(function* (counter: Counter["Service"], d
   yield* Effect.promise(async () => (await fetch(new URL("/readyz", url))).text())
   const subscribe = (connection: Socket) =>
     doors[door]!(url, connection, (text) => Queue.offerUnsafe(answers, text))
-  const clients = yield* expectTurns(Effect.sync(() => connections.map(subscribe)))
+  const clients = yield* expectSlices(Effect.sync(() => connections.map(subscribe)))
   const nextAnswers = Effect.replicateEffect(Queue.take(answers), subscribers)
   yield* nextAnswers
   return { nextAnswers, closeAll: Effect.sync(() => clients.forEach((close) => close())) }
@@ -122,7 +122,7 @@ const subscribeAll = Effect.fnUntraced(function* (counter: Counter["Service"], d
 
 describe.each(["node", "client"])("through a %s", (via) => {
   it.live.each(Object.keys(doors))(
-    "%s share one encoding of an answer, and open and close in turns",
+    "%s share one encoding of an answer, and open and close in slices",
     (door) =>
       Effect.gen(function* () {
         const counter = yield* start(via)
@@ -132,20 +132,20 @@ describe.each(["node", "client"])("through a %s", (via) => {
         for (const answer of yield* nextAnswers) expect(answer).toContain("702")
         // To bytes, from bytes, and to JSON.
         expect(codings).toBe(3)
-        yield* expectTurns(closeAll)
+        yield* expectSlices(closeAll)
       })
   )
 
-  it.live("streams get their first answers and their next ones in turns, and close in turns", () =>
+  it.live("streams get their first answers and their next ones in slices, and close in slices", () =>
     Effect.gen(function* () {
       const counter = yield* start(via)
       const subscriber = counter.Total.changes().pipe(
         Stream.runForEach(() => step),
         Effect.ensuring(step)
       )
-      const fibers = yield* expectTurns(Effect.replicateEffect(Effect.forkScoped(subscriber), subscribers))
-      yield* expectTurns(counter.Add())
-      yield* expectTurns(Fiber.interruptAll(fibers))
+      const fibers = yield* expectSlices(Effect.replicateEffect(Effect.forkScoped(subscriber), subscribers))
+      yield* expectSlices(counter.Add())
+      yield* expectSlices(Fiber.interruptAll(fibers))
     }).pipe(withSteps)
   )
 })

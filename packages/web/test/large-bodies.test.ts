@@ -22,8 +22,8 @@ it.effect.each([
       limits: Admission.defaultLimits,
       maxAgeMillis: 1000,
       scope: yield* Effect.scope,
-      awaitTurn: Effect.die("the queue of the subscribers"),
-      awaitBodyTurn: Effect.sync(() => slices++)
+      awaitSlice: Effect.die("the queue of the subscribers"),
+      awaitBodySlice: Effect.sync(() => slices++)
     })
     const { Add } = HttpHandlers.make({ commands: { Add: {} } }, { Add: () => Effect.void }, admission)
     const headers = { "content-type": "application/json" }

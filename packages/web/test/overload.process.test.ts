@@ -80,7 +80,7 @@ const start = Effect.fnUntraced(function* (
 
   /**
    * A connection that the server has accepted and answered once. `send` does not wait, so that many requests
-   * arrive in one turn.
+   * arrive in one tick.
    */
   const connect = Effect.fnUntraced(function* (user: string) {
     const socket = createConnection(Number(new URL(url).port), "127.0.0.1").setEncoding("utf8")

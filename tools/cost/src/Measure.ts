@@ -27,8 +27,8 @@ export interface Window {
 /** They open sessions, compile codecs and write every key. */
 const warmUpWindows = 2
 const measuredWindows = 5
-/** The turns of the event loop after a round, in which the followers finish their part of it. */
-const settleTurns = 8
+/** The ticks of the event loop after a round, in which the followers finish their part of it. */
+const settleTicks = 8
 const timeoutMinutes = 3
 
 /** Returns the window with the least work, because a table that grows in one window only adds work. */
@@ -69,7 +69,7 @@ const makeRunWindow = ({ callers, largeBytes }: Case, connections: ReadonlyArray
           Effect.runPromise(connections[caller % connections.length]![kind](sequence++))
         )
       )
-      for (let turn = 0; turn < settleTurns; turn++) await new Promise((resolve) => setImmediate(resolve))
+      for (let tick = 0; tick < settleTicks; tick++) await new Promise((resolve) => setImmediate(resolve))
     }
     const allocatedBytes = readAllocatedBytes() - bytesBefore
     const bufferBytes = Buffers.readTotalBytes() - bufferBytesBefore
@@ -77,7 +77,7 @@ const makeRunWindow = ({ callers, largeBytes }: Case, connections: ReadonlyArray
     return {
       operations: rounds * callers,
       functions,
-      ownTasks: rounds * settleTurns,
+      ownTasks: rounds * settleTicks,
       allocatedBytes,
       bufferBytes
     }

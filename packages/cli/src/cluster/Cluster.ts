@@ -94,16 +94,16 @@ const makeMember = Effect.fnUntraced(function* (options: Omit<NodeProcess.StartO
   const context = yield* Effect.context<ChildProcessSpawner | FileSystem.FileSystem>()
   const life = yield* SubscriptionRef.make<Life>({ _tag: "NotStarted" })
   const cut = yield* SubscriptionRef.make<ReadonlyArray<string>>([])
-  const turn = (to: Life) => SubscriptionRef.set(life, to)
+  const enter = (to: Life) => SubscriptionRef.set(life, to)
 
   const live = Effect.gen(function* () {
     const process = yield* NodeProcess.start({ ...options, cut: SubscriptionRef.changes(cut) })
-    yield* Effect.forkScoped(Effect.andThen(process.ready, turn({ _tag: "Running", process })))
+    yield* Effect.forkScoped(Effect.andThen(process.ready, enter({ _tag: "Running", process })))
     return yield* process.ended
   }).pipe(
     Effect.scoped,
     Effect.catch((error) => Effect.succeed({ by: `the system: ${error.message}`, lastOutput: "" })),
-    Effect.flatMap((ending) => turn({ _tag: "Ended", ending })),
+    Effect.flatMap((ending) => enter({ _tag: "Ended", ending })),
     Effect.provideContext(context),
     Effect.annotateLogs({ fiber: `life of ${options.node.id}` })
   )

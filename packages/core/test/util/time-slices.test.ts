@@ -47,7 +47,7 @@ const withWork = (clock: Clock.Clock): Clock.Clock =>
     monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + BigInt(workedMillis) * 1_000_000n
   })
 
-/** Runs `load` on a single node, and returns the most work that was done in one turn of the event loop. */
+/** Runs `load` on a single node, and returns the most work that was done in one tick of the event loop. */
 const longestBlock = <E>(load: Effect.Effect<unknown, E, Slow | RaftNode>) =>
   Effect.gen(function* () {
     yield* (yield* Slow).Add()
@@ -115,7 +115,7 @@ const loads: Record<string, Effect.Effect<unknown, unknown, Slow | RaftNode>> = 
   }))
 }
 
-it.live.each(Object.keys(loads))("many slow %s leave the event loop its turns", (name) =>
+it.live.each(Object.keys(loads))("many slow %s do not block the event loop", (name) =>
   Effect.map(longestBlock(loads[name]!), (millis) => assert.isAtMost(millis, 3 * sliceMillis))
 )
 

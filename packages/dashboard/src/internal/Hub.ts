@@ -71,7 +71,7 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
   const counts = makeCounts()
   const allKnown = Latch.makeUnsafe()
 
-  const turn = (id: string, to: Seen) => {
+  const setSeen = (id: string, to: Seen) => {
     seen.set(id, to)
     if (Array.from(seen.values()).every(({ state }) => state !== "asked")) allKnown.openUnsafe()
   }
@@ -90,13 +90,13 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
       const behindMillis = nowMillis - (report.atMillis ?? nowMillis)
       notes.merge(report.notes.map((note) => ({ ...note, atMillis: note.atMillis + behindMillis })))
     }
-    turn(id, { state: "up", report })
+    setSeen(id, { state: "up", report })
   }
 
   const onSilence = (id: string, reason: string) => {
     const before = seen.get(id)
     if (before?.state === "up") notes.add({ _tag: "Down", node: id })
-    turn(id, { state: before?.report === undefined ? "unknown" : "down", report: before?.report })
+    setSeen(id, { state: before?.report === undefined ? "unknown" : "down", report: before?.report })
     const isNews = before?.state === "up" || before?.state === "asked"
     // The process that started the nodes knows better, and its terminal shows it.
     return isNews && processes === undefined

@@ -115,7 +115,7 @@ it.live(
     })
 )
 
-it("watches that are slow to resume are served over several turns", () => {
+it("watches that are slow to resume are served over several ticks", () => {
   const state = new KvState(1024)
   state.store.put("a", key, 2)
   // The history no longer has revision 2, so each watch searches its range for later writes.
@@ -134,9 +134,9 @@ it("watches that are slow to resume are served over several turns", () => {
   for (let watch = 0; watch < 6; watch++) watchers.handle(state, request)
   state.store.put("a", key, 4)
 
-  for (let turn = 0; turn < 3; turn++) {
+  for (let tick = 0; tick < 3; tick++) {
     wakes = 0
     assert.lengthOf(watchers.deliver(state), 2)
-    assert.strictEqual(wakes > 0, turn < 2)
+    assert.strictEqual(wakes > 0, tick < 2)
   }
 })

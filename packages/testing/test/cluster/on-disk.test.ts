@@ -16,10 +16,10 @@ import * as TextEngine from "../support/TextEngine.ts"
 const keysOf = (reader: RaftTest.DiskReader, range?: { gte: string; lt: string }) =>
   Stream.runCollect(Stream.map(reader.scan(range), ([key]) => key))
 
-/** A real wait of so many turns of the event loop. */
-const waitTurns = (turns: number) =>
+/** A real wait of so many ticks of the event loop. */
+const waitTicks = (ticks: number) =>
   Effect.promise(async () => {
-    for (let turn = 0; turn < turns; turn++) await new Promise((resolve) => setImmediate(resolve))
+    for (let tick = 0; tick < ticks; tick++) await new Promise((resolve) => setImmediate(resolve))
   })
 
 it.effect(
@@ -59,13 +59,13 @@ it.effect("a scan returns its range in order, and that of a snapshot ignores lat
 )
 
 /**
- * The engine on storage with promises and a lock, like a real database. `turns` is how long each of its waits
+ * The engine on storage with promises and a lock, like a real database. `ticks` is how long each of its waits
  * takes.
  */
-const realEngine = (turns: () => number) => {
+const realEngine = (ticks: () => number) => {
   const volumes = new Map<string, Volume>()
   const locks = new Set<string>()
-  const wait = Effect.suspend(() => waitTurns(turns()))
+  const wait = Effect.suspend(() => waitTicks(ticks()))
   const open = Effect.gen(function* () {
     const { name } = yield* RaftTest.Disk
     assert.isFalse(locks.has(name), `${name} is still locked`)
@@ -85,9 +85,9 @@ it.effect(
   "a real engine gives the same run however slow it is, with a kill, a wipe and a copy of the state",
   () =>
     Effect.gen(function* () {
-      const run = (turns: () => number) =>
+      const run = (ticks: () => number) =>
         Effect.gen(function* () {
-          const cluster = yield* RaftTest.makeOnDisk(realEngine(turns), TextEngine.service, { config })
+          const cluster = yield* RaftTest.makeOnDisk(realEngine(ticks), TextEngine.service, { config })
           const store = (nodeId: string) => cluster.client("ann").connect(TextEngine.Store, nodeId)
           const append = (value: string) => store("n1").handle({ op: "append", key: "k", value })
           yield* cluster.drive(Effect.forEach("abc", append))
@@ -165,7 +165,7 @@ it.effect.each(["the cluster", "the test"] as const)(
       const durations: Array<number> = []
       const onCommand = Effect.fnUntraced(function* () {
         const beganMillis = yield* Clock.currentTimeMillis
-        yield* RaftTest.holdClock(Effect.andThen(Effect.sleep(7), Effect.timeout(waitTurns(200), 1)))
+        yield* RaftTest.holdClock(Effect.andThen(Effect.sleep(7), Effect.timeout(waitTicks(200), 1)))
         durations.push(Math.round((yield* Clock.currentTimeMillis) - beganMillis))
       })
       const cluster = yield* RaftTest.makeService(Notebook.layer({ onCommand }))

@@ -14,7 +14,7 @@ const [clients, requestsEach] = [4, 2000]
 it.live("a burst of requests from several clients is passed on in time slices, in order", () =>
   Effect.gen(function* () {
     const idsOfClients: Array<Array<number>> = []
-    let [taken, mostInOneTurn] = [0, 0]
+    let [taken, mostInOneTick] = [0, 0]
     const slowNode: RaftClientService["Service"] = {
       ...clientService,
       accept: (client) => {
@@ -44,9 +44,9 @@ it.live("a burst of requests from several clients is passed on in time slices, i
 
     for (let before = 0; before < clients * requestsEach; before = taken) {
       yield* Effect.yieldNow
-      mostInOneTurn = Math.max(mostInOneTurn, taken - before)
+      mostInOneTick = Math.max(mostInOneTick, taken - before)
     }
-    assert.isAtMost(mostInOneTurn, 512)
+    assert.isAtMost(mostInOneTick, 512)
     assert.deepStrictEqual(
       idsOfClients,
       Array.from({ length: clients }, () => ids)

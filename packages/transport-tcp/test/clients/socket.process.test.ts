@@ -62,7 +62,7 @@ const itemOf = (id: number, bytes = 8): ClientFrame.FrameItem => ({
   bytes: new Uint8Array(bytes).fill(id % 251)
 })
 
-it.live("items offered in one turn are sent in one frame", () =>
+it.live("items offered in one tick are sent in one frame", () =>
   Effect.gen(function* () {
     const { outbox, receiver } = yield* pair()
     for (let id = 0; id < 150; id++) outbox.offer(itemOf(id))

@@ -351,7 +351,7 @@ it.live("a client that resets its connection after the handshake is not logged",
   )
 )
 
-it.live("hellos that arrive together are answered over several turns of the event loop", () =>
+it.live("hellos that arrive together are answered over several ticks of the event loop", () =>
   Effect.gen(function* () {
     let answered = 0
     const handshake = () => {

@@ -10,7 +10,7 @@ import * as Fiber from "effect/Fiber"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Handshake from "../../src/internal/net/Handshake.ts"
 import * as Listener from "../../src/internal/net/Listener.ts"
-import { maxEndsPerTurn } from "../../src/internal/tls/HandshakePacer.ts"
+import { maxEndsPerTick } from "../../src/internal/tls/HandshakePacer.ts"
 import { dialRaw } from "../support/Peers.ts"
 
 const options = {
@@ -54,7 +54,7 @@ it.live("a handshake survives a stall of the node that is longer than its time l
   })
 )
 
-it.live("TLS handshakes that begin together are spread over turns of the event loop", () =>
+it.live("TLS handshakes that begin together are spread over ticks of the event loop", () =>
   Effect.gen(function* () {
     const tls = new Authority().issue(yield* temporaryDirectory, { name: "a" })
     const { address } = yield* Listener.make({ ...options, tls })
@@ -94,7 +94,7 @@ const stallHalfway = Effect.fnUntraced(function* (port: number, secureContext: T
   return () => raw.uncork()
 })
 
-it.live("TLS handshakes that end together are spread over turns too, and stalled ones keep nobody out", () =>
+it.live("TLS handshakes that end together are spread over ticks too, and stalled ones keep nobody out", () =>
   Effect.gen(function* () {
     const tls = new Authority().issue(yield* temporaryDirectory, { name: "a" })
     const { port, serve } = yield* Listener.make({ ...options, tls })
@@ -111,12 +111,12 @@ it.live("TLS handshakes that end together are spread over turns too, and stalled
     const stalled = yield* Effect.replicateEffect(stallHalfway(port, context), 80)
     assert.strictEqual(accepted, 0)
     for (const finish of stalled.slice(40)) finish()
-    const turn = Effect.gen(function* () {
+    const tick = Effect.gen(function* () {
       const before = accepted
       yield* Effect.yieldNow
-      assert.isAtMost(accepted - before, maxEndsPerTurn)
+      assert.isAtMost(accepted - before, maxEndsPerTick)
     })
-    yield* Effect.repeat(turn, { until: () => greeted === 40 })
+    yield* Effect.repeat(tick, { until: () => greeted === 40 })
   })
 )
 

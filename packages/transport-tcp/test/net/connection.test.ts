@@ -158,7 +158,7 @@ describe("Connection", () => {
     })
   )
 
-  it.effect("sends the messages of one turn in one write", () =>
+  it.effect("sends the messages of one tick in one write", () =>
     Effect.gen(function* () {
       const there = yield* makePipe
       const { send } = yield* openEnd(yield* makePipe, there)

@@ -42,21 +42,21 @@ const makeLoop = (costMillis: number) => {
     sent.state = "left"
     sent.end?.("abandoned")
   }
-  const turn = () => loop.tasks.splice(0).forEach((task) => task())
+  const tick = () => loop.tasks.splice(0).forEach((task) => task())
   const drain = () => {
-    while (count("waiting") > 0) Array.from({ length: 100 }, turn)
-    Array.from({ length: 3 }, turn)
+    while (count("waiting") > 0) Array.from({ length: 100 }, tick)
+    Array.from({ length: 3 }, tick)
   }
   const count = (state: Sent["state"]) => loop.sent.filter((sent) => sent.state === state).length
   const sendMany = (length: number) => Array.from({ length }, () => send())
-  return { loop, queue, send, sendMany, leave, turn, drain, count }
+  return { loop, queue, send, sendMany, leave, tick, drain, count }
 }
 
 it("while the event loop is mostly idle, requests that have started and only wait keep no other from starting at once", () => {
-  const { count, queue, sendMany, turn } = makeLoop(0.1)
+  const { count, queue, sendMany, tick } = makeLoop(0.1)
   for (let round = 0; round < 1000; round++) {
     expect(sendMany(20).at(-1)!.state).toBe("started")
-    turn()
+    tick()
   }
   expect([count("started"), queue.isSaturated]).toEqual([20_000, false])
 })
@@ -66,7 +66,7 @@ describe("while the event loop is busy", () => {
     const made = makeLoop(0.001)
     made.loop.isBusy = true
     const sent = made.sendMany(1000)
-    const settle = () => Array.from({ length: 5 }, made.turn)
+    const settle = () => Array.from({ length: 5 }, made.tick)
     settle()
     return { ...made, sent, settle }
   }
@@ -106,14 +106,14 @@ describe("while the event loop is busy", () => {
   })
 })
 
-it("a burst starts in order, a millisecond in each turn, and none of it is refused", () => {
-  const { count, drain, loop, queue, send, sendMany, turn } = makeLoop(0.5)
+it("a burst starts in order, a millisecond in each tick, and none of it is refused", () => {
+  const { count, drain, loop, queue, send, sendMany, tick } = makeLoop(0.5)
   const burst = sendMany(5000)
   expect(count("started")).toBe(16)
-  turn()
+  tick()
   expect(burst.findIndex(({ state }) => state === "waiting")).toBe(18)
   expect([send().state, queue.isSaturated]).toEqual(["waiting", false])
-  while (loop.nowMillis < 300) turn()
+  while (loop.nowMillis < 300) tick()
   expect(queue.isSaturated).toBe(true)
   drain()
   expect([count("started"), loop.reported, queue.isSaturated]).toEqual([5001, 0, false])
@@ -128,7 +128,7 @@ it("a request whose caller leaves while it waits never starts", () => {
 })
 
 it("at three times the capacity, most of the capacity is answered in time, and nothing is refused afterwards", () => {
-  const { count, drain, leave, loop, send, sendMany, turn } = makeLoop(1)
+  const { count, drain, leave, loop, send, sendMany, tick } = makeLoop(1)
   let [inTime, oldest] = [0, 0]
   const onStart = (sent: Sent) => {
     // The answer takes another 200 ms.
@@ -140,7 +140,7 @@ it("at three times the capacity, most of the capacity is answered in time, and n
     for (const dueMillis = loop.nowMillis + 1; loop.sent.length < 3 * dueMillis;) send({ onStart })
     for (; loop.sent[oldest]!.sentMillis <= loop.nowMillis - 2000; oldest++)
       if (loop.sent[oldest]!.state === "waiting") leave(loop.sent[oldest]!)
-    turn()
+    tick()
   }
   expect(inTime / 20_000).toBeGreaterThan(0.95)
   drain()
@@ -161,14 +161,14 @@ it("the queue is bounded in size and in time", () => {
   expect([count("waiting"), count("started"), loop.reported]).toEqual([0, 16, 5 + 8192])
 })
 
-describe("while each turn accepts a connection", () => {
-  it("first requests are held and others start, until a turn finds no connection", () => {
-    const { drain, leave, queue, send, turn } = makeLoop(0.1)
+describe("while each tick accepts a connection", () => {
+  it("first requests are held and others start, until a tick finds no connection", () => {
+    const { drain, leave, queue, send, tick } = makeLoop(0.1)
     const firsts = Array.from({ length: 100 }, () => {
       queue.onConnection()
       const first = send({ isFirst: true })
       expect(send().state).toBe("started")
-      turn()
+      tick()
       return first
     })
     expect(firsts.every(({ state }) => state === "waiting")).toBe(true)
@@ -181,11 +181,11 @@ describe("while each turn accepts a connection", () => {
   })
 
   it("a first request starts after a quarter of a second", () => {
-    const { loop, queue, send, turn } = makeLoop(0.1)
+    const { loop, queue, send, tick } = makeLoop(0.1)
     const first = send({ isFirst: true })
     for (; first.state === "waiting" && loop.nowMillis < 5000; loop.nowMillis += 100) {
       queue.onConnection()
-      turn()
+      tick()
     }
     expect(loop.nowMillis).toBeCloseTo(400.1)
   })

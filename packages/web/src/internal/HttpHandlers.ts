@@ -43,7 +43,7 @@ const keepAlives = Stream.fromEffectRepeat(Effect.as(Effect.sleep("15 seconds"),
  * Sends answers that are JSON text in the format of `HttpApiSchema.StreamSse`, which would encode them for
  * each subscriber.
  */
-const makeEventStream = (method: Method, { awaitTurn }: Admission) => {
+const makeEventStream = (method: Method, { awaitSlice }: Admission) => {
   const error = toStreamError(method) as unknown as Schema.Codec<unknown>
   const encodeCause = Schema.encodeSync(
     Schema.fromJsonString(Schema.toCodecJson(Schema.Cause(error, Schema.Defect())))
@@ -57,8 +57,8 @@ const makeEventStream = (method: Method, { awaitTurn }: Admission) => {
       Stream.merge(keepAlives, { haltStrategy: "left" })
     )
     // After the merge, another fiber writes and closes, so it needs a time slice of its own.
-    const inTurns = Stream.transformPull(events, (pull) => Effect.succeed(Effect.ensuring(pull, awaitTurn)))
-    return HttpServerResponse.stream(Stream.encodeText(inTurns), { contentType: "text/event-stream" })
+    const inSlices = Stream.transformPull(events, (pull) => Effect.succeed(Effect.ensuring(pull, awaitSlice)))
+    return HttpServerResponse.stream(Stream.encodeText(inSlices), { contentType: "text/event-stream" })
   }
 }
 
@@ -89,7 +89,7 @@ export const make = ({ commands = {}, queries = {} }: Contract, service: object,
     handlers[`${name}.changes`] = Effect.fnUntraced(function* (caller: Caller) {
       yield* admission.countSubscription(caller, (yield* HttpServerRequest).url.length)
       yield* admission.countStream(caller)
-      yield* admission.awaitTurn
+      yield* admission.awaitSlice
       const expiry = yield* Effect.forkScoped(admission.expired, { startImmediately: true })
       const pull = yield* Stream.toPull(subscribe(caller, yield* parameters))
       const next = Effect.raceFirst(Effect.andThen(Fiber.join(expiry), Effect.fail(expired)), pull)
@@ -140,7 +140,7 @@ const readBody = Effect.fnUntraced(function* (
         Stream.tap((chunk) => (bytes > smallBodyBytes ? count(chunk.length) : Effect.void)),
         Stream.decodeText,
         Stream.mkString,
-        Effect.tap(() => (bytes > smallBodyBytes ? admission.awaitBodyTurn : Effect.void))
+        Effect.tap(() => (bytes > smallBodyBytes ? admission.awaitBodySlice : Effect.void))
       )
     )
   )

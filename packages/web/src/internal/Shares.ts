@@ -1,7 +1,7 @@
 /**
  * Finds the callers who take more than their share of a server. No queue behind the login or in front of it
- * tells callers apart, so each would give most of its turns to whoever sends the most. A caller that is alone
- * never takes too much.
+ * tells callers apart, so each would give most of its capacity to whoever sends the most. A caller that is
+ * alone never takes too much.
  *
  * A caller can crowd out the others in two places. If the process is short of CPU time, the port's queue is
  * the bottleneck, and the rate of its calls counts. If the handlers are slow, the queue is at the leader, and

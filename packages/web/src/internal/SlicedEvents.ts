@@ -49,14 +49,14 @@ const isEventStream = (request: IncomingMessage, { socket }: ServerResponse) =>
  * pieces.
  */
 const pieceBytes = 512
-const perTurn = { frames: 16, pieces: 64 }
+const perSlice = { frames: 16, pieces: 64 }
 const framesPerSecond = 1000
 
-interface Turns {
+interface Slices {
   readonly nowMillis: () => number
   readonly defer: Defer
   /**
-   * For a socket that has used up a turn. It has a queue of its own, so that a page's few frames do not wait
+   * For a socket that has used up a slice. It has a queue of its own, so that a page's few frames do not wait
    * behind floods.
    */
   readonly deferBusy: Defer
@@ -64,7 +64,7 @@ interface Turns {
   readonly throttle: (millis: number) => Defer
 }
 
-const makeWebSocket = ({ defer, deferBusy, nowMillis, throttle }: Turns): typeof BoundedWebSocket =>
+const makeWebSocket = ({ defer, deferBusy, nowMillis, throttle }: Slices): typeof BoundedWebSocket =>
   class extends BoundedWebSocket {
     private isReadPending = false
     private secondEndMillis = -Infinity
@@ -90,11 +90,11 @@ const makeWebSocket = ({ defer, deferBusy, nowMillis, throttle }: Turns): typeof
       this.isReadPending = true
       until(() => {
         this.isReadPending = false
-        this.readTurn()
+        this.readSlice()
       })
     }
 
-    private readTurn() {
+    private readSlice() {
       const beganMillis = nowMillis()
       if (beganMillis >= this.secondEndMillis) {
         this.secondEndMillis = beganMillis + 1000
@@ -102,8 +102,8 @@ const makeWebSocket = ({ defer, deferBusy, nowMillis, throttle }: Turns): typeof
       }
       if (this.framesInSecond >= framesPerSecond)
         return this.deferRead(throttle(this.secondEndMillis - beganMillis))
-      const maxFrames = this.framesInSecond + perTurn.frames
-      for (let pieces = 0; pieces < perTurn.pieces && this.framesInSecond < maxFrames; pieces++) {
+      const maxFrames = this.framesInSecond + perSlice.frames
+      for (let pieces = 0; pieces < perSlice.pieces && this.framesInSecond < maxFrames; pieces++) {
         const bytes = this._socket.readableLength > pieceBytes ? pieceBytes : undefined
         if (this.isPaused || this._socket.read(bytes) === null) return
       }
@@ -113,16 +113,16 @@ const makeWebSocket = ({ defer, deferBusy, nowMillis, throttle }: Turns): typeof
 
 /** Returns the class for the WebSockets of `server`. After the Scope has closed, no event waits. */
 export const install = Effect.fnUntraced(function* (server: Server, report: Refusals.Report) {
-  const { awaitTurn } = yield* startTimeSlices(subscriberSliceMillis)
+  const { awaitSlice } = yield* startTimeSlices(subscriberSliceMillis)
   const busy = yield* startTimeSlices(subscriberSliceMillis)
   const clock = yield* Clock.Clock
   const runFork = Effect.runForkWith(yield* Effect.context())
   const logDefect = (defect: unknown) => Effect.logError("A connection's listener failed", defect)
   const deferUntil =
-    (turn: Effect.Effect<void>): Defer =>
+    (slice: Effect.Effect<void>): Defer =>
     (work) =>
-      runFork(Effect.catchDefect(Effect.map(turn, work), logDefect))
-  const defer = deferUntil(awaitTurn)
+      runFork(Effect.catchDefect(Effect.map(slice, work), logDefect))
+  const defer = deferUntil(awaitSlice)
   const subscribers = new WeakSet<Socket>()
 
   deferEvents(server, defer, (event, args) => {
@@ -141,7 +141,7 @@ export const install = Effect.fnUntraced(function* (server: Server, report: Refu
   return makeWebSocket({
     nowMillis: () => Monotonic.millisOf(clock),
     defer,
-    deferBusy: deferUntil(busy.awaitTurn),
-    throttle: (millis) => deferUntil(Effect.andThen(reportFlood, Effect.delay(busy.awaitTurn, millis)))
+    deferBusy: deferUntil(busy.awaitSlice),
+    throttle: (millis) => deferUntil(Effect.andThen(reportFlood, Effect.delay(busy.awaitSlice, millis)))
   })
 })

@@ -46,7 +46,7 @@ export const probe = ({ queries = {} }: Contract, service: object, { failures }:
 export type SocketQueries = ReturnType<ReturnType<typeof make>>
 
 /** Returns the function that makes the queries of a new socket. */
-export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, failures }: Admission) => {
+export const make = ({ queries = {} }: Contract, service: object, { awaitSlice, failures }: Admission) => {
   const methods = Record.map(queries, (method, name) => {
     const calls = WebCalls.make(service, name, method, failures)
     const error = Schema.fromJsonString(Schema.toCodecJson(Rpcs.toResults(method).error))
@@ -79,7 +79,7 @@ export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, f
   ) {
     const rendered: Array<string> = []
     for (const result of state.results) {
-      if (rendered.length > 0) yield* awaitTurn
+      if (rendered.length > 0) yield* awaitSlice
       const [exit, { label }] = [yield* Effect.exit(result.answer), result]
       if (Exit.isSuccess(exit)) {
         rendered.push(`{"id":${label.id},${Patches.render(sent.get(label), exit.value)}}`)
@@ -131,7 +131,7 @@ export const make = ({ queries = {} }: Contract, service: object, { awaitTurn, f
           Stream.provideService(Caller.Current, caller),
           Stream.catchCause(failStates)
         )
-        return Stream.unwrap(open.pipe(Effect.andThen(awaitTurn), Effect.as(states)))
+        return Stream.unwrap(open.pipe(Effect.andThen(awaitSlice), Effect.as(states)))
       }
     }
   }

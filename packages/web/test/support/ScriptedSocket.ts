@@ -35,7 +35,7 @@ export const toApiError = (status: number) => ({ _tag: "ApiError", status, outco
 /** Fibers yield through `setImmediate`, which stays real. */
 export const advance = async (millis = 0) => {
   for (let left = millis; left >= 0; left -= 100) {
-    for (let turn = 0; turn < 10; turn++) await new Promise(setImmediate)
+    for (let tick = 0; tick < 10; tick++) await new Promise(setImmediate)
     vi.advanceTimersByTime(Math.min(100, left))
   }
 }

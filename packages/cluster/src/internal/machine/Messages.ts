@@ -335,17 +335,17 @@ export class Messages {
       .flatMap((shard) => [this.mailboxes.immediate(shard), this.mailboxes.due(shard, nowMillis)])
     while (queues.length > 0) {
       const left: typeof queues = []
-      const turn: Array<ReadonlyArray<Message>> = []
+      const round: Array<ReadonlyArray<Message>> = []
       for (const queue of queues) {
         const messages = this.nextUnread(queue, isKnown, isWanted)
         if (messages === undefined) continue
-        turn.push(messages)
+        round.push(messages)
         if (remaining > 0 || !isDelayed(messages[0]!)) left.push(queue)
       }
       // The oldest first. Otherwise a runner that has capacity for few messages would only ever get those of
       // the first shards.
-      turn.sort(([one], [other]) => one!.position - other!.position)
-      for (const messages of turn) if (!isDelayed(messages[0]!) || remaining-- > 0) yield* messages
+      round.sort(([one], [other]) => one!.position - other!.position)
+      for (const messages of round) if (!isDelayed(messages[0]!) || remaining-- > 0) yield* messages
       queues = left
     }
   }

@@ -19,7 +19,7 @@ export const sliceMillis = 5
 
 /**
  * Subscribers get shorter slices. The network, the web layer and the node can each use one slice per event
- * loop turn for seconds on end, and a heartbeat's round trip takes several turns.
+ * loop tick for seconds on end, and a heartbeat's round trip takes several ticks.
  *
  * @since 0.1.0
  * @category functions
@@ -35,8 +35,8 @@ export const begin = (nowMillis: () => number, lengthMillis = sliceMillis): (() 
 const chunkSize = 64
 
 /**
- * Calls `handle` with the first items at once, and with the others in later turns of the event loop. It is
- * for refusals, each of which runs a caller: thousands of them in one turn would hold up the heartbeats.
+ * Calls `handle` with the first items at once, and with the others in later ticks of the event loop. It is
+ * for refusals, each of which runs a caller: thousands of them in one tick would hold up the heartbeats.
  */
 export const inChunks = <A>(
   items: ReadonlyArray<A>,
@@ -81,7 +81,7 @@ export const restAfter = (stepMillis: number): Effect.Effect<void> =>
 export interface Shared {
   /**
    * Runs `work` immediately if the slice has time left, and otherwise after `wait`, which by default is
-   * `awaitTurn`.
+   * `awaitSlice`.
    */
   readonly run: <A, E = never>(work: () => A, wait?: Effect.Effect<void, E>) => Effect.Effect<A, E>
   /** Runs `task` in a slice, in order of arrival. */
@@ -90,7 +90,7 @@ export interface Shared {
    * Waits for a slice, in order of arrival. Everything that the fiber then does counts towards it, until its
    * next wait.
    */
-  readonly awaitTurn: Effect.Effect<void>
+  readonly awaitSlice: Effect.Effect<void>
   /**
    * The fiber that starts new slices, and lets the waiting fibers continue. After it has ended, nothing
    * waits.
@@ -101,7 +101,7 @@ export interface Shared {
 /**
  * Creates time slices that keep many fibers from collectively blocking the event loop. `nowMillis` is a
  * monotonic clock. After a slow piece of work the others wait for the same length of time, up to
- * `maxRestMillis`. A write takes several turns of the event loop, and without that rest each turn would wait
+ * `maxRestMillis`. A write takes several ticks of the event loop, and without that rest each tick would wait
  * for another slow piece.
  *
  * @since 0.1.0
@@ -134,7 +134,7 @@ export const makeShared = Effect.fnUntraced(function* (
 
   const schedule = (task: () => void): void => (isDrained ? task() : void Queue.offerUnsafe(waiting, task))
 
-  const awaitTurn = Effect.suspend(() => {
+  const awaitSlice = Effect.suspend(() => {
     if (hasEnded) return Effect.void
     const mayRun = Deferred.makeUnsafe<void>()
     schedule(() => Deferred.doneUnsafe(mayRun, Effect.void))
@@ -146,10 +146,10 @@ export const makeShared = Effect.fnUntraced(function* (
       Effect.suspend(() =>
         spentMillis < lengthMillis || hasEnded
           ? Effect.succeed(timed(work))
-          : Effect.map(wait ?? awaitTurn, () => timed(work))
+          : Effect.map(wait ?? awaitSlice, () => timed(work))
       ),
     schedule,
-    awaitTurn,
+    awaitSlice,
     serve: Effect.gen(function* () {
       while (true) {
         // It stays in the queue until it has run, so that an interruption of this fiber cannot lose it.

@@ -56,8 +56,8 @@ const oneNode = Big.layer({
   config: { requestTimeout: "1 minute" }
 }).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory]))
 
-/** Runs `effect`, and fails if one turn of the event loop does the work of more than a few steps. */
-const inSmallTurns = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect<A, E, R>) {
+/** Runs `effect`, and fails if one tick of the event loop does the work of more than a few steps. */
+const inSmallTicks = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect<A, E, R>) {
   const [began, fiber] = [work, yield* Effect.forkChild(effect)]
   while (fiber.pollUnsafe() === undefined) {
     const before = work
@@ -84,8 +84,8 @@ it.live("neither the node nor the client blocks for state() or a backup", () =>
   Effect.gen(function* () {
     const client = Big.internals.makeMethods(yield* remoteChannel)
     yield* client.Fill({ count: size })
-    assert.strictEqual(HashMap.size(yield* inSmallTurns(client.state())), size)
-    yield* inSmallTurns(Stream.runDrain((yield* (yield* RaftNode).backup).bytes))
+    assert.strictEqual(HashMap.size(yield* inSmallTicks(client.state())), size)
+    yield* inSmallTicks(Stream.runDrain((yield* (yield* RaftNode).backup).bytes))
   }).pipe(Effect.provide(oneNode), Effect.updateService(Clock.Clock, withWork))
 )
 

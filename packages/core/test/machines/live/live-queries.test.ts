@@ -136,8 +136,8 @@ it.effect("the first answers at a follower that is behind include an acknowledge
 it.effect("subscriptions share a read, but not one that began before them, and fail if theirs does", () =>
   Effect.gen(function* () {
     const reads = yield* Queue.unbounded<void, NoLeader>()
-    const afterCatchUp = FirstAnswers.make(Queue.take(reads), yield* FiberSet.makeRuntime())
-    const open = () => afterCatchUp({ next: () => 1, close: constVoid }, constVoid)
+    const afterBarrier = FirstAnswers.make(Queue.take(reads), yield* FiberSet.makeRuntime())
+    const open = () => afterBarrier({ next: () => 1, close: constVoid }, constVoid)
     const early = open()
     yield* Effect.yieldNow
     const late = Array.from({ length: 5000 }, open)

@@ -40,7 +40,7 @@ const start = ({ cpuShare = 1, commitIndex = 0 } = {}) => {
   const { machine } = Counter.internals
   const applied = new AppliedState<unknown>(0)
   const budget = TimeBudget.make(() => nowMillis, constVoid, constVoid)
-  // No query here waits for a turn, which is the subject of `time-budget.slow.test.ts`.
+  // No query here waits for a slot, which is the subject of `time-budget.slow.test.ts`.
   const recordRun: typeof budget.recordRun = (cost, beganMillis) => {
     budget.recordRun(cost, beganMillis)
     cost.isSlow = false
@@ -53,7 +53,7 @@ const start = ({ cpuShare = 1, commitIndex = 0 } = {}) => {
     liveQueries: () => liveQueries,
     keys: { watch: () => constVoid },
     checkRemoved: () => undefined,
-    afterCatchUp: (answers) => answers,
+    afterBarrier: (answers) => answers,
     commitIndex: () => commitIndex,
     nowMillis: () => nowMillis,
     cpuMillis: () => cpuShare * nowMillis,

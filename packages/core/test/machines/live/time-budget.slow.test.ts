@@ -210,7 +210,7 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
   )
 
   it(
-    "a page that is too slow for one turn fails only while writes keep coming",
+    "a page that is too slow for one slot fails only while writes keep coming",
     simulate(via, function* (node) {
       const page = yield* node.openPage(...[60, 61, 62, 63, 64, 65].map((millis) => ({ id: 0, millis })))
       yield* Effect.sleep(3000)
@@ -269,7 +269,7 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
   )
 
   it(
-    "a ban reaches the pages that wait for a turn at once",
+    "a ban reaches the pages that wait for a slot at once",
     simulate(via, function* (node) {
       const searches = yield* node.openSearches
       yield* node.Ban()
@@ -291,7 +291,7 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
   )
 })
 
-it.effect("after hundreds of slow runs outside of any turn, the next turn comes within four seconds", () =>
+it.effect("after hundreds of slow runs outside of any slot, the next slot comes within four seconds", () =>
   Effect.gen(function* () {
     const clock = yield* Clock.Clock
     const nowMillis = () => clock.currentTimeMillisUnsafe()
@@ -305,7 +305,7 @@ it.effect("after hundreds of slow runs outside of any turn, the next turn comes 
       budget.recordRun(cost, beganMillis)
     }
     const next = () => {
-      if (budget.isTurn()) return "answer"
+      if (budget.isInSlot()) return "answer"
       throw cost
     }
     const paced = budget.pace({ next, close: constVoid }, constVoid)

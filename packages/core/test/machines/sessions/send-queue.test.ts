@@ -7,7 +7,7 @@ import { constVoid } from "effect/Function"
 import { Deadline } from "../../../src/internal/machines/sessions/Deadline.ts"
 import { SendQueue } from "../../../src/internal/machines/sessions/SendQueue.ts"
 
-it.effect("an interrupted command frees capacity for another only if its turn had come", () =>
+it.effect("an interrupted command frees capacity for another only if it had been admitted", () =>
   Effect.gen(function* () {
     const queue = new SendQueue({
       timeoutMillis: 1000,

@@ -15,7 +15,7 @@ it("serves in the order of arrival while callers wait", () => {
   expect([take(3), queue.size]).toEqual([[0, 10, 20], 197])
 })
 
-it("gives four turns to the newest calls for a caller who gives up near the front, and reports it", () => {
+it("gives four picks to the newest calls for a caller who gives up near the front, and reports it", () => {
   const { dropped, places, queue, take } = filled()
   expect(queue.abandon(places[1]!, 2000)).toBe(true)
   expect([take(6), dropped]).toEqual([[1990, 1980, 1970, 1960, 0, 20], [1990]])

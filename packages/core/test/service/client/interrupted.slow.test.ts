@@ -54,7 +54,7 @@ const interruptMany = Effect.fnUntraced(function* (
       const call = calls[yield* Random.nextIntBetween(0, calls.length - 1)]!
       fibers.push(yield* Effect.forkChild(Effect.exit(call), { startImmediately: place % 2 === 0 }))
     }
-    for (let turn = round % 9; turn > 0; turn--) yield* Effect.yieldNow
+    for (let tick = round % 9; tick > 0; tick--) yield* Effect.yieldNow
     if (round % 10 === 9) yield* cluster.advance(1)
     yield* Fiber.interruptAll(fibers)
     yield* afterRound

@@ -27,7 +27,7 @@ for (const steps of [3, 4, 7, 16]) {
         const call = (at: number) =>
           Effect.gen(function* () {
             yield* Effect.sleep(Math.floor(at / 10) * 20)
-            for (let turn = at % 30; turn > 0; turn--) yield* Effect.yieldNow
+            for (let tick = at % 30; tick > 0; tick--) yield* Effect.yieldNow
             if (at % 17 === 16)
               for (const nodeId of cluster.nodeIds) remote.clientNetwork.cut(addressOf(nodeId))
             return yield* Effect.result(

@@ -27,7 +27,7 @@ clientTest(
         const call = yield* Effect.forkChild(session.append(`${i}`), { startImmediately: true })
         // The connection breaks at each stage: before the request arrives, before the answer is sent, and
         // before it arrives.
-        for (let turn = 0; turn < i; turn++) yield* Effect.yieldNow
+        for (let tick = 0; tick < i; tick++) yield* Effect.yieldNow
         remote.clientNetwork.cut(addressOf(only))
         assert.strictEqual(yield* cluster.drive(Fiber.join(call)), i + 1)
       }

@@ -167,9 +167,9 @@ if (includesSlow)
       test(`ends for five nodes that begin a moment apart, in the order ${order.join()}`, () =>
         Effect.gen(function* () {
           const all = yield* startUsed(5)
-          for (const [turns, at] of order.entries()) {
+          for (const [ticks, at] of order.entries()) {
             yield* Effect.forkScoped(all[at]!.close, { uninterruptible: true })
-            yield* Effect.replicateEffect(Effect.yieldNow, order[turns]! * 3)
+            yield* Effect.replicateEffect(Effect.yieldNow, order[ticks]! * 3)
           }
           yield* all[5]!.close
         }))
@@ -193,13 +193,13 @@ if (includesSlow)
         assert.strictEqual(yield* others[0]!.counter.Total(), 7)
       }))
 
-    for (let turns = 0; turns < 8; turns++)
-      test(`ends for each node, ${turns} turns after a client has sent it a command`, () =>
+    for (let ticks = 0; ticks < 8; ticks++)
+      test(`ends for each node, ${ticks} ticks after a client has sent it a command`, () =>
         Effect.gen(function* () {
           const all = yield* startUsed(3)
           for (const { close } of all.slice(0, 3)) {
             yield* Effect.forkChild(Effect.exit(all[3]!.counter.Increment({}, { exactlyOnce: false })))
-            yield* Effect.replicateEffect(Effect.yieldNow, turns)
+            yield* Effect.replicateEffect(Effect.yieldNow, ticks)
             yield* close
           }
         }))
@@ -210,8 +210,8 @@ if (includesSlow)
       serve: () => Effect.addFinalizer(() => Effect.replicateEffect(Effect.yieldNow, 3))
     })
 
-    for (let turns = 0; turns < 12; turns++)
-      test(`a leader and, ${turns} turns later, its successor leave the other three with a leader`, () =>
+    for (let ticks = 0; ticks < 12; ticks++)
+      test(`a leader and, ${ticks} ticks later, its successor leave the other three with a leader`, () =>
         Effect.gen(function* () {
           // Without sessions, whose closing would wait for the end of the transfer.
           const members = Object.fromEntries(idsOf(5).map((id) => [id, id]))
@@ -221,7 +221,7 @@ if (includesSlow)
           yield* all[2]!.counter.Total()
           yield* TestClock.adjust("1 second")
           const leaving = yield* Effect.forkChild(all[0]!.close, { startImmediately: true })
-          yield* Effect.replicateEffect(Effect.yieldNow, turns)
+          yield* Effect.replicateEffect(Effect.yieldNow, ticks)
           yield* all[1]!.close
           yield* Fiber.join(leaving)
           assert.strictEqual(yield* all[2]!.counter.Increment(), 1)

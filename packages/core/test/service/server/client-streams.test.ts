@@ -1,4 +1,4 @@
-/** The node's side of subscriptions: credit, clients that do not read, and turns. */
+/** The node's side of subscriptions: credit, clients that do not read, and slices. */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import {

@@ -42,7 +42,7 @@ const retryOverloaded = <A>(step: Effect.Effect<A, KvError | EtcdError.EtcdError
  * Waits until the key is the oldest one below the name. Each waiter watches only its predecessor, and its own
  * key.
  */
-const awaitTurn = Effect.fnUntraced(function* (kv: Store, name: string, own: Entry) {
+const awaitOldest = Effect.fnUntraced(function* (kv: Store, name: string, own: Entry) {
   const older = {
     sortBy: "createRevision",
     reverse: true,
@@ -105,8 +105,8 @@ export const acquire = Effect.fnUntraced(function* (
   )
   return yield* Effect.gen(function* () {
     const { isFirst, own } = yield* Fiber.join(entering)
-    const revision = yield* awaitTurn(kv, name, own).pipe(
-      Effect.flatMap((turn) => (isFirst ? Effect.succeed(turn) : takeOver(kv, own))),
+    const revision = yield* awaitOldest(kv, name, own).pipe(
+      Effect.flatMap((acquiredAt) => (isFirst ? Effect.succeed(acquiredAt) : takeOver(kv, own))),
       retryOverloaded,
       // The key may remain, so the error must not say that the call had no effect.
       Effect.mapError((error) => (error._tag === "KvError" && error.isRetryable ? EtcdError.timedOut : error))

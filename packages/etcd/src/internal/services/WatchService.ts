@@ -54,14 +54,14 @@ export const make = (
           while (true) {
             yield* awake.await
             yield* account.awaitCapacity
-            // The latch opens in the middle of a command. After this turn, the changes of a whole batch go
+            // The latch opens in the middle of a command. After this tick, the changes of a whole batch go
             // into one response.
             yield* Effect.yieldNow
             yield* awake.close
             const received = yield* Queue.clear(inbox)
             const responses = yield* read((state) => {
               const answers = received.flatMap((request) => watchers.handle(state, request))
-              // Reads wait for their turn, so only here is it known whether the events fit.
+              // Reads wait for a time slice, so only here is it known whether the events fit.
               const hasCapacity = account.hasCapacity()
               if (!hasCapacity) awake.openUnsafe()
               const delivered = hasCapacity ? watchers.deliver(state) : []

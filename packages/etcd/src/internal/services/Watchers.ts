@@ -32,8 +32,7 @@ interface Watcher {
 /** The most watches of a node. */
 const maxWatches = 100_000
 /**
- * The size of the events after which a response is complete, and the work after which other fibers get their
- * turn.
+ * The size of the events after which a response is complete, and the work after which other fibers may run.
  */
 const batchBytes = 512 * 1024
 const eventBytes = 128

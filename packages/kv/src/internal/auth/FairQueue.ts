@@ -10,14 +10,14 @@ export type Source = readonly [string, string]
 
 interface Waiter<E> {
   readonly source: Source
-  readonly turn: Deferred.Deferred<void, E>
+  readonly admitted: Deferred.Deferred<void, E>
 }
 
 /** The waiters whose sources have a common prefix. */
 class Group<E> {
   /** In the order of their arrival. */
   readonly waiters = new Set<Waiter<E>>()
-  /** By the next part of the source, in the order of their turns. */
+  /** By the next part of the source, in the order in which they are served. */
   private readonly children = new Map<string, Group<E>>()
 
   add(waiter: Waiter<E>, depth = 0): void {
@@ -37,7 +37,7 @@ class Group<E> {
     if (child.waiters.size === 0) this.children.delete(key)
   }
 
-  /** Returns the waiter whose turn it is, and moves its groups to the back. */
+  /** Returns the next waiter, and moves its groups to the back. */
   rotate(): Waiter<E> | undefined {
     const [first] = this.children
     if (first === undefined) return this.waiters.values().next().value
@@ -63,14 +63,14 @@ export const make = <E>(capacity: number, overflow: Effect.Effect<never, E>) => 
 
   const wake = (waiter: Waiter<E>, result: Effect.Effect<void, E>): void => {
     queue.delete(waiter)
-    Deferred.doneUnsafe(waiter.turn, result)
+    Deferred.doneUnsafe(waiter.admitted, result)
   }
   const runNext = (): void => {
     running = queue.rotate()
     if (running !== undefined) wake(running, Effect.void)
   }
   const enter = (source: Source): Waiter<E> => {
-    const waiter = { source, turn: Deferred.makeUnsafe<void, E>() }
+    const waiter = { source, admitted: Deferred.makeUnsafe<void, E>() }
     queue.add(waiter)
     if (running === undefined) runNext()
     else if (queue.waiters.size > capacity) wake(queue.findExcess(), overflow)
@@ -80,7 +80,7 @@ export const make = <E>(capacity: number, overflow: Effect.Effect<never, E>) => 
   return <A>(source: Source, effect: Effect.Effect<A>): Effect.Effect<A, E> =>
     Effect.acquireUseRelease(
       Effect.sync(() => enter(source)),
-      ({ turn }) => Effect.andThen(Deferred.await(turn), effect),
+      ({ admitted }) => Effect.andThen(Deferred.await(admitted), effect),
       (waiter) => Effect.sync(() => (waiter === running ? runNext() : queue.delete(waiter)))
     )
 }

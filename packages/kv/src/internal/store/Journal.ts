@@ -201,7 +201,7 @@ export class Journal {
 
   /**
    * The numbers of all changes in the range after a revision. It sorts no pages, which would take too long
-   * for one turn.
+   * for one time slice.
    */
   findAll(range: ByteRange, revision: number): ReadonlyArray<number> {
     const found: Array<number> = []

@@ -44,10 +44,10 @@ const pollMillis = 50
 export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
   const { maxBytes } = memory
   /**
-   * Waits for a turn of the event loop in which no other large value is copied and written. Hundreds of them
-   * in one turn would delay probes, and the node's heartbeats, by seconds.
+   * Waits for a tick of the event loop in which no other large value is copied and written. Hundreds of them
+   * in one tick would delay probes, and the node's heartbeats, by seconds.
    */
-  const ownTurn = Semaphore.makeUnsafe(1).withPermits(1)(
+  const ownTick = Semaphore.makeUnsafe(1).withPermits(1)(
     Effect.callback<void>((resume) => {
       const immediate = setImmediate(() => resume(Effect.void))
       return Effect.sync(() => clearImmediate(immediate))
@@ -146,7 +146,7 @@ export const make = ({ memory, stallTimeoutMillis, warn }: Options) => {
     const reserveValue = (wantedBytes: number): Effect.Effect<boolean> =>
       Effect.suspend(() => {
         valueBytes = reserve(wantedBytes) ? wantedBytes : undefined
-        return valueBytes === undefined ? Effect.succeed(false) : Effect.as(ownTurn, true)
+        return valueBytes === undefined ? Effect.succeed(false) : Effect.as(ownTick, true)
       })
     return app.pipe(
       Effect.provideService(ReserveBytes, reserveValue),

@@ -122,8 +122,8 @@ export const make = (options: Options): ((callers: Callers, millis: number) => E
     const call = yield* callBallast(place, workers.hasSessions, workers.writeBytes)
     const counted = workers.writeBytes === 0 ? call : Effect.tap(call, onAnswer)
     const checked = checks?.ofCall(place, workers, counted) ?? Effect.ignore(call)
-    const turn = Effect.zip(checked, Effect.sleep(workers.everyMillis), { concurrent: true })
-    return Effect.repeat(turn, Schedule.during(millis))
+    const round = Effect.zip(checked, Effect.sleep(workers.everyMillis), { concurrent: true })
+    return Effect.repeat(round, Schedule.during(millis))
   })
 
   /** A machine without leases of its own has sessions, which are renewed in the same way. */

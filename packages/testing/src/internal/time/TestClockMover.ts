@@ -71,14 +71,14 @@ export const isTestClock = (clock: Clock.Clock): clock is TestClock.TestClock =>
 
 /**
  * The mover cannot see whether the test's own fibers are ready, unless a timer has woken them. It gives them
- * this many turns of the event loop, in which no tracked fiber runs.
+ * this many ticks of the event loop, in which no tracked fiber runs.
  */
-const quietTurns = 16
+const quietTicks = 16
 
 /**
- * A wait fails if it sees about this many turns of the event loop in one moment. That takes a second or two.
+ * A wait fails if it sees about this many ticks of the event loop in one moment. That takes a second or two.
  */
-const maxTurns = 40_000
+const maxTicks = 40_000
 
 const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
   // The time of the timers. A wrapper may show another one, to test a clock that is wrong.
@@ -103,31 +103,31 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
    * Keeps the mover running. A wait that ends just before it in the same moment may have begun the next hold.
    */
   const endOfHolds: Wait = {
-    holds: () => !held.wantsTurn() && !held.isWaitingOutside(),
+    holds: () => !held.wantsPermit() && !held.isWaitingOutside(),
     deadlineMillis: Infinity,
     resume: constVoid
   }
   const held = Holds.make(() => add(endOfHolds))
 
-  let turns = 0
-  /** The turn since which a wait has seen the clock stand at one time. */
-  const stalls = new WeakMap<Wait, { readonly atMillis: number; readonly sinceTurn: number }>()
-  const countTurn = () => {
+  let ticks = 0
+  /** The tick since which a wait has seen the clock stand at one time. */
+  const stalls = new WeakMap<Wait, { readonly atMillis: number; readonly sinceTick: number }>()
+  const countTick = () => {
     // Reading the time copies the list of timers.
-    if (++turns % 1_000 !== 0) return
+    if (++ticks % 1_000 !== 0) return
     const atMillis = nowMillis()
     for (const wait of Array.from(waits)) {
       const stall = stalls.get(wait)
-      if (stall?.atMillis !== atMillis) stalls.set(wait, { atMillis, sinceTurn: turns })
-      else if (turns - stall.sinceTurn >= maxTurns) wait.resume(Effect.die(new Endless(maxTurns, atMillis)))
+      if (stall?.atMillis !== atMillis) stalls.set(wait, { atMillis, sinceTick: ticks })
+      else if (ticks - stall.sinceTick >= maxTicks) wait.resume(Effect.die(new Endless(maxTicks, atMillis)))
     }
   }
 
   /**
    * The tasks of tracked fibers: how many were scheduled, how many have run, and with which one the current
-   * turn ends.
+   * tick ends.
    */
-  const tasks = { scheduled: 0, done: 0, endOfTurn: 0 }
+  const tasks = { scheduled: 0, done: 0, endOfTick: 0 }
   const scheduler: Scheduler.Scheduler = {
     executionMode: outer.executionMode,
     shouldYield: (fiber) => outer.shouldYield(fiber),
@@ -140,9 +140,9 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
             tasks.done += 1
             onActivity()
             task()
-            if (tasks.done < tasks.endOfTurn) return
-            tasks.endOfTurn = tasks.scheduled
-            countTurn()
+            if (tasks.done < tasks.endOfTick) return
+            tasks.endOfTick = tasks.scheduled
+            countTick()
           }, priority)
         },
         flush: () => dispatcher.flush()
@@ -151,12 +151,12 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
   }
 
   const awaitQuiet = Effect.gen(function* () {
-    for (let quiet = 0; quiet < quietTurns && waits.size > 0;) {
+    for (let quiet = 0; quiet < quietTicks && waits.size > 0;) {
       const before = tasks.done
       yield* Effect.yieldNow
       quiet = tasks.scheduled === before && !held.isWaitingOutside() ? quiet + 1 : 0
       // An export may need thousands of holds in one moment.
-      if (quiet > 0 && !held.wantsTurn()) countTurn()
+      if (quiet > 0 && !held.wantsPermit()) countTick()
     }
   })
 
@@ -210,8 +210,8 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
     while (waits.size > 0) {
       replan.closeUnsafe()
       yield* settle
-      if (held.wantsTurn()) {
-        held.giveTurn()
+      if (held.wantsPermit()) {
+        held.givePermit()
         continue
       }
       let timer = nextTimer()

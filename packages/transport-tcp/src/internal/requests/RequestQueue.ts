@@ -4,7 +4,7 @@
  *
  * A request waits here for one of two reasons, and both mean that the process is short of CPU time:
  *
- * - In each turn of the event loop, requests start for only a short time. So heartbeats are on time in any load
+ * - In each tick of the event loop, requests start for only a short time. So heartbeats are on time in any load
  *   spike.
  * - While the event loop is busy, only so many requests run as can be answered soon, see `ConcurrencyLimit`.
  *   While it is mostly idle, the running requests wait for something else, such as a leader, and must not
@@ -20,7 +20,7 @@ const maxWaitingRequests = 8192
 const maxWaitMillis = 10_000
 
 /**
- * While requests wait, they start for this time in each turn. It is shorter than `sliceMillis`, which the
+ * While requests wait, they start for this time in each tick. It is shorter than `sliceMillis`, which the
  * node's own loops take, because most of a request's cost comes after its start.
  */
 const busySliceMillis = 1
@@ -90,7 +90,7 @@ interface Generation {
 export interface Host {
   readonly nowMillis: () => number
   /**
-   * Runs `task` after the input of this turn of the event loop. If a task calls it, that is the next turn.
+   * Runs `task` after the input of this tick of the event loop. If a task calls it, that is the next tick.
    */
   readonly afterInput: (task: () => void) => void
   readonly afterMillis: (task: () => void, millis: number) => void
@@ -113,9 +113,9 @@ export class RequestQueue {
   private readonly held: Array<Entry> = []
   private current = this.makeGeneration(-Infinity)
   private previous = this.current
-  private isTurnScheduled = false
+  private isTickScheduled = false
   private isCheckScheduled = false
-  /** How many requests have started at once in this turn, and when the first one did. */
+  /** How many requests have started at once in this tick, and when the first one did. */
   private started = 0
   private sliceBeganMillis = 0
   private hasAccepted = false
@@ -134,7 +134,7 @@ export class RequestQueue {
     if (this.waiting.size > 0) return undefined
     if (this.started === 0) {
       this.beginSlice()
-      this.scheduleTurn()
+      this.scheduleTick()
     } else if (this.started % requestsPerReading === 0) {
       if (this.host.nowMillis() - this.sliceBeganMillis >= sliceMillis) return undefined
     }
@@ -152,9 +152,9 @@ export class RequestQueue {
   }
 
   /**
-   * Like `add`, for the first request of a connection. Node accepts only one connection in each turn, so in a
+   * Like `add`, for the first request of a connection. Node accepts only one connection in each tick, so in a
    * load spike thousands wait in the kernel, and each is accepted just as its caller gives up. Starting those
-   * would keep the turns long, and the rest waiting. So they are held until a turn has found no further
+   * would keep the ticks long, and the rest waiting. So they are held until a tick has found no further
    * connection, and those whose callers have left cost nothing.
    */
   addFirst(request: WaitingRequest): EndRequest | undefined {
@@ -174,7 +174,7 @@ export class RequestQueue {
 
   onConnection(): void {
     this.hasAccepted = true
-    this.scheduleTurn()
+    this.scheduleTick()
   }
 
   private enter(request: WaitingRequest, put: (entry: Entry) => void): EndRequest | undefined {
@@ -182,7 +182,7 @@ export class RequestQueue {
     if (this.refusesNew(arrivedMillis)) return undefined
     const entry: Entry = { request, arrivedMillis, place: undefined, endRunning: undefined, isOver: false }
     put(entry)
-    this.scheduleTurn()
+    this.scheduleTick()
     return (outcome) => {
       if (entry.isOver) return
       entry.isOver = true
@@ -201,7 +201,7 @@ export class RequestQueue {
     const end: EndRequest = (outcome) => {
       generation.running--
       if (outcome === "answered") this.limit.onAnswered()
-      if (this.waiting.size > 0) this.scheduleTurn()
+      if (this.waiting.size > 0) this.scheduleTick()
     }
     const generation = { beganMillis, running: 0, end }
     return generation
@@ -225,15 +225,15 @@ export class RequestQueue {
     return this.current.end
   }
 
-  private scheduleTurn(): void {
-    if (this.isTurnScheduled) return
-    this.isTurnScheduled = true
-    this.host.afterInput(this.runTurn)
+  private scheduleTick(): void {
+    if (this.isTickScheduled) return
+    this.isTickScheduled = true
+    this.host.afterInput(this.runTick)
   }
 
-  private readonly runTurn = (): void => {
+  private readonly runTick = (): void => {
     const { hasAccepted, held, waiting } = this
-    this.isTurnScheduled = this.hasAccepted = false
+    this.isTickScheduled = this.hasAccepted = false
     this.started = 0
     if (held.length + waiting.size === 0) return void (this.isSaturated = false)
     const nowMillis = this.beginSlice()
@@ -241,7 +241,7 @@ export class RequestQueue {
     for (const entry of held.splice(0, kept === -1 ? Infinity : kept)) this.enqueue(entry)
     this.isSaturated = nowMillis - (waiting.oldest?.arrivedMillis ?? nowMillis) >= noticeableMillis
     const isSliceOver = this.serveWaiting(nowMillis)
-    if (isSliceOver || held.length > 0) this.scheduleTurn()
+    if (isSliceOver || held.length > 0) this.scheduleTick()
     else if (waiting.size > 0 || this.isSaturated) this.scheduleCheck()
   }
 
@@ -250,7 +250,7 @@ export class RequestQueue {
     this.isCheckScheduled = true
     this.host.afterMillis(() => {
       this.isCheckScheduled = false
-      this.scheduleTurn()
+      this.scheduleTick()
     }, checkMillis)
   }
 

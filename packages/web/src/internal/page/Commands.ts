@@ -22,9 +22,9 @@ const attemptMillis = 20_000
 /**
  * How long a server may take to send a state with a command that has run, before the page moves to the next
  * one. The time doubles with each move, also for later commands: a page with a slow query waits as long
- * everywhere, and each move costs it its turn.
+ * everywhere, and each move costs it its place in the queue.
  */
-const catchUp = { minMillis: 5_000, maxMillis: 80_000, forgottenAfterMillis: 300_000 }
+const silence = { minMillis: 5_000, maxMillis: 80_000, forgottenAfterMillis: 300_000 }
 const maxPending = 1_000
 const messageTooBig = 1009
 /** More than a frame needs beside the input of its command. */
@@ -194,16 +194,16 @@ export const make = (
   const pending = new Set<Command>()
   const changed = Latch.makeUnsafe()
   let lastNumber = 0
-  let [catchUpMillis, movedMillis] = [catchUp.minMillis, -Infinity]
+  let [silenceMillis, movedMillis] = [silence.minMillis, -Infinity]
 
   const moveUntilIncluded = Effect.gen(function* () {
     while (true) {
       const socket = yield* connection.awaitSocket
       const nowMillis = yield* Clock.currentTimeMillis
-      if (nowMillis - movedMillis > catchUp.forgottenAfterMillis) catchUpMillis = catchUp.minMillis
-      yield* Effect.raceFirst(awaitSilence(socket, catchUpMillis), socket.ended.await)
+      if (nowMillis - movedMillis > silence.forgottenAfterMillis) silenceMillis = silence.minMillis
+      yield* Effect.raceFirst(awaitSilence(socket, silenceMillis), socket.ended.await)
       if (Latch.isOpen(socket.ended)) continue
-      catchUpMillis = Math.min(catchUp.maxMillis, 2 * catchUpMillis)
+      silenceMillis = Math.min(silence.maxMillis, 2 * silenceMillis)
       movedMillis = nowMillis
       yield* socket.ended.open
     }

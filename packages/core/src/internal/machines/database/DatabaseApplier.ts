@@ -1,6 +1,6 @@
 /**
- * Wraps the applier of a node that has a database: locks its files, catches up with them at a start, and
- * postpones migrations.
+ * Wraps the applier of a node that has a database: locks its files, replays the log up to their position at a
+ * start, and postpones migrations.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -51,7 +51,7 @@ export const wrap = (
    * The other machines apply the entries up to the position of the files, and only that counts as the
    * restored state.
    */
-  const catchUpWithFiles: Application["recover"] = Effect.fnUntraced(function* (onRestored) {
+  const replayUpToFiles: Application["recover"] = Effect.fnUntraced(function* (onRestored) {
     const { log } = node.state()
     let sizeBytes = 0
     const finish = (): void => {
@@ -119,7 +119,7 @@ export const wrap = (
         install: (reader, finish) => change(restoration.install(reader, finish))
       })
     },
-    recover: filesIndex > snapshotIndex ? catchUpWithFiles : undefined
+    recover: filesIndex > snapshotIndex ? replayUpToFiles : undefined
   }
 }
 

@@ -240,7 +240,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
    */
   const bringUpToDate = (): boolean => {
     // This throws while the set waits, so that it does no work that writes would undo.
-    if (lastSlow?.hasJoined === true && !budget.isTurn()) take(lastSlow)
+    if (lastSlow?.hasJoined === true && !budget.isInSlot()) take(lastSlow)
     const due = Array.from(members.values()).filter(isDue).toSorted(byCost)
     if (due.length === 0) return true
     // Each step takes some queries off the list. If the list is no shorter for that, writes have outdated as
@@ -249,7 +249,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
     // All costs are measured before a query may fail, so that it is known which one is the most expensive.
     const isUpToDate =
       setbacks < maxSetbacks || due.some(isUnmeasured)
-        ? takeAll(due, budget.isTurn() ? maxStepMillis : TimeSlice.sliceMillis)
+        ? takeAll(due, budget.isInSlot() ? maxStepMillis : TimeSlice.sliceMillis)
         : takeInLongStep(due)
     // A step that must wait for a turn has thrown, so it does not count.
     progress = { ...progress, dueBefore: due.length, setbacks }
@@ -284,7 +284,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
     if (results.size === 0 && includedKeys.size === 0) return undefined
     if (members.size > 1) limitRepeats()
     const index = isConfirmed ? host.view().appliedIndex : after
-    const transition = { index, results, includedKeys: Array.from(includedKeys), isSlow: budget.isTurn() }
+    const transition = { index, results, includedKeys: Array.from(includedKeys), isSlow: budget.isInSlot() }
     results = new Map()
     transition.includedKeys.forEach(forgetKey)
     return transition

@@ -1,7 +1,7 @@
 /**
  * Limits all slow live queries of a node together to a quarter of its time.
  *
- * A subscriber that needs a slow run waits for a turn, and each slow run is followed by a rest. The turn
+ * A subscriber that needs a slow run waits for a slot, and each slow run is followed by a rest. The slot
  * takes the subscriber's next item on its behalf. So no write can outdate the run before it is used, and a
  * subscriber that does not read holds up nobody.
  */
@@ -22,7 +22,7 @@ const maxRunMillis = 1000
 const trustedAfterMillis = 10_000
 
 /**
- * What is known of a query's runs. Outside of a turn, a subscription throws it instead of running a slow
+ * What is known of a query's runs. Outside of a slot, a subscription throws it instead of running a slow
  * query.
  */
 export class Cost {
@@ -46,7 +46,7 @@ export const make = (
   let servedMillis = 0
   let restUntilMillis = -Infinity
   let isServing = false
-  let isTurn = false
+  let isInSlot = false
 
   const recordRun = (cost: Cost, beganMillis: number): void => {
     const endMillis = nowMillis()
@@ -57,17 +57,17 @@ export const make = (
     cost.cheapSinceMillis = isCheap ? Math.min(cost.cheapSinceMillis, beganMillis) : Infinity
     if (!cost.isSlow) return
     const dueMillis = Math.max(restUntilMillis, endMillis - tookMillis) + tookMillis / share
-    // Hundreds of queries can turn slow at once, outside of any turn. The others must not pay for that for
+    // Hundreds of queries can turn slow at once, outside of any slot. The others must not pay for that for
     // minutes.
     restUntilMillis = Math.min(dueMillis, endMillis + maxRunMillis / share)
     servedMillis += tookMillis / Math.max(1, waiting.size)
   }
 
-  const takeTurn = (): void => {
+  const takeSlot = (): void => {
     const [first, ...others] = Array.from(waiting.keys()).sort((a, b) => waiting.get(a)! - waiting.get(b)!)
-    isTurn = true
+    isInSlot = true
     first?.()
-    isTurn = false
+    isInSlot = false
     // Others may have waited for the same runs, which the next write would outdate again.
     const isOver = TimeSlice.begin(nowMillis)
     for (const serve of others) if (!isOver()) serve()
@@ -78,12 +78,12 @@ export const make = (
     while (waiting.size > 0) {
       // Even without a rest, the replies and the cheap queries of a write go first.
       yield* Effect.sleep(Math.max(restUntilMillis - nowMillis(), TimeSlice.sliceMillis))
-      if (nowMillis() >= restUntilMillis) time("a read", takeTurn)
+      if (nowMillis() >= restUntilMillis) time("a read", takeSlot)
     }
     isServing = false
   })
 
-  /** While `source` needs a slow run, the result has no item. `onReady` is called after its turn. */
+  /** While `source` needs a slow run, the result has no item. `onReady` is called after its slot. */
   const pace = <Item>(source: Subscription<Item>, onReady: () => void): Subscription<Item> => {
     let taken: Result.Result<Item | undefined, unknown> | undefined
     const take = (): typeof taken => {
@@ -102,7 +102,7 @@ export const make = (
     }
     return {
       next: () => {
-        // The state may have changed since the turn, so the subscriber must ask once more.
+        // The state may have changed since the slot, so the subscriber must ask once more.
         if (taken !== undefined) onReady()
         const result = taken ?? take()
         taken = undefined
@@ -115,5 +115,5 @@ export const make = (
     }
   }
 
-  return { nowMillis, recordRun, pace, isTurn: () => isTurn }
+  return { nowMillis, recordRun, pace, isInSlot: () => isInSlot }
 }

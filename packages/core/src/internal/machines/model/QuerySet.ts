@@ -44,7 +44,7 @@ export interface Transition {
   readonly results: ReadonlyMap<number, QueryResult>
   /** The watched keys whose commands this state is the first to include. */
   readonly includedKeys: ReadonlyArray<string>
-  /** The set had to wait for a turn, because one of its queries is slow. */
+  /** The set had to wait for a slot, because one of its queries is slow. */
   readonly isSlow: boolean
 }
 

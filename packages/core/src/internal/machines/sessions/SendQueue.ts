@@ -26,8 +26,8 @@ const describeCause = () =>
   "This process is sending commands faster than the cluster can answer them. Send fewer, make them cheaper, or look for the cause in the leader's log"
 
 interface Command {
-  readonly turn: Deferred.Deferred<void, RaftError>
-  /** Whether it counts in `running`. It may be interrupted after its turn has come, but before it is sent. */
+  readonly admitted: Deferred.Deferred<void, RaftError>
+  /** Whether it counts in `running`. It may be interrupted after it was admitted, but before it is sent. */
   isRunning: boolean
 }
 
@@ -72,8 +72,8 @@ export class SendQueue {
   }
 
   /**
-   * Waits for its turn, and then runs `send`, which must not call `end`. Call it in the same step as
-   * `tryStart`.
+   * Waits until the command is admitted, and then runs `send`, which must not call `end`. Call it in the same
+   * step as `tryStart`.
    */
   enqueue<A>(deadline: Deadline, send: () => Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> {
     const arrivedMillis = this.host.nowMillis()
@@ -82,12 +82,12 @@ export class SendQueue {
       return this.refuse(1, new Overloaded({ bound: "maxWaitingCommands", limit: maxWaitingCommands }))
     deadline.start()
     return Effect.uninterruptibleMask((restore) => {
-      const turn = Deferred.makeUnsafe<void, RaftError>()
-      const place = this.waiting.add({ turn, isRunning: false }, arrivedMillis)
+      const admitted = Deferred.makeUnsafe<void, RaftError>()
+      const place = this.waiting.add({ admitted, isRunning: false }, arrivedMillis)
       // The others may have ended since `tryStart`.
       if (this.waiting.size === 1) this.startWaiting()
       // Without the yield, the command would run inside of the call that ended another one.
-      const sent = Effect.flatMap(Deferred.await(turn), () => Effect.flatMap(Effect.yieldNow, send))
+      const sent = Effect.flatMap(Deferred.await(admitted), () => Effect.flatMap(Effect.yieldNow, send))
       return Effect.onExit(restore(sent), (exit) => Effect.sync(() => this.leave(place, exit)))
     })
   }
@@ -116,14 +116,14 @@ export class SendQueue {
         new Overloaded({ kind: "QueueTimeout", bound: "sessionWaitMillis", limit: timeoutMillis })
       )
       TimeSlice.inChunks(overdue, runFork, (chunk) =>
-        chunk.forEach(({ turn }) => Deferred.doneUnsafe(turn, refusal))
+        chunk.forEach(({ admitted }) => Deferred.doneUnsafe(admitted, refusal))
       )
     }
     while (this.waiting.size > 0 && this.limit.allows(this.running)) {
       this.running += 1
       const command = this.waiting.take()!.call
       command.isRunning = true
-      Deferred.doneUnsafe(command.turn, Exit.void)
+      Deferred.doneUnsafe(command.admitted, Exit.void)
     }
   }
 

@@ -5,12 +5,12 @@
  * While callers wait for their answers, calls are served in FIFO order, however long the queue is. But when
  * calls arrive faster than they can be served, FIFO is the worst order: the wait grows until it reaches the
  * callers' timeout, and then each call starts just before its caller gives up. So whenever a caller near the
- * front gives up, the next few turns go to the newest calls, which can still be answered in time. This is
+ * front gives up, the next few picks go to the newest calls, which can still be answered in time. This is
  * known as adaptive LIFO.
  *
  * The queue does not know the callers' deadlines, so calls that are passed over stay queued. Once such a call
- * has waited twice as long as the callers who give up, they no longer trigger LIFO, and the call gets its
- * turn. New calls are refused immediately only in a _flood_, when thousands are waiting and hundreds give up.
+ * has waited twice as long as the callers who give up, they no longer trigger LIFO, and the call is served.
+ * New calls are refused immediately only in a _flood_, when thousands are waiting and hundreds give up.
  * Holding them until their callers leave would then cost more than serving the others.
  */
 
@@ -34,16 +34,16 @@ export interface Place<A> {
 const minTimeoutMillis = 100
 
 /**
- * With this many LIFO turns per abandoned call, at most a fifth of the turns go to callers who are about to
+ * With this many LIFO picks per abandoned call, at most a fifth of the picks go to callers who are about to
  * leave.
  */
-const turnsPerLoss = 4
+const picksPerLoss = 4
 
 /**
- * A flood starts when this many LIFO turns have accumulated. During a flood, only half as many new calls may
+ * A flood starts when this many LIFO picks have accumulated. During a flood, only half as many new calls may
  * wait.
  */
-const floodTurns = 512
+const floodPicks = 512
 
 /**
  * A flood ends when all callers have left, or `floodQuietMillis` after the last refusal. Refusals extend it
@@ -65,7 +65,7 @@ export class AdmissionQueue<A> {
   /** The call that has waited the longest. */
   oldest: Place<A> | undefined
   private newest: Place<A> | undefined
-  private turnsOfNewest = 0
+  private picksOfNewest = 0
   /** `newCalls` counts the waiting calls that arrived during the flood. */
   private readonly flood = { untilMillis: Number.NEGATIVE_INFINITY, latestMillis: 0, newCalls: 0 }
   private readonly onDropped: ((waitedMillis: number, call: A) => void) | undefined
@@ -80,11 +80,11 @@ export class AdmissionQueue<A> {
 
   /**
    * Whether to refuse a new call: there is a flood, and enough recent calls are already waiting to fill the
-   * next turns.
+   * next picks.
    */
   refusesNew(nowMillis: number): boolean {
     const { flood } = this
-    if (nowMillis >= flood.untilMillis || flood.newCalls < floodTurns / 2) return false
+    if (nowMillis >= flood.untilMillis || flood.newCalls < floodPicks / 2) return false
     flood.untilMillis = Math.min(flood.latestMillis, nowMillis + floodQuietMillis)
     return true
   }
@@ -101,9 +101,9 @@ export class AdmissionQueue<A> {
 
   /** Removes the next call, so that the owner can start it. */
   take(): Place<A> | undefined {
-    const place = this.turnsOfNewest > 0 ? this.newest : this.oldest
-    if (this.turnsOfNewest > 0) {
-      this.turnsOfNewest -= 1
+    const place = this.picksOfNewest > 0 ? this.newest : this.oldest
+    if (this.picksOfNewest > 0) {
+      this.picksOfNewest -= 1
       this.flood.newCalls = Math.max(0, this.flood.newCalls - 1)
     }
     if (place !== undefined) this.remove(place)
@@ -122,7 +122,7 @@ export class AdmissionQueue<A> {
     place.isWaiting = false
     this.size -= 1
     this.flood.newCalls = Math.min(this.flood.newCalls, this.size)
-    if (this.size === 0) this.turnsOfNewest = 0
+    if (this.size === 0) this.picksOfNewest = 0
     return true
   }
 
@@ -136,8 +136,8 @@ export class AdmissionQueue<A> {
     const hasWaited = this.remove(place)
     if (hasWaited && this.size === 0) this.flood.untilMillis = Number.NEGATIVE_INFINITY
     if (waitedMillis < Math.max(minTimeoutMillis, longestMillis / 2)) return hasWaited
-    this.passTurns(1)
-    if (this.turnsOfNewest >= floodTurns) {
+    this.passPicks(1)
+    if (this.picksOfNewest >= floodPicks) {
       const { flood } = this
       if (nowMillis >= flood.untilMillis) flood.newCalls = 0
       flood.untilMillis = nowMillis + floodQuietMillis
@@ -157,13 +157,13 @@ export class AdmissionQueue<A> {
       expired.push(this.oldest.call)
       this.remove(this.oldest)
     }
-    this.passTurns(expired.length)
+    this.passPicks(expired.length)
     return expired
   }
 
-  /** LIFO turns are capped, so that the queue returns to FIFO soon after callers stop giving up. */
-  private passTurns(losses: number): void {
-    const maxTurns = Math.floor(this.size / turnsPerLoss)
-    this.turnsOfNewest = Math.min(maxTurns, this.turnsOfNewest + losses * turnsPerLoss)
+  /** LIFO picks are capped, so that the queue returns to FIFO soon after callers stop giving up. */
+  private passPicks(losses: number): void {
+    const maxPicks = Math.floor(this.size / picksPerLoss)
+    this.picksOfNewest = Math.min(maxPicks, this.picksOfNewest + losses * picksPerLoss)
   }
 }

@@ -133,7 +133,7 @@ export interface TimedCalls {
  */
 const lateMillis = 20
 
-/** The time allowed for reading those answers, which takes several turns of the event loop. */
+/** The time allowed for reading those answers, which takes several ticks of the event loop. */
 const readingMillis = 50
 
 /**

@@ -32,9 +32,9 @@ export const make = (
   let isScheduled = false
 
   const serve = (): void => {
-    for (const turn of queue.expire(nowMillis() - limit)) {
+    for (const mayRun of queue.expire(nowMillis() - limit)) {
       countRefusals({ ...waited, limit }, 1, describeCause)
-      Deferred.doneUnsafe(turn, Effect.fail(new Overloaded({ ...waited, limit })))
+      Deferred.doneUnsafe(mayRun, Effect.fail(new Overloaded({ ...waited, limit })))
     }
     if (queue.size > 0) Deferred.doneUnsafe(queue.take()!.call, Effect.void)
     isScheduled = queue.size > 0

@@ -31,7 +31,7 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
 
 /**
  * A preferred leader counts as keeping up while its state machine lags by up to two rounds of
- * `CatchUpRounds`. It gets the same time after a transfer, or the leadership would go back and forth.
+ * `PreferredVoters`. It gets the same time after a transfer, or the leadership would go back and forth.
  */
 const isInGracePeriod = ({ config, role, self, succession }: LeaderState, { nowMillis }: Readings): boolean =>
   role.transferredMillis !== undefined &&

@@ -104,7 +104,7 @@ export class OutcomeUnknown extends Temporary<OutcomeUnknown>()("OutcomeUnknown"
  */
 export class Overloaded extends Temporary<Overloaded>()("Overloaded", {
   /**
-   * - `QueueTimeout`: the call did not get its turn within `limit` milliseconds.
+   * - `QueueTimeout`: the call was not served within `limit` milliseconds.
    * - `Flood`: far more calls are arriving than can be answered, so this one was refused immediately.
    * - `Limit`: a limit shared by all callers was reached. This is the default.
    * - `CallerQuota`: this caller has used up its own share, and others are served as usual.
@@ -133,7 +133,7 @@ export class Overloaded extends Temporary<Overloaded>()("Overloaded", {
       return `Overloaded: the fixed limit of ${limit} open sessions has been reached. Each client that writes has one, so share one client in each process and close unused ones. The session of a crashed client ends after sessionTimeout`
     switch (kind) {
       case "QueueTimeout":
-        return `Overloaded: so many calls are waiting that this one cannot get its turn within ${limit} ms (${bound}); try again later`
+        return `Overloaded: so many calls are waiting that this one cannot be served within ${limit} ms (${bound}); try again later`
       case "Flood":
         return "Overloaded: far more calls are arriving than can be answered; try again later"
       case "Starved":

@@ -145,8 +145,8 @@ export const AppendEntriesAccepted = Schema.TaggedStruct("AppendEntriesAccepted"
   term: Term,
   matchIndex: LogIndex,
   /**
-   * The last index that the follower has applied (see consensus/CatchUpRounds). A learner reports 0 until its
-   * state has passed the startup check, and is not promoted until then.
+   * The last index that the follower has applied (see consensus/PreferredVoters). A learner reports 0 until
+   * its state has passed the startup check, and is not promoted until then.
    */
   appliedIndex: LogIndex,
   /** The follower holds so many unapplied entries that it wants no more for now (see consensus/Unapplied). */

@@ -198,7 +198,7 @@ const sendSnapshot = Effect.fnUntraced(function* (
   open: SnapshotStore["reader"]
 ) {
   const { peer } = catchingUp
-  // The peer may have left while it waited for its turn.
+  // The peer may have left while another peer got its copy.
   const reader = isDue(node, peer) ? yield* open : undefined
   if (reader === undefined) return
   const { lastIndex, lastTerm } = reader.meta

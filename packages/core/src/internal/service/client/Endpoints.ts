@@ -127,7 +127,8 @@ export class Endpoints {
     if (isRefusal) this.refusal = message
     const refusals = isRefusal ? this.refusals + 1 : 0
     this.left(endpoint, { problem: message, state: "Down" }, false)
-    // The node that has sent the client there can forward, so the round must not end before its second turn.
+    // The node that has sent the client there can forward, so the round must not end before it is tried
+    // again.
     if (this.isDetour) this.failures = Math.max(0, this.failures - 2)
     if (endpoint === this.leaderAt) this.leaderProblem = message
     // The next call asks all of them again.

@@ -51,9 +51,9 @@ export const make = Effect.fnUntraced(function* (settings: Dialer.Settings) {
   const nowMillis = () => Monotonic.millisOf(clock)
   // In a random order, so that the clients of a cluster use all of its nodes.
   const dialer = Dialer.make({ ...settings, endpoints: yield* Random.shuffle(settings.endpoints) })
-  const { awaitTurn } = yield* TimeSlice.startShared(TimeSlice.subscriberSliceMillis)
+  const { awaitSlice } = yield* TimeSlice.startShared(TimeSlice.subscriberSliceMillis)
   const connected = yield* share(
-    connect(dialer, yield* Effect.scope, settings.connectTimeoutMillis, nowMillis, awaitTurn)
+    connect(dialer, yield* Effect.scope, settings.connectTimeoutMillis, nowMillis, awaitSlice)
   )
 
   const subscribe: Channel["subscribe"] = ({ isMiss, isQuery = false, onOpen, request }) =>
@@ -125,7 +125,7 @@ const connect = Effect.fnUntraced(function* (
   clientScope: Scope.Scope,
   lastsMillis: number,
   nowMillis: () => number,
-  awaitTurn: Effect.Effect<void>
+  awaitSlice: Effect.Effect<void>
 ) {
   const { claim, close, endpoint, handshake, send } = yield* dialer.connect.pipe(
     // A handshake outlasts this attempt.
@@ -181,7 +181,7 @@ const connect = Effect.fnUntraced(function* (
   claim({ onAnswers: (answers) => answers.forEach(onAnswer), onLost })
 
   return Effect.fnUntraced(function* (bytes: Uint8Array, isQuery: boolean, onOpen: OnOpen | undefined) {
-    if (isQuery) yield* awaitTurn
+    if (isQuery) yield* awaitSlice
     // Ids in messages have 32 bits.
     const id = (lastId = (lastId + 1) >>> 0)
     const request = { _tag: "Subscribe", id, creditBytes: windowBytes, request: bytes } as const
@@ -206,7 +206,7 @@ const connect = Effect.fnUntraced(function* (
     let takenBytes = 0
     // One write or one lost connection can wake thousands of live queries, so they continue in time slices.
     const pull = isQuery
-      ? Queue.peek(items).pipe(Effect.ensuring(awaitTurn), Effect.andThen(Queue.takeAll(items)))
+      ? Queue.peek(items).pipe(Effect.ensuring(awaitSlice), Effect.andThen(Queue.takeAll(items)))
       : Queue.takeAll(items)
     return Stream.mapArray(Stream.fromPull(Effect.succeed(pull)), (taken) => {
       for (const item of taken) takenBytes += creditOf(item)
@@ -253,7 +253,7 @@ const makeMisses = (endpoints: number, isMiss: ((item: Uint8Array) => boolean) |
             }),
             Stream.onEnd(Effect.failSync(() => new Unserved({ hasServed: true })))
           ),
-    /** Replaces the failure of an attempt by the miss, once each endpoint has had its turn. */
+    /** Replaces the failure of an attempt by the miss, once each endpoint has been tried. */
     orLastMiss: <E>(attempt: Stream.Stream<Uint8Array, E>): Stream.Stream<Uint8Array, E> =>
       Stream.catch(attempt, (error) =>
         miss !== undefined && ++failures >= endpoints ? Stream.succeed(miss) : Stream.fail(error)

@@ -5,7 +5,7 @@
  * read most of what was sent before. So a client that does not read costs a fixed amount of memory, however
  * much happens.
  *
- * Items are sent in short turns, so that many of them delay neither replies nor the node's own work. The
+ * Items are sent in short slices, so that many of them delay neither replies nor the node's own work. The
  * connections take turns, and so do the streams of a connection.
  */
 import * as Effect from "effect/Effect"
@@ -27,9 +27,9 @@ import * as TimeSlice from "../../util/TimeSlice.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 
 /** What is sent before other fibers can run, as credit. */
-const turnBytes = 64 * 1024
+const sliceBytes = 64 * 1024
 
-/** What is sent on one connection before it is another one's turn, as credit. */
+/** What is sent on one connection before the next one is served, as credit. */
 const connectionTurnBytes = 16 * 1024
 
 /**
@@ -58,11 +58,11 @@ export const make = (node: Node, config: MachineConfig): Effect.Effect<ClientStr
     const hasStreams = Latch.makeUnsafe(false)
     /** Connections with items to send. */
     const ready = yield* Queue.unbounded<ConnectionStreams>()
-    const sendTurn = Effect.gen(function* () {
+    const sendSlice = Effect.gen(function* () {
       yield* Queue.peek(ready)
       const beganMillis = node.nowMillis()
       const isOver = TimeSlice.begin(node.nowMillis)
-      let leftBytes = turnBytes
+      let leftBytes = sliceBytes
       do leftBytes -= (yield* Queue.take(ready)).send(connectionTurnBytes, isOver)
       while (leftBytes > 0 && Queue.sizeUnsafe(ready) > 0 && !isOver())
       yield* TimeSlice.restAfter(node.nowMillis() - beganMillis)
@@ -106,7 +106,7 @@ export const make = (node: Node, config: MachineConfig): Effect.Effect<ClientStr
         endAll(node.stopped() ?? new ShuttingDown())
       })
     )
-    yield* node.fork("clientStreams", Effect.forever(sendTurn, { disableYield: true }))
+    yield* node.fork("clientStreams", Effect.forever(sendSlice, { disableYield: true }))
     yield* node.fork(
       "clientStreamsOnFailure",
       Effect.catch(node.failure, (reason) => Effect.sync(() => endAll(reason)))

@@ -10,7 +10,7 @@ import type { LogIndex } from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
 import * as ClockSkew from "./ClockSkew.ts"
 import {
-  type CatchUp,
+  type PreferredVoter,
   countsAsVoter,
   type LeaderState,
   type NodeState,
@@ -23,7 +23,7 @@ export const initial = (
   { self, succession }: NodeState,
   noOpIndex: LogIndex,
   { appliedIndex, nowMillis }: StepContext
-): ReadonlyArray<CatchUp> =>
+): ReadonlyArray<PreferredVoter> =>
   succession.preferredLeaders
     .filter((peer) => peer !== self)
     .map((peer) => ({
@@ -38,36 +38,36 @@ export const initial = (
     }))
 
 /** On each heartbeat: notes a round that is overdue, and begins the next round if this one is complete. */
-export const advance = (state: LeaderState, catchUp: CatchUp, context: StepContext): CatchUp => {
-  const isLate = isRoundOverdue(state, catchUp, context)
-  const checked = isLate ? interrupt(catchUp, context) : catchUp
-  if (!isRoundComplete(state, catchUp)) return checked
+export const advance = (state: LeaderState, voter: PreferredVoter, context: StepContext): PreferredVoter => {
+  const isLate = isRoundOverdue(state, voter, context)
+  const checked = isLate ? interrupt(voter, context) : voter
+  if (!isRoundComplete(state, voter)) return checked
   return {
     ...checked,
     roundIndex: state.log.lastIndex,
     roundMillis: context.nowMillis,
     appliedIndex: context.appliedIndex,
-    previousAppliedIndex: catchUp.appliedIndex,
+    previousAppliedIndex: voter.appliedIndex,
     phase: checked.phase === "Behind" && !isLate ? "Recovered" : checked.phase
   }
 }
 
-export const interrupt = (catchUp: CatchUp, { nowMillis }: Readings): CatchUp => ({
-  ...catchUp,
+export const interrupt = (voter: PreferredVoter, { nowMillis }: Readings): PreferredVoter => ({
+  ...voter,
   sinceMillis: nowMillis,
   phase: "Behind"
 })
 
 /** Whether the peer is a voter that could win an election, and completes its rounds on time. */
-export const keepsUp = (state: LeaderState, catchUp: CatchUp, context: Readings): boolean =>
-  catchUp.phase !== "Behind" &&
-  isReplicatingVoter(state, catchUp.peer) &&
-  !isRoundOverdue(state, catchUp, context) &&
-  !ClockSkew.isFarAhead(state, catchUp.peer, context)
+export const keepsUp = (state: LeaderState, voter: PreferredVoter, context: Readings): boolean =>
+  voter.phase !== "Behind" &&
+  isReplicatingVoter(state, voter.peer) &&
+  !isRoundOverdue(state, voter, context) &&
+  !ClockSkew.isFarAhead(state, voter.peer, context)
 
 const isRoundOverdue = (
   { config }: LeaderState,
-  { roundMillis }: CatchUp,
+  { roundMillis }: PreferredVoter,
   { nowMillis }: Readings
 ): boolean => nowMillis - roundMillis >= config.electionTimeoutMillis
 
@@ -78,8 +78,8 @@ const isReplicatingVoter = (state: LeaderState, peer: NodeId): boolean =>
  * Without new entries, only a reply shows that the peer is still there. A follower replies to a commit index
  * before it applies the entries, so its applied index is compared with the leader's from one round earlier.
  */
-const isRoundComplete = (state: LeaderState, catchUp: CatchUp): boolean => {
-  const { peer, previousAppliedIndex, roundIndex, roundMillis } = catchUp
+const isRoundComplete = (state: LeaderState, voter: PreferredVoter): boolean => {
+  const { peer, previousAppliedIndex, roundIndex, roundMillis } = voter
   const progress = state.role.progress.get(peer)
   if (progress === undefined || !isReplicatingVoter(state, peer)) return false
   return (
