@@ -8,9 +8,9 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
     name: "the first answer of a live query does not wait for a linearizable read",
     seed: 2,
     claim: "a read sees every acknowledged write (paper, 8)",
-    file: "machines/live/Requests.ts",
-    find: "return afterCatchUp(open(bytes, onReady), onReady)",
-    replace: "void afterCatchUp\nreturn open(bytes, onReady)",
+    file: "machines/live/Subscriptions.ts",
+    find: "return afterBarrier(answers, onReady)",
+    replace: "void afterBarrier\nreturn answers",
     machine: "Journals"
   },
   {
@@ -55,7 +55,7 @@ export const liveQueryBugs: ReadonlyArray<Bug> = [
     title: "ten searches take turns"
   },
   {
-    name: "a query set skips a slow query that waits for its turn",
+    name: "a query set skips a slow query that waits for its slot",
     claim: "all live queries of a page show the same committed state (MachineAtoms.live)",
     file: "machines/live/QuerySets.ts",
     find: "lastSlow = member\n        throw cause",

@@ -70,7 +70,7 @@ export const pageBugs: ReadonlyArray<Bug> = [
     ...neverBack,
     name: "pages: a query joins its set without a linearizable read",
     file: "machines/live/QuerySets.ts",
-    find: "host.afterCatchUp<true>({ next: () => true, close: watch.close }, onReady)",
+    find: "host.afterBarrier<true>({ next: () => true, close: watch.close }, onReady)",
     replace: "{ next: () => true as const, close: watch.close }\nonReady()"
   },
   {

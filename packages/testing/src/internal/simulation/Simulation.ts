@@ -264,7 +264,7 @@ const startSubscribers = (
   const expected = (request: Uint8Array): ReadonlyArray<Uint8Array> => {
     const replicas = makeReplicas(machines.map(({ internals }) => internals.machine))
     const items: Array<Uint8Array> = []
-    const subscription = replicas.get(machine.id)!.subscribe(request, () => undefined)
+    const subscription = replicas.get(machine.id)!.subscriptions()(request, () => undefined)
     for (let index = LogIndex.plus(LogIndex.zero, 1); ; index = LogIndex.plus(index, 1)) {
       for (let item = subscription.next(); item !== undefined; item = subscription.next()) items.push(item)
       const entry = appliedAt(index)

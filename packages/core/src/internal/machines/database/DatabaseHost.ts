@@ -188,8 +188,8 @@ const withEvaluation = Effect.fnUntraced(function* (
       ...archive,
       lastChangeIndex: () => Math.max(archive.lastChangeIndex(), replica.migrationIndex() ?? 0)
     },
-    start: Effect.fnUntraced(function* (catchUp) {
-      yield* inner.start(catchUp)
+    start: Effect.fnUntraced(function* (readBarrier) {
+      yield* inner.start(readBarrier)
       if (gate.pending === undefined) return
       yield* fork("engine", Migrator.announceEngine(node, calls, replica))
       yield* fork("migrationEntries", Migrator.serve(calls, replica, requests))

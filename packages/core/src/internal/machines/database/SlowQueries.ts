@@ -2,13 +2,11 @@
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
-import type { ReadingNode } from "../../raft/calls/Reads.ts"
 import { AppliedState } from "../model/AppliedState.ts"
-import type { FinishSlowQuery } from "../host/Machines.ts"
+import type { FinishSlowQuery, ReadApplied } from "../host/Machines.ts"
 import { toQueryFailure } from "../sessions/Channel.ts"
 import type { DatabaseSnapshots } from "./DatabaseSnapshots.ts"
 import type { Host } from "../host/Host.ts"
-import type { SpecificReason } from "../../../RaftError.ts"
 
 /** How long a query waits for a commit that it can do without. */
 const optionalCommitMillis = 500
@@ -16,7 +14,7 @@ const optionalCommitMillis = 500
 export const make = (
   node: Host,
   { commitAgain, disk, replica }: DatabaseSnapshots,
-  readApplied: ReadingNode<SpecificReason>["readApplied"]
+  readApplied: ReadApplied
 ): FinishSlowQuery => {
   const { config, supervisor } = node
   let committing: Fiber.Fiber<void> | undefined

@@ -7,7 +7,6 @@ import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
 import type { SpecificReason } from "../../../RaftError.ts"
 import type { Application } from "../../raft/Application.ts"
-import type { ReadingNode } from "../../raft/calls/Reads.ts"
 import type { StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
@@ -38,10 +37,20 @@ export interface Machines {
   /** The applied state, or a later one, for a backup. */
   readonly backup: Effect.Effect<Snapshotter.SnapshotStream, StorageError, Scope.Scope>
   readonly timerLoopOf: (replica: Replica) => Scheduler.TimerLoop
-  readonly makeSlowQueries: (readApplied: ReadingNode<SpecificReason>["readApplied"]) => FinishSlowQuery
+  readonly makeSlowQueries: (readApplied: ReadApplied) => FinishSlowQuery
   /** Forks the fibers that need a running Raft node. */
   readonly start: StateChecks.StateChecks["start"]
 }
+
+/**
+ * Calls `query`, which reads the applied state, either immediately or in a later time slice if other reads
+ * have used up this one. Fails if the node has stopped, or if `check`, which runs just before `query`,
+ * returns a reason.
+ */
+export type ReadApplied = <A>(
+  query: () => A,
+  check?: () => SpecificReason | undefined
+) => Effect.Effect<A, SpecificReason>
 
 /** Call it in the step in which `ask` has thrown `slow`. */
 export type FinishSlowQuery = <A>(

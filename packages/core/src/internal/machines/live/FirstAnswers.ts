@@ -10,14 +10,14 @@ import { UnconfirmedRead } from "../sessions/Channel.ts"
 import type { Subscription } from "../model/Handler.ts"
 
 /** The result has no item until the read is confirmed, and throws {@link UnconfirmedRead} if that fails. */
-export type AfterCatchUp = <Item>(answers: Subscription<Item>, onReady: () => void) => Subscription<Item>
+export type AfterBarrier = <Item>(answers: Subscription<Item>, onReady: () => void) => Subscription<Item>
 
 type Outcome = Result.Result<void, SpecificReason>
 
 export const make = (
-  catchUp: Effect.Effect<void, SpecificReason>,
+  readBarrier: Effect.Effect<void, SpecificReason>,
   runFork: (effect: Effect.Effect<void>) => unknown
-): AfterCatchUp => {
+): AfterBarrier => {
   let waiting = new Set<(outcome: Outcome) => void>()
   let isReading = false
 
@@ -25,7 +25,7 @@ export const make = (
     while (waiting.size > 0) {
       const round = waiting
       waiting = new Set()
-      const outcome = yield* Effect.result(catchUp)
+      const outcome = yield* Effect.result(readBarrier)
       for (const onOutcome of round) onOutcome(outcome)
     }
     isReading = false

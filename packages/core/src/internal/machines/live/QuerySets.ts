@@ -6,7 +6,7 @@
  * query outdated. Usually that step is short: a write outdates few queries, and `LiveQueries` has run them
  * already. Otherwise the set works in time slices. If writes keep undoing that work, it runs all that is left
  * in one longer step, and if that step is too long, the most expensive queries fail. A set with an outdated
- * slow query waits for its turn (`TimeBudget.ts`), in which it takes the longer step at once.
+ * slow query waits for its slot (`TimeBudget.ts`), in which it takes the longer step at once.
  */
 import {
   AccessDenied,
@@ -26,7 +26,7 @@ import type { Sender } from "../model/Sender.ts"
 import * as Starvation from "../model/Starvation.ts"
 import { toQueryFailure, UnconfirmedRead } from "../sessions/Channel.ts"
 import type { KeyTable } from "../sessions/KeyTable.ts"
-import type { AfterCatchUp } from "./FirstAnswers.ts"
+import type { AfterBarrier } from "./FirstAnswers.ts"
 import type { LiveQueries, Watch } from "./LiveQueries.ts"
 import { Cost } from "./TimeBudget.ts"
 
@@ -37,7 +37,7 @@ export interface Host {
   readonly liveQueries: () => LiveQueries
   readonly keys: Pick<KeyTable, "watch">
   readonly checkRemoved: () => Error | undefined
-  readonly afterCatchUp: AfterCatchUp
+  readonly afterBarrier: AfterBarrier
   readonly commitIndex: () => number
   readonly nowMillis: () => number
   readonly cpuMillis: () => number
@@ -89,7 +89,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
   const joining = new Map<Member, Subscription<true>>()
   /** The results since the last transition. Each is replaced until a step leaves no query outdated. */
   let results = new Map<number, QueryResult>()
-  /** The last query for which the set had to wait for a turn. It may have been removed since. */
+  /** The last query for which the set had to wait for a slot. It may have been removed since. */
   let lastSlow: Member | undefined
   let isConfirmed = false
   let isClosed = false
@@ -137,7 +137,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
     } catch (cause) {
       return refuse(id, toQueryFailure(cause))
     }
-    const confirmation = host.afterCatchUp<true>({ next: () => true, close: watch.close }, onReady)
+    const confirmation = host.afterBarrier<true>({ next: () => true, close: watch.close }, onReady)
     const member: Member = { id, query, watch, close: confirmation.close, hasJoined: false, isWoken: true }
     members.set(id, member)
     joining.set(member, confirmation)
@@ -251,7 +251,7 @@ export const make = (host: Host) => (after: number, caller: Sender | undefined, 
       setbacks < maxSetbacks || due.some(isUnmeasured)
         ? takeAll(due, budget.isInSlot() ? maxStepMillis : TimeSlice.sliceMillis)
         : takeInLongStep(due)
-    // A step that must wait for a turn has thrown, so it does not count.
+    // A step that must wait for a slot has thrown, so it does not count.
     progress = { ...progress, dueBefore: due.length, setbacks }
     return isUpToDate
   }

@@ -1,5 +1,6 @@
 /**
- * Reads from the state machine by callers on this node.
+ * The reads on this node that are waiting for Raft: first for a quorum to confirm the read index (see
+ * `consensus/ReadIndex.ts`), and then for the applier to reach it.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -29,42 +30,30 @@ export type ReadableIndex = (machine?: MachineId) => number
 /** Why Raft fails a read. After `NotLeader` the read is retried. */
 export type ReadFailure = NoLeader | Overloaded | Stop
 
-type Check<Failure> = () => Failure | undefined
-
 /** A node that can confirm reads. */
 export interface ReadingNode<Failure = Reason> extends ObservedNode<Failure> {
   /** Waits until the applied state is recent enough for a linearizable read, and returns the read index. */
   readonly confirmRead: (options: Options) => Effect.Effect<LogIndex, Failure | NotLeader>
-  /**
-   * Calls `f`, which reads the applied state, either immediately or in a later time slice if other reads have
-   * used up this one. Fails if the node has stopped, or if `check`, which runs just before `f`, returns a
-   * failure.
-   */
-  readonly readApplied: <A>(f: () => A, check?: Check<Failure>) => Effect.Effect<A, Failure>
 }
 
-/** Calls `f` when the read is confirmed. */
-export const read = <A, Failure extends Reason>(
+/**
+ * Waits until the applied state is recent enough for a linearizable read. If the leader changes meanwhile, it
+ * asks the next one.
+ */
+export const confirm = <Failure extends Reason>(
   node: ReadingNode<Failure>,
-  f: () => A,
-  options: Options,
-  check?: Check<Failure>
-): Effect.Effect<A, Failure | NoLeader> =>
+  options: Options
+): Effect.Effect<LogIndex, Failure | NoLeader> =>
   Effect.suspend(() => {
     const beganMillis = node.nowMillis()
-    const readApplied = () => node.readApplied(f, check)
-    return Effect.matchEffect(node.confirmRead(options), {
-      onSuccess: readApplied,
-      onFailure: (reason) =>
-        reason instanceof NotLeader
-          ? Effect.flatMap(confirmAtNextLeader(node, options, beganMillis), readApplied)
-          : Effect.fail(reason)
-    })
+    return Effect.catch(node.confirmRead(options), (reason) =>
+      reason instanceof NotLeader ? confirmAtNextLeader(node, options, beganMillis) : Effect.fail(reason)
+    )
   })
 
 /** Retries a read until the request timeout, measured from the first attempt. */
 export const confirmAtNextLeader = <Failure>(
-  node: Omit<ReadingNode<Failure>, "readApplied">,
+  node: ReadingNode<Failure>,
   options: Options,
   beganMillis: number
 ) => {

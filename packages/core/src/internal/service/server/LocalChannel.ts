@@ -1,6 +1,6 @@
 /**
  * The channel to the node of this process. Its commands pass the same check as those of remote clients, but a
- * node that does not lead forwards them. Its subscriptions are served like theirs, in the same turns.
+ * node that does not lead forwards them. Its subscriptions are served like theirs, in the same slices.
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -32,7 +32,7 @@ import type { ClientStreams, ConnectionStreams } from "./ClientStreams.ts"
 import * as LocalSubscribers from "./LocalSubscribers.ts"
 import type { Machine } from "../../machines/definition/Machine.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
-import * as Requests from "../../machines/live/Requests.ts"
+import * as MachineReads from "../../machines/host/MachineReads.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
 import { Kind } from "../../machines/model/EntryKinds.ts"
 
@@ -156,7 +156,7 @@ const makeQuery =
           `it takes ${query.byteLength} bytes; at most ${maxCommandBytes} are allowed (maxCommandBytes)`
         )
       )
-    const ask = options?.definition === machine.definition ? Requests.askInProcess : Requests.ask
+    const ask = options?.definition === machine.definition ? MachineReads.askInProcess : MachineReads.ask
     const answer = (applied: AppliedState): Effect.Effect<Answer, RaftError> => {
       try {
         return Effect.succeed(ask(machine, applied, query, caller))

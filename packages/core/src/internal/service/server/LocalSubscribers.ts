@@ -46,7 +46,7 @@ export const make = (node: RunningNode, replica: Replica): Pick<LocalState, "fol
     })
 
   const open = Effect.fnUntraced(function* <Item>(subscribe: (wake: () => void) => Subscription<Item>) {
-    yield* node.awaitSubscriberTurn
+    yield* node.awaitSubscriberSlice
     const wakeUps: WakeUps = yield* Queue.dropping<void, RaftError>(1)
     const wake = () => void Queue.offerUnsafe(wakeUps, undefined)
     yield* Effect.acquireRelease(register(wakeUps), () => Effect.sync(() => subscribers.delete(wakeUps)))
@@ -62,7 +62,7 @@ export const make = (node: RunningNode, replica: Replica): Pick<LocalState, "fol
     }
     // An answer is taken when the consumer asks for it, so a slow one gets only the latest.
     const pull: Effect.Effect<Array.NonEmptyArray<Item>, RaftError> = Queue.peek(wakeUps).pipe(
-      Effect.ensuring(node.awaitSubscriberTurn),
+      Effect.ensuring(node.awaitSubscriberSlice),
       Effect.andThen(Queue.take(wakeUps)),
       Effect.flatMap(takeAnswer),
       Effect.flatMap((answer) => (answer === undefined ? pull : Effect.succeed(Array.of(answer))))
@@ -73,7 +73,7 @@ export const make = (node: RunningNode, replica: Replica): Pick<LocalState, "fol
   return {
     follow: (query, caller) =>
       Stream.unwrap(
-        open((wake) => node.afterCatchUp(replica)(replica.liveQueries().follow(query, caller, wake), wake))
+        open((wake) => node.afterBarrier(replica)(replica.liveQueries().follow(query, caller, wake), wake))
       ),
     followSet: ({ after, onOpen }, caller) =>
       Stream.unwrap(
