@@ -17,6 +17,8 @@ import * as Turn from "./Turn.ts"
 
 /**
  * Runs until the mailbox is closed. At each `yield*` other fibers may run, and the actor may be interrupted.
+ * So there must be none between taking a batch and `calls.settle`, or the callers in that batch would never
+ * get an answer.
  */
 export const run = Effect.fnUntraced(function* (
   node: Node,
@@ -30,7 +32,6 @@ export const run = Effect.fnUntraced(function* (
   let { snapshotIndex } = node.recovered
   while (true) {
     const batch = yield* Queue.takeAll(node.mailbox.queue)
-    // No effect may come between the take and `settle`: an interruption there would lose the batch.
     const turn = Turn.run(node, snapshots, batch)
     const { actions, after, before } = turn
     calls.settle(turn)
