@@ -1,6 +1,7 @@
 /**
- * A read of a state machine, from start to end. `read` confirms it with a quorum, waits for a time slice, and
- * queries the applied state (thesis, section 6.4). What it runs for a caller's query is `ask`.
+ * A read of a state machine, from start to end. `read` has a quorum confirm the read index, waits until this
+ * node has applied it, and queries the state in a time slice (thesis, section 6.4). For a caller's query it
+ * runs `askInProcess`, or `ask` if the answer must be encoded.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -82,11 +83,12 @@ export const make = Effect.fnUntraced(function* (node: Host, { gate, makeSlowQue
     if (replica === gate.pending)
       return Effect.flatMap(gate.wait, () => read(inSlice, replica, query, consistency))
 
-    const waitAndQuery = () => inSlice(() => query(replica.view()), replica.checkRemoved)
-    if (consistency === "stale") return waitAndQuery()
+    const queryInSlice = () => inSlice(() => query(replica.view()), replica.checkRemoved)
+    if (consistency === "stale") return queryInSlice()
 
-    const confirm = Reads.confirm(raft, { mayUseLease: consistency === "lease", machine: replica.machine.id })
-    return Effect.flatMap(confirm, waitAndQuery)
+    const options = { mayUseLease: consistency === "lease", machine: replica.machine.id }
+    const confirmAndAwaitApplied = Reads.confirm(raft, options)
+    return Effect.flatMap(confirmAndAwaitApplied, queryInSlice)
   }
 
   const timeRead = <A>(query: () => A) => slowSteps.time("a read", query)
