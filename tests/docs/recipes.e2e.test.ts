@@ -5,7 +5,7 @@ import * as Effect from "effect/Effect"
 import { scenario, startExample, temporaryDirectory } from "../support/Command.ts"
 import * as Shell from "../support/Shell.ts"
 
-scenario("one command starts three nodes whose leader prints ticks, and Ctrl-C stops all of them", () =>
+scenario("one command starts three nodes whose leader takes turns, and Ctrl-C stops all of them", () =>
   Effect.gen(function* () {
     const portsFrom = (base: number) => [1, 2, 3, 11, 12, 13].map((at) => base + at)
     const base = yield* Ports.reserve(portsFrom)
@@ -13,7 +13,7 @@ scenario("one command starts three nodes whose leader prints ticks, and Ctrl-C s
       "ticks",
       `${base}`
     ])
-    yield* Effect.ensuring(cluster.waitForOutput(/tick 2 of n\d/), Shell.kill([cluster], "SIGINT"))
+    yield* Effect.ensuring(cluster.waitForOutput(/turn 2 of n\d/), Shell.kill([cluster], "SIGINT"))
     expect(yield* Ports.taken(portsFrom(base))).toEqual([])
   })
 )

@@ -92,17 +92,17 @@ scenario("flags: a subscriber gets newer flags up to the latest, while the leade
   })
 )
 
-scenario("ticks: no tick is begun twice, while the leader is suspended and the next one killed", () =>
+scenario("ticks: no turn is begun twice, while the leader is suspended and the next one killed", () =>
   Effect.gen(function* () {
     const { endpoints, leaderAfter, processes } = yield* cluster("ticks")
     const suspended = yield* leaderAfter(0)
-    yield* suspended.waitForOutput(/tick 3 /)
+    yield* suspended.waitForOutput(/turn 3 /)
     const token = tokenOf(suspended)
-    const begun = () => printed(processes, /^tick (\d+) of/gm).map(([, tick]) => Number(tick))
+    const turns = () => printed(processes, /^turn (\d+) of/gm).map(([, turn]) => Number(turn))
     const begin = (more: number) =>
       Effect.suspend(() => {
-        const count = begun().length + more
-        return until(Effect.sync(() => begun().length >= count))
+        const count = turns().length + more
+        return until(Effect.sync(() => turns().length >= count))
       })
 
     suspended.kill("SIGSTOP")
@@ -111,17 +111,17 @@ scenario("ticks: no tick is begun twice, while the leader is suspended and the n
     yield* begin(7)
     suspended.kill("SIGCONT")
     // A command of the suspended leader that arrives late. Without its token the third leader would repeat
-    // ticks.
+    // turns.
     const ticks = Context.get(
       yield* Layer.build(NodeRaft.layerClient(Ticks, { endpoints, ...patient })),
       Ticks
     )
-    const error = yield* Effect.flip(ticks.Begin({ tick: 1 }, { token }))
+    const error = yield* Effect.flip(ticks.Begin({ turn: 1 }, { token }))
     expect(error.reason._tag).toBe("StaleToken")
 
     yield* kill(next)
     yield* leaderAfter(tokenOf(next))
     yield* begin(3)
-    expect(new Set(begun()).size).toBe(begun().length)
+    expect(new Set(turns()).size).toBe(turns().length)
   })
 )

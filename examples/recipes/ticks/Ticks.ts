@@ -1,4 +1,4 @@
-/** The last tick of a task that is repeated. */
+/** The last turn of a task that is repeated. */
 import { Schema } from "effect"
 import { StateMachine } from "@effect-raft/core"
 
@@ -6,6 +6,6 @@ export class Ticks extends StateMachine.Service<Ticks>()("app/Ticks", {
   state: Schema.Int,
   initial: 0,
   commands: {
-    Begin: { payload: { tick: Schema.Int }, apply: (_, { tick }) => ({ state: tick }) }
+    Begin: { payload: { turn: Schema.Int }, apply: (_, { turn }) => ({ state: turn }) }
   }
 }) {}

@@ -1,4 +1,4 @@
-/** A node. The leader does one tick of the task after the other. */
+/** A node. The leader does one turn of the task after the other. */
 import { Console, Effect, Layer } from "effect"
 import { Leadership } from "@effect-raft/core"
 import { NodeRaft } from "@effect-raft/node"
@@ -9,10 +9,10 @@ import { Ticks } from "./Ticks.ts"
 const Ticker = Leadership.layer("ticker", (token) =>
   Effect.gen(function* () {
     const ticks = yield* Ticks
-    for (let tick = (yield* ticks.state()) + 1; ; tick++) {
-      yield* ticks.Begin({ tick }, { token })
+    for (let turn = (yield* ticks.state()) + 1; ; turn++) {
+      yield* ticks.Begin({ turn }, { token })
       // A real program does the task here.
-      yield* Console.log(`tick ${tick} of ${nodeId}, token ${token}`)
+      yield* Console.log(`turn ${turn} of ${nodeId}, token ${token}`)
       yield* Effect.sleep("500 millis")
     }
   })

@@ -167,9 +167,9 @@ if (includesSlow)
       test(`ends for five nodes that begin a moment apart, in the order ${order.join()}`, () =>
         Effect.gen(function* () {
           const all = yield* startUsed(5)
-          for (const [ticks, at] of order.entries()) {
+          for (const [position, at] of order.entries()) {
             yield* Effect.forkScoped(all[at]!.close, { uninterruptible: true })
-            yield* Effect.replicateEffect(Effect.yieldNow, order[ticks]! * 3)
+            yield* Effect.replicateEffect(Effect.yieldNow, order[position]! * 3)
           }
           yield* all[5]!.close
         }))

@@ -84,8 +84,8 @@ export const boundsOf = (plan: Plan, fromMillis: number, untilMillis: number): B
   // The leader keeps 150 ms of work in its log, and its handlers are idle while that is replicated.
   const capacityAt = (millis: number) => (1_000 / millis) * (150 / (150 + roundMillis))
   const offeredBytes = (importer: FaultOf<"Workers">) => {
-    const roundMillis = Math.max(importer.everyMillis, aloneMillis, 3 * importer.count * handlerMillis)
-    return (1_000 * importer.count * importBytesOf(importer)) / roundMillis
+    const periodMillis = Math.max(importer.everyMillis, aloneMillis, 3 * importer.count * handlerMillis)
+    return (1_000 * importer.count * importBytesOf(importer)) / periodMillis
   }
   const timely = faultsOf("Rush", 0).filter(({ timeoutMillis }) => timeoutMillis >= 1.5 * aloneMillis)
   return {

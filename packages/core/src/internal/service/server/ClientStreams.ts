@@ -30,7 +30,7 @@ import type { RunningNode } from "../node/RunningNode.ts"
 const sliceBytes = 64 * 1024
 
 /** What is sent on one connection before the next one is served, as credit. */
-const connectionTurnBytes = 16 * 1024
+const connectionSliceBytes = 16 * 1024
 
 /**
  * How often the state machine is asked for an item that it has not announced, so that it can report its
@@ -63,7 +63,7 @@ export const make = (node: Node, config: MachineConfig): Effect.Effect<ClientStr
       const beganMillis = node.nowMillis()
       const isOver = TimeSlice.begin(node.nowMillis)
       let leftBytes = sliceBytes
-      do leftBytes -= (yield* Queue.take(ready)).send(connectionTurnBytes, isOver)
+      do leftBytes -= (yield* Queue.take(ready)).send(connectionSliceBytes, isOver)
       while (leftBytes > 0 && Queue.sizeUnsafe(ready) > 0 && !isOver())
       yield* TimeSlice.restAfter(node.nowMillis() - beganMillis)
     })
