@@ -1,8 +1,14 @@
 /**
- * Bugs that we have had, which left the cluster correct but made something many times slower. The hunt must
- * find them in the plans that `effect-raft sim --faults overload` draws, without an aim.
+ * Bugs that leave the cluster correct, but make something many times slower. The hunt must find them in the
+ * plans that `effect-raft sim --faults overload` draws, without an aim, or else a test of one rate must
+ * fail.
  */
 import type { Bug } from "./Bug.ts"
+
+const failsRateTest = {
+  unseen: "the bounds that hold for every plan are too loose for it",
+  test: "core/test/raft/node/rates.slow"
+}
 
 export const progressBugs: ReadonlyArray<Bug> = [
   {
@@ -20,9 +26,35 @@ export const progressBugs: ReadonlyArray<Bug> = [
     file: "raft/node/LogAdmission.ts",
     find: "links.bytes < minWindowBytes ? targetMillis : 0",
     replace: "0",
-    unseen: "the bounds that hold for every plan are too loose for it",
-    test: "core/test/raft/node/log-admission.slow",
+    ...failsRateTest,
     title: "large commands between regions"
+  },
+  {
+    name: "the limit on entries never learns of answers",
+    claim: "the limit on entries grows with the rate at which they are applied (docs/decisions/overload.md)",
+    file: "raft/node/LogAdmission.ts",
+    find: "limit.onAnswered(applied - countedIndex)",
+    replace: "limit.onAnswered(0)",
+    ...failsRateTest,
+    title: "many callers with small commands"
+  },
+  {
+    name: "a leader does not report which forwarded bytes have arrived",
+    claim: "a slow disk does not look like a full link (docs/decisions/overload.md)",
+    file: "raft/calls/Forwarding.ts",
+    find: "bytes >= reportEveryBytes",
+    replace: "bytes < 0",
+    ...failsRateTest,
+    title: "an import through a follower"
+  },
+  {
+    name: "an idle lane builds up credit",
+    claim: "a small write does not wait for a whole import (docs/decisions/overload.md)",
+    file: "raft/calls/ProposalQueue.ts",
+    find: "Math.max(lane.work, this.work)",
+    replace: "Math.max(lane.work, 0 * this.work)",
+    ...failsRateTest,
+    title: "small commands keep their share"
   },
   {
     name: "after a lost append, each rejection has the window sent again",

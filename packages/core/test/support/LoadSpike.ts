@@ -71,7 +71,10 @@ export interface World {
 /** Runs a scenario on three nodes, and returns its result. */
 export const run = <A, E>(
   scenario: (world: World) => Effect.Effect<A, E, Scope.Scope>,
-  config: TestCluster.Options["config"] = {}
+  {
+    seed = "rush",
+    ...options
+  }: Partial<Pick<TestCluster.Options, "config" | "network">> & { seed?: string } = {}
 ): A => {
   current = { clock: undefined, applied: new Set() }
   const warnings: Array<string> = []
@@ -79,11 +82,11 @@ export const run = <A, E>(
   const program = Effect.gen(function* () {
     const cluster = yield* TestCluster.make(Mill, {
       size: 3,
-      seed: "rush",
-      config,
+      seed,
       trace: false,
       network: LinkFaults.resolve({ requestDelay: [1, 1], replyDelay: [1, 1], inOrder: true }),
-      attributesOf: (nodeId) => ({ [clientAttribute]: addressOf(nodeId) })
+      attributesOf: (nodeId) => ({ [clientAttribute]: addressOf(nodeId) }),
+      ...options
     })
     const leader = yield* cluster.awaitLeader()
     const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
@@ -97,7 +100,7 @@ export const run = <A, E>(
     Effect.provide(Logger.layer([logger])),
     Effect.provideService(Metric.MetricRegistry, new Map())
   )
-  const execution = (current.clock = VirtualRuntime.start(program, { seed: "rush" }))
+  const execution = (current.clock = VirtualRuntime.start(program, { seed }))
   while (execution.exit === undefined && execution.step());
   const exit = execution.exit ?? Exit.die(new VirtualRuntime.Stuck(execution.nowMillis))
   if (Exit.isFailure(exit)) throw Cause.squash(exit.cause)

@@ -1,5 +1,4 @@
 /** Overload of whole nodes. A command takes 10 ms, so the cluster can serve almost 100 a second. */
-import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Metric from "effect/Metric"
@@ -421,25 +420,4 @@ describe("the queue of a process", () => {
     })
     run(scenario)
   })
-})
-
-it("large commands between regions keep their rate beside a spike of small ones", () => {
-  const scenario = Effect.fnUntraced(function* ({ cluster, leader }: World) {
-    const link = LinkFaults.resolve({ requestDelay: [75, 75], replyDelay: [75, 75], inOrder: true })
-    for (const from of cluster.nodeIds)
-      for (const to of cluster.nodeIds) if (from !== to) cluster.network.configureLink({ from, to }, link)
-    const mill = cluster.methods(leader)
-    const text = "x".repeat(900_000)
-    let storedBytes = 0
-    const store: Call = (id) =>
-      Effect.map(mill.Store({ id, millis: 0, replyBytes: 0, text }), () => (storedBytes += text.length))
-    yield* Effect.forkScoped(takeTurns(work(mill), 60, 1000))
-    yield* Effect.forkScoped(Effect.delay(takeTurns(store, 4, 1000), 1000))
-    yield* Effect.sleep(3000)
-    storedBytes = 0
-    yield* Effect.sleep(5000)
-    return storedBytes / 5e6
-  })
-  // In MB a second. If the idle round trip is charged to their lane, they reach about 2.
-  expect(run(scenario)).toBeGreaterThan(5.5)
 })
