@@ -58,14 +58,14 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a leader leaves no capacity for a member that catches up",
     claim: "a node that was down catches up during a load spike (docs/concepts/overload.md)",
     file: "raft/node/LogAdmission.ts",
-    find: " && !(catchUp.isNeeded && catchUp.isResting())",
+    find: " && !(throttle.isNeeded && throttle.isResting())",
     replace: "",
     aim: Aims.overloaded("a follower that catches up during a spike")
   },
   {
     name: "a leader rests for a member that stays slow",
     claim: "a slow member does not slow the cluster (docs/concepts/overload.md)",
-    file: "raft/node/CatchUpThrottle.ts",
+    file: "raft/node/WriteThrottle.ts",
     find: "speed > 1 / tolerance && ",
     replace: "",
     aim: Aims.overloaded("a slow follower during a spike")

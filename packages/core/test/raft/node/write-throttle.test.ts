@@ -5,13 +5,13 @@ import type { Leader } from "../../../src/internal/raft/consensus/NodeState.ts"
 import * as Progress from "../../../src/internal/raft/consensus/Progress.ts"
 import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
-import { CatchUpThrottle } from "../../../src/internal/raft/node/CatchUpThrottle.ts"
+import { WriteThrottle } from "../../../src/internal/raft/node/WriteThrottle.ts"
 
 const peer = NodeId.make("n2")
 
 const start = () => {
   const seen = { nowMillis: 0, begun: [] as Array<NodeId> }
-  const throttle = new CatchUpThrottle(
+  const throttle = new WriteThrottle(
     () => seen.nowMillis,
     100,
     (id) => seen.begun.push(id)

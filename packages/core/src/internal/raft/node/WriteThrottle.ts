@@ -16,7 +16,7 @@ const periodMillis = 2000
 /** Speeds that differ by less than this factor count as equal. */
 const tolerance = 1.2
 
-export class CatchUpThrottle {
+export class WriteThrottle {
   /** `onAdmitted` and `isResting` matter only while this is true. */
   isNeeded = false
   private readonly nowMillis: () => number
