@@ -18,7 +18,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a leader appends all commands that arrive",
     claim: "the log holds only a short time of work (docs/concepts/overload.md)",
     file: "raft/node/LogAdmission.ts",
-    find: "(queue.size === 0 && hasCapacity(state))",
+    find: "(queue.size === 0 && refreshCapacity(state))",
     replace: "queue.size === 0",
     aim: Aims.overloaded("a spike at the leader, with a session")
   },
@@ -116,7 +116,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     claim: "small commands pass the large ones (docs/concepts/timeouts.md)",
     file: "raft/node/LogAdmission.ts",
     find: "fullSinceMillis ??= turnMillis",
-    replace: "fullSinceMillis = turnMillis",
+    replace: "fullSinceMillis = undefined",
     aim: Aims.overloaded("slow small writes beside an import")
   },
   {
