@@ -10,6 +10,7 @@ import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
 import { blocksOf } from "../support/ShellBlocks.ts"
+import * as Template from "./Template.ts"
 
 const guide = NodeFs.readFileSync(`${Command.root}/docs/guides/operate/one-server.md`, "utf8")
 const blockOf = (language: string) => guide.split(`\`\`\`${language}\n`)[1]!.split("```")[0]!
@@ -33,7 +34,7 @@ Command.scenario("the template starts on one server, and grows to three without 
       return paste(parseEnv(text)["COMMAND"]!.replace("node", `node --env-file=installed-${n}.env`))
     }
 
-    NodeFs.cpSync(`${Command.root}/examples/shop`, directory, { recursive: true })
+    Template.copyTo(directory)
     yield* paste(`export NODE_ENV=production\n${page.next()}`)
     yield* paste(blocksOf("docs/guides/operate/tls.md")[0]!.code)
     const settings = blockOf("ini").replace("3000", "7301").replace(/s3:.*/, "file:archive")

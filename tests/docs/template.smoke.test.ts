@@ -2,13 +2,13 @@
  * The template of `init`, with the workspace's packages. `packed.e2e.test.ts` installs it from a registry,
  * and opens its page.
  */
-import * as NodeFs from "node:fs"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Patient from "../../tools/vitest/Patient.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
+import * as Template from "./Template.ts"
 
 Command.scenario("the template builds, and its three nodes serve the page and hold a seat only once", () =>
   Effect.gen(function* () {
@@ -16,7 +16,7 @@ Command.scenario("the template builds, and its three nodes serve the page and ho
       [],
       [`${Command.root}/node_modules/.bin`]
     )
-    NodeFs.cpSync(`${Command.root}/examples/shop`, directory, { recursive: true })
+    Template.copyTo(directory)
     yield* paste("NODE_ENV=production npm run build")
 
     const place = ["--directory", `${directory}/data`, "--base-port", withFreePorts("7000")]

@@ -14,7 +14,7 @@ import * as Result from "effect/Result"
 import { build } from "rolldown"
 import * as Children from "../support/fixtures/SqlChildren.ts"
 import { accounts, makeLedger, runaway } from "../support/fixtures/Ledger.ts"
-import { childPlugin } from "../../tools/build/child.ts"
+import { sqlitePlugin } from "../../tools/build/sqlite-programs.ts"
 import { scaled } from "../../tools/vitest/Scale.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
@@ -31,7 +31,7 @@ Command.scenario(
       const dir = `${places[0]!.directory}-bundle`
       const output = { dir, entryFileNames: "main.mjs", chunkFileNames: "[name]-[hash].mjs" }
       const input = NodePath.join(import.meta.dirname, "slow-sql/node.ts")
-      yield* Effect.promise(() => build({ input, platform: "node", plugins: [childPlugin], output }))
+      yield* Effect.promise(() => build({ input, platform: "node", plugins: [sqlitePlugin], output }))
 
       const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
       const endpoints = places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`)

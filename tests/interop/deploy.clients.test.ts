@@ -12,7 +12,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
 import * as Yaml from "effect/encoding/Yaml"
-import manifest from "../../examples/shop/package.json" with { type: "json" }
+import * as Template from "../docs/Template.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as PageSocket from "../support/PageSocket.ts"
@@ -136,8 +136,8 @@ Command.scenario(
       const terminal = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
       const { directory, paste } = terminal
       const s3 = yield* Effect.forkChild(S3.start)
-      NodeFs.cpSync(template, directory, { recursive: true })
-      yield* paste(`export NODE_ENV=production\n${manifest.scripts.build}`)
+      Template.copyTo(directory)
+      yield* paste(`export NODE_ENV=production\n${Template.buildScript}`)
       yield* paste(blocksOf("docs/guides/operate/tls.md")[0]!.code)
 
       const archive = (yield* Fiber.join(s3)).toUrl("shop")
@@ -148,7 +148,7 @@ Command.scenario(
       const migrations = `${directory}/src/migrations.ts`
       const addPrice = ', "ALTER TABLE seats ADD price INTEGER DEFAULT 25"]'
       NodeFs.writeFileSync(migrations, NodeFs.readFileSync(migrations, "utf8").replace("\n]", addPrice))
-      yield* paste(manifest.scripts.build.replace("vite build && ", ""))
+      yield* paste(Template.buildScript.replace("vite build && ", ""))
       yield* Effect.forEach(containers, ({ awaitStatus }) => awaitStatus(200))
       const origin = yield* startCaddy(terminal)
       yield* checkPage(origin)

@@ -8,7 +8,7 @@ import * as NodePath from "node:path"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { build } from "rolldown"
-import { childPlugin } from "../../tools/build/child.ts"
+import { sqlitePlugin } from "../../tools/build/sqlite-programs.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
@@ -121,8 +121,8 @@ Command.scenario(
 )
 
 /**
- * Like `npm run build` and `docker build`. The plugin adds the child's program, as the published package has
- * it.
+ * Like `npm run build` and `docker build`. The plugin adds the programs of the SQL child process and threads,
+ * as the published package has them.
  */
 const buildShop = Effect.fnUntraced(function* (directory: string) {
   const output = {
@@ -131,7 +131,7 @@ const buildShop = Effect.fnUntraced(function* (directory: string) {
     chunkFileNames: "[name]-[hash].mjs"
   }
   const input = `${directory}/src/node.ts`
-  yield* Effect.promise(() => build({ input, platform: "node", plugins: [childPlugin], output }))
+  yield* Effect.promise(() => build({ input, platform: "node", plugins: [sqlitePlugin], output }))
   // The project's `node_modules` is a link to that of the repository, which lacks the published command.
   const context = yield* Command.temporaryDirectory
   for (const name of ["Dockerfile", ".dockerignore", "bundle"])

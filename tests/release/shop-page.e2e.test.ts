@@ -6,10 +6,9 @@ import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as NodeFs from "node:fs"
 import { type BrowserContext, chromium, type Cookie } from "playwright-core"
-import manifest from "../../examples/shop/package.json" with { type: "json" }
 import * as Chromium from "../../tools/vitest/Chromium.ts"
+import * as Template from "../docs/Template.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
@@ -63,8 +62,8 @@ const buyInTwoTabs = async (context: BrowserContext, leader: string, follower: s
 /** Builds the template, and starts three nodes and a browser. */
 const startShop = Effect.gen(function* () {
   const { directory, paste } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
-  NodeFs.cpSync(`${Command.root}/examples/shop`, directory, { recursive: true })
-  yield* paste(`export NODE_ENV=production\n${manifest.scripts.build}`)
+  Template.copyTo(directory)
+  yield* paste("NODE_ENV=production npm run build")
 
   const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
   const timing = ["--election-timeout", "2000", "--heartbeat", "200"]

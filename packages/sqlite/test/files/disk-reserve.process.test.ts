@@ -302,7 +302,8 @@ describe("a copy of the database", () => {
       const { Worker } = threads
       const fillDisk = `process.getBuiltinModule("node:fs").statfsSync = () => (${JSON.stringify(toStats(diskReserveBytes - 1))});`
       const started = vi.spyOn(threads, "Worker").mockImplementation(function (program, options) {
-        return new Worker(new URL(String(program).replace(",", `,${encodeURIComponent(fillDisk)}`)), options)
+        const patched = `${fillDisk} await import(${JSON.stringify(program)})`
+        return new Worker(new URL(`data:text/javascript,${encodeURIComponent(patched)}`), options)
       })
       expect((yield* Effect.flip(files.export(Effect.void))).message).toContain("too full for a copy")
       expect(namesIn(directory)).toEqual(filesOf(0))

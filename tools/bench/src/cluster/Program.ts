@@ -50,13 +50,13 @@ export const bundleApp = (input: string, directory: string) =>
   Effect.promise(async () => {
     const { build } = await import("rolldown")
     // The build tools are not part of this TypeScript project.
-    const tool = new URL("../../../build/child.ts", import.meta.url).href
-    const { childPlugin } = (await import(tool)) as { readonly childPlugin: Plugin }
+    const tool = new URL("../../../build/sqlite-programs.ts", import.meta.url).href
+    const { sqlitePlugin } = (await import(tool)) as { readonly sqlitePlugin: Plugin }
     const dir = NodePath.join(directory, NodePath.parse(input).name)
     await build({
       input,
       platform: "node",
-      plugins: [childPlugin],
+      plugins: [sqlitePlugin],
       // graphile-worker loads it only for a configuration file in TypeScript.
       external: ["typescript"],
       output: { dir, entryFileNames: "main.mjs", chunkFileNames: "[name]-[hash].mjs" }

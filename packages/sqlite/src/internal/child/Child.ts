@@ -7,9 +7,9 @@ import * as Data from "effect/Data"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
+import * as ProgramUrls from "../ProgramUrls.ts"
 import { stopwatch } from "../sql/Stopwatch.ts"
 import type { Calls, Reply } from "./main.ts"
-import * as ProgramUrl from "./ProgramUrl.ts"
 import * as SpaceGuard from "./SpaceGuard.ts"
 
 /** The process could not be started, or has ended. */
@@ -150,7 +150,7 @@ export const start = Effect.gen(function* () {
       return Deferred.await(reply)
     }).pipe(Effect.onInterrupt(() => kill(started)))
 
-  const hello = yield* Effect.raceFirst(send(ProgramUrl.url), failIfStalled(started.pid))
+  const hello = yield* Effect.raceFirst(send(ProgramUrls.child), failIfStalled(started.pid))
   // Except on Linux, a package manager may have replaced the binary since this process started.
   if (!("value" in hello) || hello.value !== process.versions["sqlite"])
     return yield* new ChildEnded({

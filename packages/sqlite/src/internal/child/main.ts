@@ -2,7 +2,7 @@
  * The program of the child process, which runs the SQL that would block a node's event loop. It answers one
  * request at a time.
  *
- * It is bundled into a string (see `ProgramUrl.ts`), so neither it nor what it imports may use a value of
+ * It is bundled into a string (see `ProgramUrls.ts`), so neither it nor what it imports may use a value of
  * another package.
  */
 import { stopwatch } from "../sql/Stopwatch.ts"

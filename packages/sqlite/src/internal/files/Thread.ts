@@ -6,71 +6,10 @@ import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Semaphore from "effect/Semaphore"
 import type { SQLInputValue, SQLOutputValue } from "node:sqlite"
+import * as ProgramUrls from "../ProgramUrls.ts"
 import * as Disk from "./Disk.ts"
 import { messageOf, toStorageError } from "./FileErrors.ts"
-
-/** Text and not a module, so that it works wherever a bundler puts this package. */
-const program = `
-  const { parentPort, workerData: { path, interrupted } } = process.getBuiltinModule("node:worker_threads")
-  const { backup, DatabaseSync } = process.getBuiltinModule("node:sqlite")
-  const fs = process.getBuiltinModule("node:fs")
-  let db
-  let hasWriteFailed = false
-  const calls = {
-    open: () => void (db = new DatabaseSync(path, { timeout: 10000 })),
-    exec: (script) => db.exec(script),
-    get: (text, values) => db.prepare(text).get(...values),
-    copy: async (target, stepBytes, reserveBytes) => {
-      const file = fs.openSync(target, "r+")
-      const progress = () => {
-        if (Atomics.load(interrupted, 0) === 1) throw new Error("interrupted")
-        fs.fdatasyncSync(file)
-        const { bavail, blocks, bsize } = fs.statfsSync(target)
-        if (blocks > 0 && bavail * bsize < reserveBytes)
-          throw new Error("the disk has become too full for a copy of the database; free up space")
-      }
-      try {
-        await backup(db, target, { rate: stepBytes / db.prepare("PRAGMA page_size").get().page_size, progress })
-      } finally {
-        fs.closeSync(file)
-      }
-    },
-    check: () => {
-      db.exec("PRAGMA ignore_check_constraints = ON")
-      for (const stubs = new Set(); ; ) {
-        try {
-          return db.prepare("PRAGMA quick_check(1)").get().quick_check
-        } catch (error) {
-          if (error.errcode !== 1) throw error
-          // SQLite names the function only in its message.
-          const name = /^unknown function: (.+)\\(\\)$/.exec(error.message)?.[1]
-          if (name === undefined || stubs.has(name)) return error.message
-          stubs.add(name)
-          db.function(name, { deterministic: true, varargs: true }, () => null)
-        }
-      }
-    },
-    // The last connection to close would finish a failed checkpoint without writing its earlier pages again,
-    // and then delete the WAL, which has their only durable copy. A read-only one leaves the WAL alone.
-    close: () => {
-      const reader = hasWriteFailed ? new DatabaseSync(path, { readOnly: true, timeout: 10000 }) : undefined
-      reader?.exec("PRAGMA schema_version")
-      db?.close()
-      reader?.close()
-    }
-  }
-  parentPort.on("message", async ([id, name, ...values]) => {
-    try {
-      parentPort.postMessage({ id, value: await calls[name](...values) })
-    } catch ({ message, code, errcode }) {
-      // SQLITE_IOERR and SQLITE_FULL
-      if (name === "exec" && [10, 13].includes(errcode & 255)) hasWriteFailed = true
-      parentPort.postMessage({ id, error: { message, code, errcode } })
-    }
-  })`
-
-/** With `eval`, Node would need the working directory to name the program. */
-const programUrl = new URL(`data:text/javascript,${encodeURIComponent(program)}`)
+import type { Calls, WorkerData } from "./ThreadProgram.ts"
 
 /**
  * A thread loads nothing from the application's folder, which a release may have replaced: without `env` it
@@ -105,6 +44,7 @@ export interface Thread {
 export const open = Effect.fnUntraced(function* (path: string) {
   const { Worker } = process.getBuiltinModule("node:worker_threads")
   const interrupted = new Int32Array(new SharedArrayBuffer(4))
+  const workerData: WorkerData = { path, interrupted }
   const turn = yield* Semaphore.make(1)
   const ended = yield* Deferred.make<Reply>()
   let reply = ended
@@ -122,7 +62,7 @@ export const open = Effect.fnUntraced(function* (path: string) {
   }
   // The listeners are added in the same step, because an error without a listener would end the process.
   const start = () =>
-    new Worker(programUrl, { workerData: { path, interrupted }, ...surroundings })
+    new Worker(new URL(ProgramUrls.thread), { workerData, ...surroundings })
       .on("message", receive)
       .on("messageerror", end)
       .on("error", end)
@@ -145,20 +85,23 @@ export const open = Effect.fnUntraced(function* (path: string) {
       })
     }).pipe(Semaphore.withPermit(turn))
 
-  const call = <A = void>(operation: string, ...request: Array<unknown>) =>
-    Effect.flatMap(send(...request), ({ error, value }) =>
-      error === undefined ? Effect.succeed(value as A) : Effect.fail(toStorageError(operation, path)(error))
+  const call = <Name extends keyof Calls>(
+    operation: string,
+    name: Name,
+    ...values: Parameters<Calls[Name]>
+  ) =>
+    Effect.flatMap(send(name, ...values), ({ error, value }) =>
+      error === undefined
+        ? Effect.succeed(value as Awaited<ReturnType<Calls[Name]>>)
+        : Effect.fail(toStorageError(operation, path)(error))
     )
 
   yield* Effect.acquireRelease(call("open", "open"), () => Disk.orWarn(call("close", "close")))
   const thread: Thread = {
     exec: (script) => call("SQLite", "exec", script),
-    get: (text, ...values) => call<Row | undefined>("SQLite", "get", text, values),
+    get: (text, ...values) => call("SQLite", "get", text, values),
     copy: (target) => call("copy", "copy", target, Disk.stepBytes, diskReserveBytes),
-    findDamage: Effect.map(
-      call<string>("check", "check"),
-      (found) => /^\*\*\* in database.*\n(.*)/.exec(found)?.[1]
-    )
+    findDamage: Effect.map(call("check", "check"), (found) => /^\*\*\* in database.*\n(.*)/.exec(found)?.[1])
   }
   return thread
 })
