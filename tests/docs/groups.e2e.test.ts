@@ -1,4 +1,7 @@
-/** The guide "Sharding": its blocks split running groups while clients write. */
+/**
+ * The guides about groups. The blocks of "Sharding" start groups, and those of "Split a group" split them
+ * while clients write.
+ */
 import { randomUUID } from "node:crypto"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
@@ -17,9 +20,8 @@ const cases = [
   { kind: "memory", nodeIds: ["n1"], before: 2, after: 4, rows: 3000 }
 ] as const
 
-const blockNames = [
-  "start",
-  "open",
+const shardingBlocks = ["start", "open"] as const
+const splitBlocks = [
   "variables",
   "findKeyless",
   "seal",
@@ -48,10 +50,14 @@ const setUp = Effect.fnUntraced(function* ({ after, before, kind, nodeIds }: (ty
   // The mistake that the procedure must find.
   edit("Tally.ts", "key: `vote/${song}`", 'key: song === "keyless" ? undefined : `vote/${song}`')
 
-  const guide = yield* Shell.page("docs/guides/machines/sharding.md")
-  const blocks = new Map(blockNames.map((name) => [name, guide.next()]))
+  const sharding = yield* Shell.page("docs/guides/machines/sharding.md")
+  const split = yield* Shell.page("docs/guides/machines/split-a-group.md")
+  const blocks = new Map([
+    ...shardingBlocks.map((name) => [name, sharding.next()] as const),
+    ...splitBlocks.map((name) => [name, split.next()] as const)
+  ])
   const variables = `${blocks.get("variables")}\nold=${before} new=${after} nodes=(${nodeIds.join(" ")})\n`
-  const run = (name: (typeof blockNames)[number]) => {
+  const run = (name: (typeof shardingBlocks | typeof splitBlocks)[number]) => {
     const code = blocks
       .get(name)!
       .replace(/(?<=\.ts |"count":)[12]/, (count) => String(count === "1" ? before : after))

@@ -120,7 +120,7 @@ const maxCount = 1024
 
 /**
  * Defines `count` groups of a `StateMachine` or `SqlMachine`. Once they have data, only a split changes the
- * count; see the guide "Sharding". Throws unless it is an integer from 1 to 1024.
+ * count; see the guide "Split a group". Throws unless it is an integer from 1 to 1024.
  *
  * **Example**
  *
