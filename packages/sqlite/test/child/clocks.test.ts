@@ -89,13 +89,13 @@ const start = Effect.gen(function* () {
     })
   }
   const tooExpensive = Exit.fail(new QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }))
-  /** Starts a query whose trial fails, and which never ends in its turn. */
-  const holdTurn = Effect.gen(function* () {
-    const hasTurn = yield* Latch.make()
-    const commit = Effect.andThen(hasTurn.open, Effect.never)
-    return { hasTurn, fiber: yield* forkNow(Effect.flip(ask(0, { ask: () => tooExpensive, commit }))) }
+  /** Starts a query whose trial fails, and which never ends once it has the child. */
+  const holdChild = Effect.gen(function* () {
+    const hasChild = yield* Latch.make()
+    const commit = Effect.andThen(hasChild.open, Effect.never)
+    return { hasChild, fiber: yield* forkNow(Effect.flip(ask(0, { ask: () => tooExpensive, commit }))) }
   })
-  return { advance, ask, holdTurn, refusals }
+  return { advance, ask, holdChild, refusals }
 })
 
 describe("on virtual time", () => {
@@ -138,13 +138,13 @@ describe("on virtual time", () => {
 
   it.effect("a query that has waited for most of queryTimeout may still run for all of it", () =>
     Effect.gen(function* () {
-      const { holdTurn, refusals } = yield* start
-      const first = yield* holdTurn
-      yield* first.hasTurn.await
-      const second = yield* holdTurn
+      const { holdChild, refusals } = yield* start
+      const first = yield* holdChild
+      yield* first.hasChild.await
+      const second = yield* holdChild
       yield* TestClock.adjust(9000)
       yield* Fiber.interrupt(first.fiber)
-      yield* second.hasTurn.await
+      yield* second.hasChild.await
       yield* TestClock.adjust(handler.timeoutMillis - 1)
       expect(second.fiber.pollUnsafe()).toBeUndefined()
       yield* TestClock.adjust(1)
@@ -158,14 +158,14 @@ describe("on virtual time", () => {
     "a query that still waits for its trial after queryTimeout is refused, and the node learns why",
     () =>
       Effect.gen(function* () {
-        const { ask, holdTurn, refusals } = yield* start
-        const first = yield* holdTurn
-        yield* first.hasTurn.await
-        const second = yield* holdTurn
+        const { ask, holdChild, refusals } = yield* start
+        const first = yield* holdChild
+        yield* first.hasChild.await
+        const second = yield* holdChild
         const third = yield* forkNow(Effect.flip(ask(0, { inTimeSlice: () => Effect.never })))
         yield* TestClock.adjust(1000)
         yield* Fiber.interrupt(first.fiber)
-        yield* second.hasTurn.await
+        yield* second.hasChild.await
         yield* TestClock.adjust(handler.timeoutMillis - 1000)
         expect(third.pollUnsafe()).toMatchObject({
           value: { _tag: "Overloaded", bound: "slowQueryWaitMillis" }

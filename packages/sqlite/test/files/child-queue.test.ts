@@ -97,7 +97,7 @@ it.effect("a query that has mostly waited keeps the child for half a second afte
   })
 )
 
-it.effect("a query that does not use its turn passes it on", () =>
+it.effect("a query that gets the child but does not use it passes it on", () =>
   Effect.gen(function* () {
     const { ask, counts, queue } = yield* start
     yield* forkNow(Effect.scoped(Effect.andThen(queue.enter(maxWaitMillis), Effect.sleep(100))))

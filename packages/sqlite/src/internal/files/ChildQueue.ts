@@ -22,14 +22,14 @@ const maxGraceMillis = 500
 
 /** A query that is in the queue. */
 export interface Waiter {
-  readonly hasTurn: () => boolean
-  /** Completes when it is the query's turn, and fails when the query is refused. */
-  readonly awaitTurn: Effect.Effect<void, Overloaded>
-  /** Waits for the turn, runs `work`, and passes the turn on. Call it at most once. */
+  readonly hasChild: () => boolean
+  /** Completes when the query gets the child, and fails when the query is refused. */
+  readonly awaitChild: Effect.Effect<void, Overloaded>
+  /** Waits for the child, runs `work`, and passes the child on to the next query. Call it at most once. */
   readonly run: <A, E>(work: Effect.Effect<A, E>) => Effect.Effect<A, E | Overloaded>
 }
 
-interface Turn {
+interface QueuedQuery {
   readonly begins: Deferred.Deferred<void, Overloaded>
   readonly onDropped: ((waitedMillis: number) => void) | undefined
 }
@@ -38,8 +38,8 @@ export const make = Effect.gen(function* () {
   const scope = yield* Effect.scope
   const clock = yield* Clock.Clock
   const nowMillis = () => Monotonic.millisOf(clock)
-  const queue = new AdmissionQueue<Turn>((waitedMillis, turn) => turn.onDropped?.(waitedMillis))
-  let current: Turn | undefined
+  const queue = new AdmissionQueue<QueuedQuery>((waitedMillis, query) => query.onDropped?.(waitedMillis))
+  let current: QueuedQuery | undefined
 
   /** Gives a free child to the next query. */
   const advance = (): void => {
@@ -48,17 +48,17 @@ export const make = Effect.gen(function* () {
     if (current !== undefined) Deferred.doneUnsafe(current.begins, Effect.void)
   }
 
-  const passOn = (turn: Turn): void => {
-    if (current === turn) current = undefined
+  const passOn = (query: QueuedQuery): void => {
+    if (current === query) current = undefined
     advance()
   }
 
   /** The query has its place until the scope closes, but waits for at most `maxWaitMillis`. */
-  const enter = Effect.fnUntraced(function* (maxWaitMillis: number, onDropped?: Turn["onDropped"]) {
+  const enter = Effect.fnUntraced(function* (maxWaitMillis: number, onDropped?: QueuedQuery["onDropped"]) {
     if (queue.size >= maxSlowQueries)
       return yield* new Overloaded({ bound: "maxSlowQueries", limit: maxSlowQueries })
-    const turn: Turn = { begins: Deferred.makeUnsafe(), onDropped }
-    const place = queue.add(turn, nowMillis())
+    const query: QueuedQuery = { begins: Deferred.makeUnsafe(), onDropped }
+    const place = queue.add(query, nowMillis())
     let hasBegun = false
     yield* Effect.addFinalizer((exit) =>
       Effect.sync(() => {
@@ -66,7 +66,7 @@ export const make = Effect.gen(function* () {
         // Otherwise the query was refused, or answered without the child.
         if (Exit.hasInterrupts(exit)) queue.abandon(place, nowMillis())
         else queue.remove(place)
-        passOn(turn)
+        passOn(query)
       })
     )
     advance()
@@ -77,7 +77,7 @@ export const make = Effect.gen(function* () {
         bound: "slowQueryWaitMillis",
         limit: Math.round(maxWaitMillis)
       })
-      Deferred.doneUnsafe(turn.begins, Effect.fail(refusal))
+      Deferred.doneUnsafe(query.begins, Effect.fail(refusal))
     })
     yield* Effect.forkScoped(Effect.delay(expire, maxWaitMillis), { startImmediately: true })
 
@@ -93,11 +93,11 @@ export const make = Effect.gen(function* () {
     const run: Waiter["run"] = (work) =>
       Effect.uninterruptibleMask((restore) =>
         Effect.gen(function* () {
-          yield* restore(Deferred.await(turn.begins))
+          yield* restore(Deferred.await(query.begins))
           const beganMillis = nowMillis()
           const running = yield* Effect.forkDetach(work, { startImmediately: true })
           hasBegun = true
-          running.addObserver(() => passOn(turn))
+          running.addObserver(() => passOn(query))
           const exit = yield* Effect.onInterrupt(restore(Fiber.await(running)), () =>
             abandon(running, beganMillis)
           )
@@ -105,7 +105,11 @@ export const make = Effect.gen(function* () {
         })
       )
 
-    const waiter: Waiter = { hasTurn: () => current === turn, awaitTurn: Deferred.await(turn.begins), run }
+    const waiter: Waiter = {
+      hasChild: () => current === query,
+      awaitChild: Deferred.await(query.begins),
+      run
+    }
     return waiter
   }, Effect.uninterruptible)
 

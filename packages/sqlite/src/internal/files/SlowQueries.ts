@@ -131,7 +131,7 @@ export const make = Effect.fnUntraced(function* (
     Effect.flatten(host.inTimeSlice(() => askOn(host, main, new QueryRuns(false, because))))
 
   const isWorthTrying = (waiter: ChildQueue.Waiter, hashes: Hashes) =>
-    (!waiter.hasTurn() || current().readers.isWalLarge()) &&
+    (!waiter.hasChild() || current().readers.isWalLarge()) &&
     !tooExpensive.has(hashes.withValues) &&
     nowMillis() >= (suspendedUntilMillis.get(hashes.text) ?? -Infinity)
 
@@ -276,10 +276,10 @@ export const make = Effect.fnUntraced(function* (
   }, Effect.scoped)
 
   /**
-   * `queryTimeout` counts from the query's turn. So a query never begins without the time to finish, nor is
-   * blamed for its wait.
+   * `queryTimeout` counts from the moment at which the query gets the child. So a query never begins without
+   * the time to finish, nor is blamed for its wait.
    */
-  const askInTurn = <A>(host: QueryHost<A>, handler: Handler, call: Call) => {
+  const askWithTimeout = <A>(host: QueryHost<A>, handler: Handler, call: Call) => {
     const duration = handler.timeoutMillis!
     const checkTime = (share: number) =>
       Effect.sync(() => main.stats.checkLimit(call.method, call.prepared, "queryTimeout", share))
@@ -323,14 +323,14 @@ export const make = Effect.fnUntraced(function* (
     )
     const hashes = { withValues: Hash.string(slow.key), text: Hash.string(slow.prepared.text) }
     if (isWorthTrying(waiter, hashes)) {
-      const endOfTrial = Effect.flatMap(waiter.awaitTurn, () =>
+      const endOfTrial = Effect.flatMap(waiter.awaitChild, () =>
         isWorthTrying(waiter, hashes) ? Effect.never : Effect.undefined
       )
       const tried = yield* Effect.raceFirst(tryOnEventLoop(host, waiter, hashes), endOfTrial)
       if (tried !== undefined) return yield* tried
     }
     return yield* waiter.run(
-      askInTurn(host, handler, {
+      askWithTimeout(host, handler, {
         method: handler.name!,
         prepared: slow.prepared,
         cpuMillis: 0,

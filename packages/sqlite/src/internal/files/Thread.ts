@@ -45,7 +45,7 @@ export const open = Effect.fnUntraced(function* (path: string) {
   const { Worker } = process.getBuiltinModule("node:worker_threads")
   const interrupted = new Int32Array(new SharedArrayBuffer(4))
   const workerData: WorkerData = { path, interrupted }
-  const turn = yield* Semaphore.make(1)
+  const mutex = yield* Semaphore.make(1)
   const ended = yield* Deferred.make<Reply>()
   let reply = ended
   let lastId = 0
@@ -83,7 +83,7 @@ export const open = Effect.fnUntraced(function* (path: string) {
         Atomics.store(interrupted, 0, 1)
         return replied
       })
-    }).pipe(Semaphore.withPermit(turn))
+    }).pipe(Semaphore.withPermit(mutex))
 
   const call = <Name extends keyof Calls>(
     operation: string,
