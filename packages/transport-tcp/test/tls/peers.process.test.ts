@@ -265,7 +265,7 @@ describe("one end with TLS and one without", () => {
       const { tls } = yield* good
       const one = yield* Sites.start("a", { tls })
       const caller = yield* dialRaw(one.address, Buffer.from("GET / HTTP/1.1\r\n\r\n"))
-      assert.strictEqual((yield* caller.closed).toString("latin1"), "ERAFT\0\x01")
+      assert.strictEqual((yield* caller.closed).toString("latin1"), "ERAFT\0\x02")
       yield* logged(one.lines, /^Warn: Closed .*"GET .*as its first bytes/)
     })
   )
