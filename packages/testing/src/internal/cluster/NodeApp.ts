@@ -11,6 +11,7 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
+import { IsRepeatable } from "@effect-raft/core/unstable"
 import type { Host } from "../network/Rpc.ts"
 import { afterEachSleep } from "../time/Time.ts"
 
@@ -59,6 +60,7 @@ export const start = Effect.fnUntraced(function* ({ clock, context, layer, seed,
   )
   const own = context.pipe(
     Context.add(Clock.Clock, mortalClock),
+    Context.add(IsRepeatable, true),
     Context.add(Random.Random, yield* Random.withSeed(Random.Random, seed))
   ) as Context.Context<unknown>
   const inApp = Effect.provideContext(own)

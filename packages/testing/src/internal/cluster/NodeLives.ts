@@ -15,6 +15,7 @@ import type { StartError } from "@effect-raft/core/RaftNode"
 import type { RaftStorage } from "@effect-raft/core/RaftStorage"
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import type { NodeId } from "@effect-raft/core/Identity"
+import { IsRepeatable } from "@effect-raft/core/unstable"
 import * as NodeApp from "./NodeApp.ts"
 
 /** A node that runs until the Scope closes. */
@@ -77,6 +78,7 @@ export const make = <Handle>(options: Options<Handle>): NodeLives<Handle> => {
         nodeScope
       ).pipe(
         Random.withSeed(`${seed}/${nodeId}/${count}`),
+        Effect.provideService(IsRepeatable, true),
         Effect.provideService(Clock.Clock, clockOf(nodeId)),
         Effect.updateService(Scheduler.Scheduler, (inherited) => options.schedulerOf?.(nodeId) ?? inherited),
         Effect.onError((cause) => Scope.close(nodeScope, Exit.failCause(cause)))

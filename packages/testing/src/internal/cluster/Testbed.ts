@@ -7,6 +7,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type * as Exit from "effect/Exit"
 import * as Random from "effect/Random"
+import { IsRepeatable } from "@effect-raft/core/unstable"
 import type { Host, Network } from "../network/Rpc.ts"
 import { defectsOf } from "./AppFailures.ts"
 import { Failures } from "./Failures.ts"
@@ -64,5 +65,5 @@ export const make = Effect.fnUntraced(function* (seed: string, isTraced: boolean
   const clock = yield* Clock.Clock
   const nowMillis = () => Number(clock.monotonicTimeNanosUnsafe()) / 1_000_000
   const random = Context.make(Random.Random, yield* Random.withSeed(Random.Random, `${seed}/test`))
-  return new Testbed(seed, new TraceLog(nowMillis, isTraced), random)
+  return new Testbed(seed, new TraceLog(nowMillis, isTraced), Context.add(random, IsRepeatable, true))
 })

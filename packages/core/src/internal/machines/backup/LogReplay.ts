@@ -121,7 +121,7 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
     const plan = yield* attempt(entry.index, () => MigrationPlan.make(replicas, entry, () => meta))
     if (plan === undefined || files?.prepareMigration === undefined) return
     yield* commit
-    yield* files.prepareMigration(plan.scripts, plan.clock, position)
+    yield* files.prepareMigration(plan.scripts, plan.inputs, position)
   })
 
   const applyEntries = Effect.fnUntraced(function* (entries: ReadonlyArray<LogEntry>) {

@@ -6,8 +6,8 @@
  * sends them at the beginning of each connection.
  */
 import * as Effect from "effect/Effect"
-import * as Random from "effect/Random"
 import * as Schema from "effect/Schema"
+import * as Entropy from "../../util/Entropy.ts"
 import { withApplicationFields } from "./ApplicationFields.ts"
 import { LogIndex } from "./LogIndex.ts"
 import { Membership, PeerAddress } from "./Membership.ts"
@@ -108,13 +108,10 @@ export const decodeIntroduction = Schema.decodeOption(introductionCodec)
  * @since 0.1.0
  * @category constructors
  */
-export const newStore: Effect.Effect<StoredIdentity> = Effect.map(
-  Effect.all(Array.from({ length: 8 }, () => Random.nextIntBetween(0, 0xffff))),
-  (parts) => ({
-    storeId: StoreId.make(parts.map((part) => part.toString(16).padStart(4, "0")).join("")),
-    cluster: null
-  })
-)
+export const newStore: Effect.Effect<StoredIdentity> = Effect.map(Entropy.current, ({ drawSeed }) => ({
+  storeId: StoreId.make(drawSeed()),
+  cluster: null
+}))
 
 /**
  * The id of the cluster that these stores create: the XOR of their ids. It is random, because the ids are,
