@@ -4,6 +4,7 @@ import * as Catalog from "../sql/Catalog.ts"
 import { inMemory } from "../sql/Database.ts"
 import { scrubTable } from "../sql/ScrubTable.ts"
 import { selectDropScript } from "../sql/NodeTables.ts"
+import * as ForeignKeys from "../sql/ForeignKeys.ts"
 import * as Migration from "../sql/Migration.ts"
 import { reservedNames } from "../sql/Rules.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
@@ -63,6 +64,6 @@ const checkRules = (db: DatabaseSync): void => {
   const objects = Catalog.listObjects(db)
   if (objects.length === 0) throw new Error("it has no tables")
   inMemory([objects.map(({ sql }) => sql).join("\n;")]).db.close()
-  Migration.checkForeignKeys(db)
+  ForeignKeys.check(db)
   Migration.checkRowids(db)
 }
