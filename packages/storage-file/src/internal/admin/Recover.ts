@@ -8,7 +8,13 @@
  * It writes one entry: the new membership, in a new term, with a record of the recovery. When the node
  * starts, it continues its log at the index in that record (see `Continuation`).
  */
-import type { LogStore, RecoveredState, StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
+import {
+  type LogStore,
+  type RecoveredState,
+  type StorageError,
+  type StoreOwner,
+  UnsupportedFormat
+} from "@effect-raft/core/RaftStorage"
 import {
   clusterIdOf,
   findWriter,
@@ -140,6 +146,11 @@ const refused = (location: string, detail: string) => Effect.fail(new RecoverRef
 /** The owner in the directory. It is only read, because opening an empty directory would create a store. */
 const ownerIn = Effect.fnUntraced(function* ({ directory }: Settings) {
   const { owner, verdict } = yield* Inspect.inspect(directory)
+  // These have no owner either, but their files may be the last copy of the data.
+  if (verdict._tag === "UnsupportedFormat")
+    return yield* refused(directory, new UnsupportedFormat({ ...verdict, location: verdict.file }).message)
+  if (owner === null && verdict._tag === "Damaged")
+    return yield* refused(directory, `${verdict.file} is damaged: ${verdict.detail}`)
   if (owner === null || verdict._tag === "Empty") return yield* refused(directory, "it contains no node data")
   return owner
 })
