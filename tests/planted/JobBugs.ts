@@ -43,6 +43,26 @@ export const jobBugs: ReadonlyArray<Bug> = [
     title: "a late report takes back"
   },
   {
+    name: "the wait for space ends only once in a term",
+    claim,
+    file: "machines/schedule/QuotaRefusals.ts",
+    find: "Effect.forever(resumeWithSpace)",
+    replace: "resumeWithSpace",
+    unseen: "no simulated job waits for space",
+    test: "core/test/machines/schedule/failed-items.slow",
+    title: "also the second time"
+  },
+  {
+    name: "jobs that wait for space use up the starts that a new leader records",
+    claim,
+    file: "machines/schedule/JobRunner.ts",
+    find: "isUnrecorded && refusals.has(item)",
+    replace: "false",
+    unseen: "no simulated job crashes its node",
+    test: "core/test/machines/schedule/failed-items.slow",
+    title: "hide one that crashes every leader"
+  },
+  {
     name: "a late report of a failure counts after an operator's retry",
     claim,
     file: "machines/schedule/ScheduleRules.ts",

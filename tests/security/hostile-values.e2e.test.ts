@@ -82,11 +82,17 @@ const httpRequests: ReadonlyArray<Apis.Request & { readonly port: Port }> = [
       }))
     ])
   ),
-  ...["/membership", "/leadership", "/machines/remove", "/schedule/cancel", "/schedule/retry"].flatMap(
-    (path) =>
-      invalidJson.map((json) =>
-        post("admin", path, `{"_tag":${json},"to":${json},"name":${json},"id":${json}}`)
-      )
+  ...[
+    "/membership",
+    "/leadership",
+    "/machines/remove",
+    "/schedule/cancel",
+    "/schedule/retry",
+    "/schedule/failed"
+  ].flatMap((path) =>
+    invalidJson.map((json) =>
+      post("admin", path, `{"_tag":${json},"to":${json},"name":${json},"id":${json}}`)
+    )
   )
 ]
 

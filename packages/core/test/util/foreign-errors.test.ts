@@ -81,7 +81,7 @@ it.effect.each([
 ])("a failed job's onFailure and annotated log lines say: $reason", ({ handler, isDefect, reason }) => {
   const warnings: Array<object> = []
   const logger = Logger.make(({ fiber, message }) => {
-    if (String(message).endsWith(reason)) warnings.push(fiber.getRef(References.CurrentLogAnnotations))
+    if (String(message).includes(reason)) warnings.push(fiber.getRef(References.CurrentLogAnnotations))
   })
   const node = Layer.provideMerge(Till.layerJobs({ Charge: handler }), Till.layerMemory)
   return Effect.gen(function* () {

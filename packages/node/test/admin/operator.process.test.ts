@@ -126,3 +126,30 @@ describe("POST /membership", () => {
     )
   )
 })
+
+describe("POST /schedule/failed says that nothing has changed only if that is certain", () => {
+  const outcomes = {
+    retried: Effect.succeed(true),
+    gone: Effect.succeed(false),
+    refused: Reason.fromReason(new Reason.NotLeader({ leader: NodeId.make("n2") })),
+    lost: Reason.fromReason(new Reason.OutcomeUnknown({ detail: "the leader has changed" }))
+  }
+
+  it.live.each([
+    { ids: ["retried", "gone", "retried"], json: { count: 2 } },
+    { ids: ["gone", "refused"], json: { error: "NotLeader", outcome: "none" } },
+    { ids: ["refused", "retried"], json: { outcome: "unknown" } },
+    { ids: ["refused", "lost"], json: { outcome: "unknown" } }
+  ])("$ids", ({ ids, json }) =>
+    Serving.serving(({ ask, raft }) =>
+      Effect.gen(function* () {
+        raft.retryScheduled = (id) => outcomes[id as keyof typeof outcomes]
+        const answer = yield* ask("POST", "/schedule/failed", {
+          headers: { "content-type": "application/json" },
+          body: JSON.stringify({ action: "Retry", ids })
+        })
+        assert.deepInclude(answer.json, json)
+      })
+    )
+  )
+})

@@ -20,6 +20,7 @@ export interface FakeNode {
   catchUps: number
   /** The requested membership changes. */
   readonly changes: Array<Membership.MembershipChange>
+  retryScheduled: RaftNode.RaftNode["Service"]["retryScheduled"]
   readonly stop: (error: RaftError) => Effect.Effect<void>
 }
 
@@ -69,6 +70,7 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
     },
     catchUps: 0,
     changes: [],
+    retryScheduled: () => Effect.succeed(false),
     stop: (error) => Effect.asVoid(Deferred.fail(failure, error as RaftError<NodeStopped>))
   }
   const orFail = <B, E, R>(effect: Effect.Effect<B, E, R>, record?: () => void) =>
@@ -98,6 +100,7 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
       ready: orFail(real.ready, () => (raft.catchUps += 1)),
       catchUp: orFail(real.catchUp, () => (raft.catchUps += 1)),
       changeMembership: (change) => orFail(Effect.succeed(membership), () => raft.changes.push(change)),
+      retryScheduled: (id) => raft.retryScheduled(id),
       backup: orFail(real.backup),
       failure: Deferred.await(failure)
     })
