@@ -35,7 +35,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
     seed: 3,
     claim: "a denied call has no effect (docs/guides/machines/remote-clients.md)",
     file: "machines/sessions/KeyTable.ts",
-    find: "if (answer instanceof Uint8Array && isRefusal(answer)) return",
+    find: "if (answer instanceof Uint8Array && isRefusal(answer)) return false",
     replace: "",
     machine: "Journals"
   },
@@ -43,7 +43,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
     name: "an idempotency key with a different payload gets the first reply",
     claim: "a key stands for one call (the error IdempotencyKeyReused)",
     file: "machines/sessions/KeyTable.ts",
-    find: "kept.digest === call.digest",
+    find: "kept.fingerprint === call.fingerprint",
     replace: "kept.key === call.key",
     machine: "Journals"
   },

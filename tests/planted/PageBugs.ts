@@ -101,6 +101,21 @@ export const pageBugs: ReadonlyArray<Bug> = [
     replace: "watcher.listeners.add(listener)\n    this.notify(id)"
   },
   {
+    ...simulation,
+    claim: "a command of a page takes effect at most once (MachineAtoms.command)",
+    name: "pages: a slot accepts an earlier number",
+    file: "machines/sessions/KeyTable.ts",
+    find: "call.fingerprint > kept.fingerprint",
+    replace: "call.fingerprint !== kept.fingerprint"
+  },
+  {
+    ...included,
+    name: "pages: a slot's earlier command counts as its latest one",
+    file: "machines/sessions/KeyTable.ts",
+    find: "(!isSlot || kept.fingerprint === fingerprint)",
+    replace: "(!isSlot || fingerprint > 0)"
+  },
+  {
     ...included,
     name: "pages: a restored snapshot does not notify the watchers of its keys",
     file: "machines/replica/ReplicaTables.ts",

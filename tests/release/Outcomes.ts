@@ -73,12 +73,17 @@ export const make = (cluster: MixedCluster) => {
       const key = newKey()
       const reuse = Effect.andThen(machine.Reply({ bytes: 1 }, key), machine.Reply({ bytes: 2 }, key))
       yield* reach(`${name}: a reused key`, "IdempotencyKeyReused", reuse)
-      // The key in memory cannot keep the reply for the retry, and the database refuses it at once.
+      // A web user's key in memory cannot keep the reply for the retry, and the database refuses it at once.
       const large = Effect.replicateEffect(
         machine.Reply({ bytes: machine === sql ? 5e6 : 1.1e6 }, newKey()),
         2
       )
-      yield* reach(`${name}: a reply that is too large`, "CommandFailed", large)
+      const caller = machine === sql ? undefined : Caller.web(crypto.randomUUID())
+      yield* reach(
+        `${name}: a reply that is too large`,
+        "CommandFailed",
+        Effect.provideService(large, Caller.Current, caller)
+      )
       for (const item of ["Throw", "Fail"] as const)
         yield* reachFailedItem(name, item, machine.Schedule({ name: item }))
     }

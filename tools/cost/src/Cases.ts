@@ -189,14 +189,15 @@ const text = "x".repeat(valueBytes)
 const putRow: Call<Pairs["Service"]> = (client, sequence) => client.Put({ key: toKey(sequence), value: text })
 const getRow: Call<Pairs["Service"]> = (client, sequence) => client.Get({ key: toKey(sequence) })
 
-// The same writes as a page makes them: for a web user, and with an idempotency key
+// The same writes as a page makes them: for a web user, and with an idempotency key in a slot
 
 const users = Array.from({ length: 64 }, (_, at) => Caller.web(`user-${at}`))
+const slot = "0".repeat(36)
 let keyCount = 0
 
 const putRowOnce: Call<Pairs["Service"]> = (client, sequence) =>
   client
-    .Put({ key: toKey(sequence), value: text }, { idempotencyKey: `${keyCount++}`.padStart(36, "0") })
+    .Put({ key: toKey(sequence), value: text }, { idempotencyKey: `${slot}\t${++keyCount}` })
     .pipe(Effect.provideService(Caller.Current, users[sequence % users.length]))
 
 // The same writes, while the leader has live queries for other keys of the table

@@ -15,7 +15,7 @@ import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 const makeKey = (fields: Partial<KeptKey> = {}): KeptKey => ({
   owner: '["web","ann"]',
   key: crypto.randomUUID(),
-  digest: 2 ** 53 - 1,
+  fingerprint: 2 ** 53 - 1,
   expiresMillis: 1,
   reply: Uint8Array.of(0, 1),
   ...fields

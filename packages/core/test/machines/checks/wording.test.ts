@@ -7,6 +7,7 @@ import { virtually } from "../../../../../tests/support/ClusterTest.ts"
 import { KeyTable } from "../../../src/internal/machines/sessions/KeyTable.ts"
 import { SessionTable } from "../../../src/internal/machines/sessions/SessionTable.ts"
 import type { ApplyMeta } from "../../../src/internal/machines/model/ApplyMeta.ts"
+import { toCall } from "../../../src/internal/machines/model/IdempotencyKey.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
 class SoldOut extends Schema.TaggedError<SoldOut>()("SoldOut", { message: Schema.String }) {}
@@ -61,7 +62,7 @@ const errorOf = (bytes: number) => new Uint8Array(bytes).fill(1)
 it("the length of an ordinary error does not decide when a caller's keys are full", () => {
   const fill = (reply: Uint8Array) => {
     const keys = new KeyTable()
-    const call = (count: number) => ({ owner: "ann", key: String(count), digest: 0, isAnonymous: false })
+    const call = (count: number) => toCall({ key: String(count), digest: 0 }, { kind: "web", id: "ann" })
     let count = 0
     while (keys.findReply(call(count)) === undefined) keys.recordReply(call(count++), at, reply)
     return count

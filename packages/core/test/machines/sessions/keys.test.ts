@@ -24,7 +24,7 @@ const send = (
   reply: Uint8Array = new Uint8Array(1024),
   uptimeMillis = 0
 ) => {
-  const call = { owner: `[${owner}]`, isAnonymous: false, key: `${key}`, digest: 1 }
+  const call = IdempotencyKey.toCall({ key: `${key}`, digest: 1 }, { kind: "web", id: owner })
   const verdict = table.findReply(call)
   if (verdict !== undefined)
     return (replies.decode(verdict).value as RaftError | undefined)?.reason ?? "repeated"
@@ -108,6 +108,22 @@ it("whoever waits for a key is told once, whether its command runs later, has ru
   expect(told).toEqual(["early", "late", "lagging"])
 })
 
+it.each([
+  ["a web user", { kind: "web", id: "ann" }, mebibyte],
+  ["a native client", { kind: "client", id: "shop" }, 24 * mebibyte],
+  ["the node's own process", undefined, 24 * mebibyte]
+] as const)("%s is warned once at half of its share, and refused at its end", (_, caller, shareBytes) => {
+  const table = new KeyTable()
+  const warnedAt: Array<number> = []
+  for (let key = 0; ; key++) {
+    const call = IdempotencyKey.toCall({ key: `${key}`, digest: 1 }, caller)
+    if (table.findReply(call) !== undefined) break
+    if (table.recordReply(call, metaAt(1), new Uint8Array(1024))) warnedAt.push(table.bytes / shareBytes)
+  }
+  expect(warnedAt).toEqual([expect.closeTo(0.5)])
+  expect(table.bytes / shareBytes).toBeCloseTo(1)
+})
+
 it("a full quota of the machine leaves the key unused", () => {
   const table = new KeyTable()
   send(
@@ -149,7 +165,10 @@ it.each([
   ["", 1],
   ["é", 1],
   ["a", Number.NaN],
-  ["a", -1]
+  ["a", -1],
+  [`${"a".repeat(36)}\t07`, 0],
+  [`${"a".repeat(36)}\t`, 0],
+  [`${"a".repeat(35)}\t7`, 0]
 ])("a forged header with the key %j and the digest %d is invalid", (key, digest) => {
   const call = IdempotencyKey.toCall({ key, digest }, { kind: "web", id: "ann" })
   expect(IdempotencyKey.validate(call)).toContain("expected")

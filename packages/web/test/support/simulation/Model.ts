@@ -163,7 +163,7 @@ export const checkStates = (history: History, { name, observations, user }: Page
 
 export const checkResults = (history: History, { name, posts }: Page): void => {
   let previousVersion = 0
-  for (const post of posts) {
+  for (const post of posts.filter(({ isAbandoned }) => isAbandoned !== true)) {
     const version = history.versions.get(post.id) ?? versionOf(post) ?? previousVersion
     const problem =
       version < previousVersion ? "has run before an earlier command" : findWrongResult(history, post)

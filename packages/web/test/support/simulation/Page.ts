@@ -22,6 +22,8 @@ export interface Post {
   readonly id: number
   readonly to: ReadonlyArray<number>
   readonly isOptimistic: boolean
+  /** Whether its page was closed before it resolved. */
+  isAbandoned?: boolean
   /** Set when the command has resolved. */
   result?:
     | { readonly _tag: "Posted"; readonly version: number }
@@ -161,7 +163,13 @@ export const open = Effect.fnUntraced(function* ({ coverage, name, nextId, rng, 
     })
   })
 
-  yield* Effect.addFinalizer(() => Effect.sync(() => (isClosed = true)))
+  yield* Effect.addFinalizer(() =>
+    Effect.sync(() => {
+      isClosed = true
+      if (pending.size > 0) coverage.count("a reload with pending commands")
+      for (const made of pending) made.isAbandoned = true
+    })
+  )
   registry.mount(atoms.isConnected)
   registry.mount(atoms.pendingCommands)
 

@@ -2,6 +2,7 @@
  * One simulated run: pages and an operator act during faults, then the faults end, and all pages must catch
  * up.
  */
+import * as Caller from "@effect-raft/core/Caller"
 import { makeRng, type Rng } from "@effect-raft/testing/internal/Rng"
 import { Effect, Fiber, Logger, Random, Schedule } from "effect"
 import * as TestStopwatch from "../../../../../tests/support/TestStopwatch.ts"
@@ -71,15 +72,10 @@ const simulate = Effect.fnUntraced(function* (
   const firstTerm = readTerm()
 
   let lastId = 0
+  const nextId = () => ++lastId
+  // Each user has several tabs.
   const pages = yield* Effect.forEach(serversOfPages, (names, at) =>
-    Page.open({
-      name: `page ${at}`,
-      user: users[at % users.length]!,
-      servers: names,
-      nextId: () => ++lastId,
-      rng,
-      coverage
-    })
+    Page.open({ name: `page ${at}`, user: users[at % users.length]!, servers: names, nextId, rng, coverage })
   )
   const [busyPages, otherPages] = [pages.slice(0, 2), pages.slice(2)]
   for (const page of pages)
@@ -102,6 +98,34 @@ const simulate = Effect.fnUntraced(function* (
       Effect.sync(() => page.toggle(rng.oneOf(among)))
     )
 
+  const closedPages: Array<Page.Page> = []
+  const visitAndReload = Effect.gen(function* () {
+    const name = `reloaded page ${closedPages.length}`
+    const names = rng.oneOf(serversOfPages)
+    const page = yield* Page.open({ name, user: users[0]!, servers: names, nextId, rng, coverage })
+    closedPages.push(page)
+    page.toggle(rng.oneOf(Rooms.rooms))
+    yield* Effect.timeoutOption(Effect.forever(page.post), rng.within([200, 1500]))
+  }).pipe(Effect.scoped)
+
+  /** An attempt that was delayed somewhere arrives after its command has run. */
+  const sendLateCopy = Effect.suspend(() => {
+    const { posts, user } = rng.oneOf([...pages, ...closedPages])
+    const posted = posts.filter(({ result }) => result?._tag === "Posted").slice(-4)
+    if (posted.length === 0) return Effect.void
+    const { id, to } = rng.oneOf(posted)
+    return cluster.client.Post({ id, to }, { idempotencyKey: servers.keys.get(id)! }).pipe(
+      Effect.provideService(Caller.Current, Caller.web(user)),
+      Effect.match({
+        onSuccess: () => coverage.count("a late copy of the latest command of a slot"),
+        onFailure: (error) => {
+          if (error._tag === "RaftError" && error.reason._tag === "InvalidInput")
+            coverage.count("a late copy of an earlier command of a slot")
+        }
+      })
+    )
+  })
+
   const operator = yield* startLoop([
     after(
       rng,
@@ -122,7 +146,9 @@ const simulate = Effect.fnUntraced(function* (
         Effect.suspend(() => (rng.happens(0.3) ? page.burst : page.post))
       )
     ]),
-    ...pages.map((page) => after(rng, 4000, Effect.sync(page.loadMore)))
+    ...pages.map((page) => after(rng, 4000, Effect.sync(page.loadMore))),
+    after(rng, 3000, visitAndReload),
+    after(rng, 600, sendLateCopy)
   ])
 
   const settle = Effect.gen(function* () {
@@ -141,9 +167,9 @@ const simulate = Effect.fnUntraced(function* (
   // A wrong state says more about a bug than the wait that follows from it.
   const settled = yield* Effect.exit(settle)
   const history = Model.replay(yield* retry(cluster.client.Journal()))
-  for (const page of pages) Model.checkStates(history, page)
+  for (const page of [...pages, ...closedPages]) Model.checkStates(history, page)
   yield* settled
-  for (const page of pages) Model.checkResults(history, page)
+  for (const page of [...pages, ...closedPages]) Model.checkResults(history, page)
 
   for (const page of pages) Model.countSituations(page, coverage)
   if (readTerm() > firstTerm) coverage.count("a new leader")

@@ -145,9 +145,14 @@ export const make = Effect.fnUntraced(function* (machine: Rooms, seed: string, r
     yield* Scope.close(server.scope, Exit.void)
   })
 
+  const keys = new Map<number, string>()
   yield* override(globalThis, {
     WebSocket: function connect(url: string) {
       const { page, server } = Links.makeSocketPair(makeLink)
+      page.onSend = (frame) => {
+        const [, key, id] = /"key":("[^"]*").*"input":\{"id":(\d+)/.exec(frame) ?? []
+        if (key !== undefined) keys.set(Number(id), JSON.parse(key) as string)
+      }
       page.link.send(() => {
         const reached = running.get(new URL(url).host)
         if (reached === undefined) server.close()
@@ -165,6 +170,8 @@ export const make = Effect.fnUntraced(function* (machine: Rooms, seed: string, r
     stop,
     /** The servers' ends of all open WebSockets. */
     listSockets: () => Array.from(running.values()).flatMap(({ sockets }) => Array.from(sockets)),
+    /** The idempotency keys that the pages have sent, by the id of their post. */
+    keys,
     clientLinks,
     cutClients: clients.cut
   }
