@@ -4,6 +4,8 @@ import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import * as Admin from "../../src/Admin.ts"
 import type * as HttpProbe from "../../../../tests/support/HttpProbe.ts"
 import * as Serving from "../support/FakeNode.ts"
 
@@ -153,3 +155,10 @@ describe("POST /schedule/failed says that nothing has changed only if that is ce
     )
   )
 })
+
+it.live("cancelAllFailed does not take a missing name for all items", () =>
+  Effect.gen(function* () {
+    const admin = yield* Admin.make({ endpoints: ["http://127.0.0.1:1"] })
+    assert.deepInclude(yield* Effect.flip(admin.cancelAllFailed({ name: undefined })), { kind: "Invalid" })
+  }).pipe(Effect.provide(FetchHttpClient.layer))
+)

@@ -6,6 +6,7 @@ import * as LogThrottle from "./LogThrottle.ts"
 
 const maxMessageLength = 2000
 const maxFrames = 20
+const plurals = { Info: "lines", Warn: "warnings", Error: "errors" }
 
 /**
  * Each `topic` has its own allowance, so a caller who can choose it escapes the limit. `cause` adds its stack
@@ -20,8 +21,8 @@ export const shorten = (message: string): string => {
 }
 
 /** The first message of a topic after a gap says how many were omitted. */
-export const make = (level: "Warn" | "Error", maxMessages = 5, intervalMillis = 60_000): BoundedLog => {
-  const [log, plural] = level === "Warn" ? [Effect.logWarning, "warnings"] : [Effect.logError, "errors"]
+export const make = (level: keyof typeof plurals, maxMessages = 5, intervalMillis = 60_000): BoundedLog => {
+  const [log, plural] = [Effect.logWithLevel(level), plurals[level]]
   const throttle = LogThrottle.make(intervalMillis, maxMessages)
   return (topic, message, cause) =>
     Effect.flatMap(Monotonic.currentMillis, (nowMillis) => {
