@@ -43,8 +43,8 @@ export const callerBugs: ReadonlyArray<Bug> = [
     name: "an idempotency key with a different payload gets the first reply",
     claim: "a key stands for one call (the error IdempotencyKeyReused)",
     file: "machines/sessions/KeyTable.ts",
-    find: "kept.fingerprint === call.fingerprint",
-    replace: "kept.key === call.key",
+    find: "if (kept.fingerprint !== call.fingerprint) return undefined",
+    replace: "",
     machine: "Journals"
   },
   {
