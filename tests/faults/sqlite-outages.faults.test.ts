@@ -69,7 +69,7 @@ Command.scenario(
       })
       for (const node of nodes) yield* node.waitForOutput(/test\/Files has reached its quota/)
       const { text } = yield* Http.request("GET", `${places[0]!.url}/metrics`)
-      expect(text).toMatch(/^raft_quota_bytes{.*machine="test\/Files".*} 2097152$/m)
+      expect(text).toMatch(/^raft_limit_usage_ratio{.*limit="diskQuotaBytes".*} [1-9]/m)
       yield* files.Keep({ count: 4 })
       for (const node of nodes) yield* node.waitForOutput(/test\/Files is below its quota again/)
       yield* files.Add()

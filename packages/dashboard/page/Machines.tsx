@@ -9,6 +9,7 @@ import { ScheduleDialog } from "./ScheduleDialog.tsx"
 import * as state from "./state.ts"
 import * as activity from "./activity.ts"
 import {
+  almostFull,
   asSentence,
   counted,
   describeMigration,
@@ -170,7 +171,7 @@ const Size = ({ bytes, isPartial, quotaBytes }: NonNullable<MachineActivity["siz
 const minOverdueMillis = 1_000
 
 const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
-  const { failedUpgrade, migrations, schedule } = status
+  const { failedUpgrade, migrations, schedule, usage = {} } = status
   const { failingJobs, mostFailed: job, oldestOverdue, overdueMillis } = schedule
   const alarm = (text: string, error?: string | null) => (
     <p class="alarm">
@@ -200,6 +201,10 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
             : `Paused in its schedule: ${schedule.paused.join(", ")}.`
         )}
       {schedule.failed > 0 && alarm(`${counted(schedule.failed, "scheduled item")} failed permanently.`)}
+      {Object.entries(usage).map(
+        ([limit, share]) =>
+          share >= almostFull && alarm(`It uses ${Math.round(100 * share)} % of its limit "${limit}".`)
+      )}
       {isFull &&
         alarm("It has reached its quota. Commands that need space fail: delete data, or raise the quota.")}
       {job !== null &&

@@ -98,7 +98,9 @@ for (const [reason, status, limit] of [
         expect(lines).toEqual([expect.stringContaining(limit)])
         for (const answer of [...answers, yield* send("/own")])
           expect(answer).toContain(`${status} {"_tag":"ApiError"`)
-        const refusals = (yield* metrics).find(({ attributes }) => attributes?.["limit"] === limit)
+        const refusals = (yield* metrics).find(
+          ({ attributes, type }) => type === "Counter" && attributes?.["limit"] === limit
+        )
         expect(refusals?.state).toMatchObject({ count: 4 })
       })
   )

@@ -90,7 +90,7 @@ it("each change needs the role writer", () => {
   assert.deepStrictEqual(roles, ["writer", "writer", "writer"])
 })
 
-it.live("the metrics have the bytes, their limit, the oldest message and the workflows by state", () =>
+it.live("the metrics have the bytes, the oldest message and the workflows by state", () =>
   Effect.gen(function* () {
     const value = (series: string) =>
       Effect.map(request("/metrics"), ({ text }) =>
@@ -105,7 +105,6 @@ it.live("the metrics have the bytes, their limit, the oldest message and the wor
     const oldest = value('cluster_oldest_unprocessed_message_seconds{node="n1"}')
     assert.strictEqual(yield* failed, 2)
     assert.isAbove(yield* value('cluster_messages_bytes{node="n1"}'), 0)
-    assert.strictEqual(yield* value('cluster_messages_limit_bytes{node="n1"}'), StoredWorkflows.maxBytes)
     assert.isAbove(yield* oldest, 0)
     for (const id of ["a", "c", "d"]) yield* post(`/workflows/${id}/delete`, { force: true })
     assert.deepStrictEqual([yield* failed, yield* oldest], [0, 0])

@@ -13,9 +13,6 @@ import { State } from "../workflows/Views.ts"
 
 export const gauges = {
   bytes: Metric.gauge("cluster_messages_bytes", { description: "Size of all stored messages and replies" }),
-  maxBytes: Metric.gauge("cluster_messages_limit_bytes", {
-    description: "Total message size at which new workflows are refused"
-  }),
   oldestSeconds: Metric.gauge("cluster_oldest_unprocessed_message_seconds", {
     description: "How long the oldest due message has been waiting for a final reply"
   }),
@@ -36,7 +33,6 @@ export const layer = Layer.effectDiscard(
       const usage = yield* cluster.MessageUsage({ nowMillis: yield* Clock.currentTimeMillis }, stale)
       const counts = yield* cluster.CountWorkflows(undefined, stale)
       yield* set(gauges.bytes, usage.bytes)
-      if (usage.maxBytes !== null) yield* set(gauges.maxBytes, usage.maxBytes)
       yield* set(gauges.oldestSeconds, usage.oldestUnprocessedMillis / 1_000)
       for (const state of State.literals) {
         const total = counts.reduce((sum, one) => sum + (one.state === state ? one.count : 0), 0)

@@ -163,6 +163,7 @@ it.effect(
         lines.filter((line) => line.includes("memoryQuotaBytes")),
         3
       )
+      assert.strictEqual((yield* cluster.node("n1").status).machines[0]!.usage?.["memoryQuotaBytes"], 0.9)
       yield* cluster.client(Unbounded).Touch()
       yield* growTo(100)
       assert.include(lines.join(), "has reached its quota (memoryQuotaBytes) on the leader")

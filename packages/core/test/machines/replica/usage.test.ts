@@ -1,0 +1,65 @@
+/** The warning and the status of the limits that fill up. */
+import { assert, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
+import * as Schema from "effect/Schema"
+import * as StateMachine from "../../../src/StateMachine.ts"
+
+class Tank extends StateMachine.Service<Tank>()("test/Tank", {
+  state: {
+    limits: { litres: ({ litres }) => litres / 100, unset: () => NaN },
+    snapshot: () => [],
+    restore: () => ({ add: () => {}, finish: () => ({ litres: 0 }) })
+  } satisfies StateMachine.Structure<{ litres: number }>,
+  initial: () => ({ litres: 0 }),
+  commands: { Fill: { payload: { litres: Schema.Int }, apply: (_, { litres }) => ({ state: { litres } }) } }
+}) {}
+
+it.effect("a node warns once at each threshold, and again only after the use has clearly fallen", () => {
+  const lines: Array<string> = []
+  return Effect.gen(function* () {
+    const tank = yield* Tank
+    for (const litres of [79, 80, 90, 78, 81, 95, 100, 100, 74, 82]) yield* tank.Fill({ litres })
+    yield* Effect.yieldNow
+    const percents = lines.flatMap(
+      (line) => /^test\/Tank uses (\d+) % of its limit "litres"/.exec(line)?.[1] ?? []
+    )
+    assert.deepStrictEqual(percents, ["80", "95", "100", "82"])
+  }).pipe(
+    Effect.provide(
+      Layer.provide(
+        Tank.layerMemory,
+        Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])
+      )
+    )
+  )
+})
+
+it.effect("the status has the share of each limit, and 0 for one that is not a number", () =>
+  Effect.gen(function* () {
+    yield* (yield* Tank).Fill({ litres: 85 })
+    assert.deepStrictEqual((yield* (yield* Tank.Node).status).usage, {
+      memoryQuotaBytes: 0,
+      litres: 0.85,
+      unset: 0,
+      idempotencyKeys: 0
+    })
+  }).pipe(Effect.provide(Tank.layerMemory))
+)
+
+class Echo extends StateMachine.Service<Echo>()("test/Echo", {
+  state: Schema.Int,
+  initial: 0,
+  commands: {
+    Read: { success: Schema.String, apply: (state) => ({ state, success: "x".repeat(256 * 1024) }) }
+  }
+}) {}
+
+it.effect("idempotency keys are measured against half of their table, where refusals begin", () =>
+  Effect.gen(function* () {
+    yield* (yield* Echo).Read(undefined, { idempotencyKey: crypto.randomUUID() })
+    const { usage } = yield* (yield* Echo.Node).status
+    assert.closeTo(usage!["idempotencyKeys"]!, 1 / 128, 0.0001)
+  }).pipe(Effect.provide(Echo.layerMemory))
+)
