@@ -12,12 +12,15 @@ import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as ManagedRuntime from "effect/ManagedRuntime"
 import * as Metric from "effect/Metric"
+import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import * as Activity from "effect/workflow/Activity"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
+import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
+import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as RaftTest from "../../src/RaftTest.ts"
 
 /** The line that each failure must show. */
@@ -30,9 +33,12 @@ class Declined extends Schema.TaggedError<Declined>()("Declined", {}) {}
 
 /** What differs from a healthy application. */
 interface Parts {
-  readonly timer?: () => { readonly error: Declined }
+  readonly timer?: (sql: SqlMachine.Sql) => { readonly error: Declined } | undefined
   readonly cron?: () => never
   readonly onFailure?: () => never
+  /** The handler of `Settle`, which is called by the job or the task that `settledBy` names. */
+  readonly settle?: (sql: SqlMachine.Sql) => undefined
+  readonly settledBy?: "job" | "task"
   readonly job?: Effect.Effect<unknown, unknown>
   readonly task?: Effect.Effect<unknown, unknown>
   readonly workflow?: Effect.Effect<
@@ -52,7 +58,7 @@ const shared = {
   crons: { often: { cron: Cron.parseUnsafe("* * * * * *"), run: "Tick" } }
 } as const
 
-const defineSql = ({ cron, onFailure, timer }: Parts) =>
+const defineSql = ({ cron, onFailure, settle, timer }: Parts) =>
   class App extends SqlMachine.Service<App>()("test/App", {
     ...shared,
     migrations: ["CREATE TABLE rows (id INTEGER)"],
@@ -63,7 +69,8 @@ const defineSql = ({ cron, onFailure, timer }: Parts) =>
           meta.schedule("Work", {})
         }
       },
-      Later: { error: Declined, apply: () => timer?.() },
+      Later: { error: Declined, apply: (sql) => timer?.(sql) },
+      Settle: { apply: (sql) => settle?.(sql) },
       Tick: { apply: () => cron?.() },
       Undo: { apply: () => onFailure?.() }
     }
@@ -71,7 +78,7 @@ const defineSql = ({ cron, onFailure, timer }: Parts) =>
 type App = ReturnType<typeof defineSql>
 
 /** It has the same methods as the SQL machine, so the tests use that one's type. */
-const defineInMemory = ({ cron, migrate, onFailure, timer }: Parts) => {
+const defineInMemory = ({ cron, migrate, onFailure, settle, timer }: Parts) => {
   class First extends StateMachine.Service<First>()("test/App", {
     ...shared,
     state: Schema.Struct({}),
@@ -84,7 +91,8 @@ const defineInMemory = ({ cron, migrate, onFailure, timer }: Parts) => {
           return { state }
         }
       },
-      Later: { error: Declined, apply: (state) => timer?.() ?? { state } },
+      Later: { error: Declined, apply: (state) => timer?.(undefined!) ?? { state } },
+      Settle: { apply: (state) => settle?.(undefined!) ?? { state } },
       Tick: { apply: (state) => cron?.() ?? { state } },
       Undo: { apply: (state) => onFailure?.() ?? { state } }
     }
@@ -101,10 +109,12 @@ const defineInMemory = ({ cron, migrate, onFailure, timer }: Parts) => {
 
 const Flow = Workflow.make("Flow", { payload: {}, error: Declined, idempotencyKey: () => "only" })
 
-const makeApp = (App: App, { job = Effect.void, task = Effect.void, workflow }: Parts) => {
+const makeApp = (App: App, { job = Effect.void, settledBy, task = Effect.void, workflow }: Parts) => {
+  const settle = App.use((app) => app.Settle())
+  const wrapped = Effect.mapError(Effect.delay(settle, 1500), (cause) => new Error("not settled", { cause }))
   const others = Layer.merge(
-    App.layerJobs({ Work: () => job }),
-    Leadership.layer("task", () => task)
+    App.layerJobs({ Work: () => (settledBy === "job" ? settle : job) }),
+    Leadership.layer("task", () => (settledBy === "task" ? wrapped : task))
   )
   if (workflow === undefined) return others
   // `Flow.execute` would hash the id with a promise, for which a simulation cannot wait.
@@ -156,6 +166,8 @@ const defects: Record<string, Parts> = {
   "a job": { job: Effect.sync(bug) },
   "an onFailure": { job: Effect.fail(new Declined()), onFailure: bug },
   "a leader's task": { task: Effect.delay(Effect.sync(bug), 1500) },
+  "the command of a job": { settle: bug, settledBy: "job" },
+  "the command of a leader's task": { settle: bug, settledBy: "task" },
   "a workflow": { workflow: Effect.sync(bug) },
   "an activity": { workflow: step(Effect.sync(bug)) },
   "a compensation": {
@@ -203,6 +215,45 @@ for (const [kind, define] of Object.entries({ "in memory": defineInMemory, "in S
       )
     })
 
+const overLimits: Record<string, (sql: SqlMachine.Sql) => undefined> = {
+  statements: (sql) => {
+    while (true) sql.get`SELECT 1`
+  },
+  rows: (sql) => {
+    sql.run`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 600) INSERT INTO rows SELECT i FROM n`
+    sql.get`SELECT sum(a.id * b.id) FROM rows a, rows b`
+  },
+  bytes: (sql) => {
+    sql.run`INSERT INTO rows VALUES (${"x".repeat(5_000_000)})`
+  }
+}
+
+describe.each(["layerMemory", "make"])("with %s", (name) => {
+  const way = ways[name]!
+
+  it.effect.each(Object.entries(overLimits))(
+    "a timer or a job's command over the limit on %s fails",
+    ([limit, exceed]) =>
+      Effect.gen(function* () {
+        for (const parts of [{ timer: exceed }, { settle: exceed, settledBy: "job" }] satisfies Array<Parts>)
+          assert.match(
+            yield* describeFailure(way(defineSql(parts), parts)),
+            new RegExp(`no caller saw it.*more than \\d+ ${limit}`)
+          )
+      }).pipe(TestStopwatch.provide)
+  )
+
+  it.effect("a step that dies of a timeout fails, because it is not run again", () =>
+    Effect.gen(function* () {
+      const parts = { workflow: step(Effect.orDie(Effect.timeout(Effect.never, 500))) }
+      assert.include(
+        yield* describeFailure(way(defineSql(parts), parts)),
+        "The activity step of the workflow Flow failed"
+      )
+    })
+  )
+})
+
 it.effect("an expectation does not hide another defect", () =>
   Effect.gen(function* () {
     const parts = { timer: bug, job: Effect.die("another") }
@@ -231,6 +282,36 @@ it.effect("a job and a task may use orDie on a call that a partition fails", () 
     yield* cluster.advance("5 seconds")
     assert.isAtLeast(failures, 2)
   })
+)
+
+it.effect("a workflow whose steps retry their calls raises no alarm under random faults", () =>
+  Effect.gen(function* () {
+    const App = defineSql({})
+    let [started, finished] = [0, 0]
+    const settle = App.use((app) => app.Settle()).pipe(
+      Effect.retry(Schedule.spaced("200 millis")),
+      Effect.orDie
+    )
+    const run = Effect.gen(function* () {
+      yield* Activity.make({ name: "charge", execute: Effect.sleep("300 millis") })
+      yield* Activity.make({ name: "settle", execute: settle })
+      finished++
+    })
+    const start = WorkflowEngine.use((engine) =>
+      engine.execute(Flow, { executionId: `${++started}`, payload: {}, discard: true })
+    )
+    const app = App.layerJobs({ Work: () => start }).pipe(
+      Layer.provide(Flow.toLayer(() => run)),
+      Layer.provide(RaftCluster.layerMemory)
+    )
+    const workload = RaftTest.workload(App, { next: () => ({ _tag: "Start" as const }) })
+    yield* RaftTest.simulate([App, ClusterMachine], workload, {
+      app,
+      runs: scaled(4),
+      operationsPerSecond: 2
+    })
+    assert.isAbove(finished, scaled(4))
+  }).pipe(TestStopwatch.provide)
 )
 
 it("outside a test, layerMemory keeps answering after a timer has thrown, and dies when it is released", async () => {

@@ -1,5 +1,5 @@
 /** Each mistake that a handler can make is reported by an ordinary test, with the command and what to do. */
-import { randomUUID } from "node:crypto"
+import { randomUUID, randomUUIDv7 } from "node:crypto"
 import { StateMachine } from "@effect-raft/core"
 import { assert, describe, it } from "@effect/vitest"
 import { Cause, Effect, Exit, HashMap, Result, Schema } from "effect"
@@ -33,6 +33,7 @@ const mutation = /handler of Add changed its state in place/
 const mistakes: ReadonlyArray<readonly [name: string, apply: Apply, report: RegExp]> = [
   ["Math.random", (state) => add(state, Math.random()), randomness("Math.random")],
   ["randomUUID of node:crypto", (state) => add(state, randomUUID().length), randomness("crypto.randomUUID")],
+  ["randomUUIDv7", (state) => add(state, randomUUIDv7().length), randomness("crypto.randomUUIDv7")],
   [
     "getRandomValues",
     (state) => add(state, crypto.getRandomValues(new Uint8Array(1)).length),

@@ -131,8 +131,14 @@ export class SessionModel {
 }
 
 /** The table's answer without the parts that the model does not have. */
-export const toExpected = (answer: SessionRecord.SessionAnswer): Expected =>
-  answer._tag === "Applied" ? { _tag: "Applied", index: answer.index, isRepeated: answer.isRepeated } : answer
+export const toExpected = (answer: SessionRecord.SessionAnswer): Expected => {
+  // To a session, a command whose handler has thrown has run too. Another check reports the handler.
+  if (answer._tag === "Failed" && !answer.reason.isApplied)
+    return { _tag: "Applied", index: answer.reason.index, isRepeated: answer.isRepeated }
+  return answer._tag === "Applied"
+    ? { _tag: "Applied", index: answer.index, isRepeated: answer.isRepeated }
+    : answer
+}
 
 // --- clients -------------------------------------------------------------------------------------------
 
