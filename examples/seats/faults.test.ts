@@ -1,4 +1,3 @@
-import { HashMap } from "effect"
 import { RaftTest } from "@effect-raft/testing"
 import { it } from "@effect/vitest"
 import { SeatsV0 } from "./SeatsV0.ts"
@@ -12,13 +11,15 @@ it.effect("no seat is sold twice under random faults", () =>
         id: rng.oneOf(["a1", "a2"]),
         user: `user ${client}`
       }),
-      invariant: ({ seats }) => HashMap.size(seats) <= 2,
       check: (history) => {
-        const sales = history.filter(
-          ({ input, outcome }) =>
-            "_tag" in input && input._tag === "Buy" && outcome._tag === "Ok" && !outcome.output.isError
-        )
-        return sales.length <= 2 ? undefined : `${sales.length} sales of 2 seats`
+        const sold = new Set<string>()
+        for (const { input, outcome } of history) {
+          const isBuy = "_tag" in input && input._tag === "Buy"
+          if (!isBuy || outcome._tag !== "Ok" || outcome.output.isError) continue
+          if (sold.has(input.id)) return `seat ${input.id} was sold twice`
+          sold.add(input.id)
+        }
+        return undefined
       }
     }),
     { runs: 10 }

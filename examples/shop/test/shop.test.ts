@@ -92,3 +92,34 @@ it.effect("the leader is killed during a payment: the next one completes it, wit
     assert.deepEqual(yield* asAnn(shop.Orders()), [{ orderId, seat, status: "paid" }])
   })
 )
+
+/** In a simulation, guests compete for seats while nodes crash, messages get lost and clocks jump. */
+const shopping = RaftTest.workload(Shop, {
+  next: ({ client, last, rng }) => {
+    // A guest first logs in, and repeats that until it succeeds.
+    if (last === undefined || ("guest" in last.input && last.outcome._tag !== "Ok"))
+      return { _tag: "StartSession", guest: `guest ${client}` }
+    const seat = `A${rng.within([1, 5])}`
+    return rng.happens(0.5) ? { _tag: "Hold", seat, seconds: 1 } : { _tag: "Checkout", seat }
+  },
+  // The server starts a session. All other commands come from a guest, so their `allow` rules run.
+  caller: (client, { _tag }) => (_tag === "StartSession" ? undefined : Caller.web(`guest ${client}`)),
+  // Unless an order has failed, its seat belongs to its guest.
+  invariant: (sql) =>
+    sql.get`SELECT 1 FROM orders LEFT JOIN seats USING (seat)
+            WHERE orders.status <> 'failed' AND orders.guest IS NOT seats.guest` === undefined
+})
+
+const app = Layer.provide(
+  Jobs,
+  Layer.succeed(Providers, { charge: () => Effect.void, mail: () => Effect.void })
+)
+
+// For a longer search, raise `runs`. Expect a warning that no run reaches the end of a session.
+const options = { app, runs: 5, size: 3, clients: 8, duration: "5 seconds", operationsPerSecond: 30 } as const
+
+it.effect(
+  "under random faults, guests buy only the seats that they hold",
+  () => RaftTest.simulate(Shop, shopping, options),
+  60_000
+)

@@ -25,7 +25,7 @@ export const Sessions = SqlMachine.implement(internal, {
   StartSession: {
     allow: serverOnly,
     apply: (sql, { guest }, meta) => {
-      sql.run`INSERT INTO sessions (guest) VALUES (${guest})`
+      sql.run`INSERT OR IGNORE INTO sessions (guest) VALUES (${guest})`
       meta.schedule("EndSession", { guest }, { after: sessionLifetime, key: `session ${guest}` })
     }
   },
