@@ -1,6 +1,8 @@
+import { RaftNode } from "@effect-raft/core"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import { Context, Duration, Effect, Layer, Option } from "effect"
+import { TestClock } from "effect/testing"
 import { Auctions, Banned } from "./Auctions.ts"
 import { AuctionsAlone } from "./AuctionsAlone.ts"
 import { AuctionsV0 } from "./AuctionsV0.ts"
@@ -82,4 +84,16 @@ it.effect("nodes with and without the old class have the same state after every 
         banned: ["bob"]
       })
   })
+)
+
+it.effect.each([AuctionsV0, AuctionsAlone as unknown as typeof AuctionsV0])(
+  "a bid after the end is refused, although the timer is late (%#)",
+  (machine) =>
+    Effect.gen(function* () {
+      const auctions = yield* machine
+      yield* auctions.Open(lot)
+      yield* RaftNode.RaftNode.use((node) => node.pauseSchedule())
+      yield* TestClock.adjust("1 hour")
+      assert.strictEqual((yield* Effect.flip(auctions.Bid(bid("ann", 5))))._tag, "LotClosed")
+    }).pipe(Effect.provide(machine.layerMemory))
 )
