@@ -1,5 +1,4 @@
 /** When problems appear in a node's list and leave it, and what the list itself notices. */
-import { Heap } from "@effect-raft/core/RaftNode"
 import { CallerLoad } from "@effect-raft/core/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
@@ -13,13 +12,8 @@ const make = Effect.gen(function* () {
   const clock = yield* Clock.Clock
   const host = { heapPercent: 10, waitedMillis: 0, ranMillis: 0 }
   const cpu = CpuWait.make(() => ({ ...host, atMillis: clock.currentTimeMillisUnsafe() }))
-  const list = yield* ProblemList.make(cpu).pipe(
-    Effect.provideService(Heap, {
-      limitBytes: 100,
-      usedBytes: () => host.heapPercent,
-      allocatedBytes: () => host.heapPercent,
-      requestCollection: Effect.void
-    }),
+  const heap = { percentFull: () => host.heapPercent, requestCollection: Effect.void }
+  const list = yield* ProblemList.make(cpu, heap).pipe(
     Effect.provideService(References.MinimumLogLevel, "Error")
   )
   /** In each of these seconds the thread runs for 100 ms, and waits for `waitedMillis`. */
