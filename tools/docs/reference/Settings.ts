@@ -1,4 +1,5 @@
 /** Every option that a user can set, from its docstring. */
+import { raftSettings } from "../../../packages/core/src/internal/raft/model/ResolvedConfig.ts"
 import { fieldsOf } from "./Source.ts"
 import { code, table } from "./Table.ts"
 
@@ -9,6 +10,14 @@ type Group = readonly [title: string, what: string, ...Array<Source>]
 const definition = "core/src/internal/machines/definition/Definition.ts"
 const nodeOptions = "core/src/internal/raft/layer/NodeOptions.ts"
 const http = "node/src/internal/http/Settings.ts"
+
+/** A setting in milliseconds is a duration in the public options, whose name has no unit. */
+const listOptions = (settings: object): string =>
+  new Intl.ListFormat("en-GB").format(
+    Object.keys(settings)
+      .map((name) => code(name.replace(/Millis$/, "")))
+      .toSorted()
+  )
 
 const method: ReadonlyArray<Source> = [
   [definition, "Payloads"],
@@ -27,7 +36,7 @@ const nodes: ReadonlyArray<Group> = [
   ],
   [
     "Node without state machines",
-    "The options of `Raft.layer`. Its `config` takes `electionTimeout`, `heartbeatInterval`, `maxCommandBytes`, `maxRetainedBytes`, `maxUncommittedBytes`, `requestTimeout` and `snapshotTrailingEntries`. " +
+    `The options of \`Raft.layer\`. Its \`config\` takes ${listOptions(raftSettings)}. ` +
       "`NodeRaft.layerService` also takes `autopilot`, `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above",
     [nodeOptions, "Options"]
   ],
