@@ -33,6 +33,17 @@ it("status tells that a machine is over its quota", () => {
   expect(format(0)).not.toContain("quota")
 })
 
+it("status names a limit that only a follower is near, with the highest share", () => {
+  const machine = { name: "app/Bank", state: "Active", version: 2, oldestVersion: 0, schedule } as const
+  const nodes = [0.4, 0.99, 0.85].map((memoryQuotaBytes, at) => ({
+    nodeId: `n${at + 1}`,
+    machines: [{ ...machine, usage: { memoryQuotaBytes, idempotencyKeys: 0 } }]
+  }))
+  expect(MachinesText.formatRunning(nodes).match(/uses .*"/g)).toEqual([
+    'uses 99 % of its limit "memoryQuotaBytes"'
+  ])
+})
+
 it("status tells why an upgrade has failed", () => {
   const failedUpgrade = { version: 3, error: "UNIQUE constraint failed" }
   const machine = { name: "app/Bank", state: "Active", version: 2, oldestVersion: 0, schedule } as const
