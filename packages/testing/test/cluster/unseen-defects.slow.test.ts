@@ -262,6 +262,21 @@ it.effect("an expectation does not hide another defect", () =>
   })
 )
 
+it.effect("a job that fails because its query throws fails the test with that line", () => {
+  class Reader extends SqlMachine.Service<Reader>()("test/Reader", {
+    migrations: ["CREATE TABLE rows (id INTEGER)"],
+    jobs: { Work: {} },
+    commands: { Start: { apply: (_sql, _, meta) => meta.schedule("Work", {}) } },
+    queries: { IsPaying: { success: Schema.Boolean, read: () => bug() } }
+  }) {}
+  const jobs = Reader.layerJobs({ Work: () => Reader.use((reader) => reader.IsPaying()) })
+  return Reader.use((reader) => Effect.andThen(reader.Start(), TestClock.adjust(100))).pipe(
+    Effect.provide(Layer.provideMerge(jobs, Reader.layerMemory)),
+    describeFailure,
+    Effect.map((failure) => assert.match(failure, bugLine))
+  )
+})
+
 it.effect("a job and a task may use orDie on a call that a partition fails", () =>
   Effect.gen(function* () {
     const App = defineSql({})
