@@ -35,11 +35,23 @@ it.effect("the late duplicate of a declined payment is declined, although there 
   }).pipe(Effect.provide(Ledger.layerMemory))
 )
 
+it.effect("a payment to an unknown account stays declined after the account is opened", () =>
+  Effect.gen(function* () {
+    const ledger = yield* open
+    const early = { ...payment, payee: "cy" }
+    assert.equal(yield* ledger.Transfer(early), "declined")
+    assert.isTrue(yield* ledger.Open({ id: "cy", cents: 0n }))
+    assert.equal(yield* ledger.Transfer(early), "declined")
+    assert.deepEqual(yield* balances, [100n, 100n])
+  }).pipe(Effect.provide(Ledger.layerMemory))
+)
+
 it.effect("a hold is paid if it is captured in time, and otherwise its timer returns the money", () =>
   Effect.gen(function* () {
     const ledger = yield* open
     yield* ledger.Hold(payment)
     yield* ledger.Hold({ ...payment, id: "order 2", cents: 30n })
+    assert.instanceOf(yield* Effect.flip(ledger.Transfer(payment)), IdReused)
     assert.deepEqual(yield* balances, [10n, 100n])
     assert.equal(yield* ledger.Capture(payment), "paid")
     yield* TestClock.adjust("15 minutes")
