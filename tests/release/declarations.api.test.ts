@@ -7,7 +7,7 @@ import * as Declarations from "./api/Declarations.ts"
 import * as EarlierRelease from "./EarlierRelease.ts"
 
 /** The API was frozen at this commit, before the first release. */
-const baseline = EarlierRelease.findLastRelease() ?? "35e2fd85b"
+const baseline = EarlierRelease.findLastRelease() ?? "af0b2050e"
 const directory = NodeFs.mkdtempSync(`${NodeOs.tmpdir()}/effect-raft-api-`)
 
 beforeAll(() => {
