@@ -6,9 +6,10 @@ import * as Result from "effect/Result"
 import { DatabaseSync } from "node:sqlite"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
+import { expand, type Grammar } from "../support/Grammar.ts"
 
 /** Each <name> becomes one of its alternatives. The rows of `c` refer to those of `p`. */
-const grammar: Readonly<Record<string, ReadonlyArray<string>>> = {
+const grammar: Grammar = {
   p: ["p", "P", '"P"'],
   c: ["c", "C"],
   t: ["<p>", "<p>", "<c>"],
@@ -80,11 +81,6 @@ const grammar: Readonly<Record<string, ReadonlyArray<string>>> = {
   script: ["<step>", "<step>", "<step>; <step>", "<step>; <step>; <step>"]
 }
 
-const expand = (text: string, draw: () => number): string =>
-  text.replaceAll(/<(\w+)>/g, (_, name: string) =>
-    expand(grammar[name]![Math.floor(draw() * grammar[name]!.length)]!, draw)
-  )
-
 type Verdict = "accepted" | "orphan" | "mismatch"
 
 /** Returns `undefined` if the schema or the script fails for another reason. */
@@ -100,7 +96,7 @@ const checkAllTables = (schema: string, script: string): Verdict | undefined => 
 it.effect("without an earlier orphan, a migration is refused exactly if SQLite's full check fails", () =>
   Effect.gen(function* () {
     const random = yield* Random.Random
-    const generate = (text: string) => expand(text, () => random.nextDoubleUnsafe())
+    const generate = (text: string) => expand(grammar, text, () => random.nextDoubleUnsafe())
     const counts = { accepted: 0, orphan: 0, mismatch: 0 }
     for (let run = 0; run < scaled(8_000, 1_000); run++) {
       const [schema, script] = [generate("<schema>"), generate("<script>")]
