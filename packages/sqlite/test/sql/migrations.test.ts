@@ -135,6 +135,61 @@ describe("a migration that would use up the ids of AUTOINCREMENT", () => {
     for (const failure of failures) expect(failure).toBeInstanceOf(CommandDefect)
   })
 
+  // One statement takes the largest id and asks for the next, so only a guard on the table prevents
+  // SQLITE_FULL.
+  const useUpIds = (table: string) => `INSERT INTO ${table} (id) VALUES (${largest}), (NULL)`
+  const create = (table: string) => `CREATE TABLE ${table} (id INTEGER PRIMARY KEY AUTOINCREMENT)`
+
+  it.each([
+    ["in another case", create("Orders"), useUpIds("oRDERS")],
+    ["with a doubled quote", create(`[a"b]`), useUpIds(`"a""b"`)],
+    ["as a string", create(`"it's"`), useUpIds("main.'it''s'")],
+    ["with letters that are not ASCII", create("ÄΣ"), useUpIds("ÄΣ")],
+    ["by an empty name", create('""'), useUpIds("[]")],
+    ["after a rename", create("orders"), `ALTER TABLE orders RENAME TO bills; ${useUpIds("bills")}`],
+    [
+      "through a chain of earlier triggers",
+      `${create("orders")}; CREATE TABLE Inbox (n); CREATE TABLE "re""lay" (n);
+       CREATE TRIGGER a AFTER INSERT ON [re"lay] BEGIN ${useUpIds("ORDERS")}; END;
+       CREATE TRIGGER b AFTER INSERT ON INBOX BEGIN INSERT INTO "re""lay" VALUES (1); END`,
+      "INSERT INTO inbox VALUES (1)"
+    ],
+    [
+      "through the trigger of a view",
+      `${create("orders")}; CREATE VIEW inbox AS SELECT 1 AS n;
+       CREATE TRIGGER a INSTEAD OF DELETE ON inbox BEGIN ${useUpIds("orders")}; END`,
+      "DELETE FROM inbox"
+    ],
+    [
+      "through the trigger of a table that it renames",
+      `${create("orders")}; CREATE TABLE inbox (n);
+       CREATE TRIGGER a AFTER INSERT ON inbox BEGIN ${useUpIds("orders")}; END`,
+      "INSERT INTO inbox SELECT 1 WHERE 0; ALTER TABLE inbox RENAME TO mail; INSERT INTO mail VALUES (1)"
+    ]
+  ])("is refused if the script reaches the table %s", (_, earlier, script) => {
+    expect(() => inMemory([earlier]).migrate([script])).toThrow("could run out; use smaller ids")
+  })
+
+  it("cannot reach the table through a trigger on a shadow table, which the guards would overlook", () => {
+    const database = inMemory([`${create("orders")}; CREATE VIRTUAL TABLE search USING fts5(body)`])
+    const script = `CREATE TRIGGER a AFTER INSERT ON search_content BEGIN ${useUpIds("orders")}; END`
+    expect(() => database.migrate([script])).toThrow("cannot create triggers on shadow tables")
+  })
+
+  it("is guarded against only on the tables that the script may write, however many others there are", () => {
+    const tables = Array.from({ length: 20 }, (_, at) => `table_${at}_`)
+    const withTrigger = (table: string) =>
+      `${create(table)}; CREATE TRIGGER on_${table} AFTER INSERT ON ${table} BEGIN UPDATE ${table} SET id = id; END`
+    const database = inMemory(tables.map(withTrigger))
+    const exec = vi.spyOn(database.db, "exec")
+    database.migrate(["INSERT INTO table_7_ DEFAULT VALUES"])
+    const guardedTables = exec.mock.calls.flatMap(
+      ([text]) => /^CREATE TEMP TRIGGER .* ON main\."(\w+)"/.exec(text)?.[1] ?? []
+    )
+    // A guard consists of three triggers.
+    expect(guardedTables).toEqual(["table_7_", "table_7_", "table_7_"])
+  })
+
   it("is not assumed for a column whose name only contains that word", () => {
     const database = inMemory(["CREATE TABLE t (is$autoincrement); INSERT INTO t VALUES (1)"])
     expect(database.get`SELECT count(*) AS n FROM t`).toEqual({ n: 1 })
