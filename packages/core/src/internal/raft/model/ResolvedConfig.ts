@@ -84,9 +84,9 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
      */
     maxQueuedMessages: positive(16_384),
     /**
-     * The smallest log for which a snapshot is taken. Above this size, a snapshot is due when the log is six
-     * times as large as the last snapshot, or twice as large once the log exceeds eight times this value. One
-     * second after the last entry, half the size of the last snapshot is sufficient.
+     * The smallest log whose size makes a snapshot due. Above this size, a snapshot is due when the log is
+     * six times as large as the last snapshot, or twice as large once the log exceeds eight times this value.
+     * One second after the last entry, half the size of the last snapshot is sufficient.
      */
     snapshotAtLeastBytes: positive(2 * 1024 * 1024),
     /**
