@@ -1,0 +1,231 @@
+/** When the leader tries an upgrade on a copy of the state, and when it doesn't. */
+import { RaftTest } from "@effect-raft/testing"
+import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import { assert, describe, it } from "@effect/vitest"
+import * as Effect from "effect/Effect"
+import { identity } from "effect/Function"
+import * as Queue from "effect/Queue"
+import * as Schema from "effect/Schema"
+import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { Heap } from "../../../src/RaftNode.ts"
+import * as Versions from "../../../src/internal/machines/definition/Versions.ts"
+import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
+import * as StateMachine from "../../../src/StateMachine.ts"
+
+const megabyte = 1_000_000
+
+/** A state whose size the test sets. */
+const defineText = (name: string) =>
+  StateMachine.Service<"Text">()(name, {
+    state: Schema.String,
+    initial: "",
+    commands: {
+      Resize: {
+        payload: { megabytes: Schema.Int },
+        apply: (_, { megabytes }) => ({ state: "x".repeat(megabytes * megabyte) })
+      }
+    }
+  })
+const Text = defineText("test/Text")
+
+const Migrated = StateMachine.Service<"Text">()("test/Text", {
+  previous: Text,
+  migrate: (text) => text.slice(0, 1)
+})
+
+const WithSameState = StateMachine.Service<"Text">()("test/Text", {
+  previous: Text,
+  commands: { Clear: { apply: () => ({ state: "" }) } }
+})
+
+/** A heap with a limit of 100 MB. The test sets `liveBytes`, and `garbageBytes`, which a collection frees. */
+const makeHeap = (usedMegabytes: number, isLimitEnforced = true) => {
+  const heap = {
+    liveBytes: usedMegabytes * megabyte,
+    garbageBytes: 0,
+    limitBytes: 100 * megabyte,
+    isLimitEnforced,
+    usedBytes: (): number => heap.liveBytes,
+    allocatedBytes: (): number => heap.liveBytes + heap.garbageBytes,
+    requestCollection: Effect.sync(() => {
+      heap.garbageBytes = 0
+    })
+  }
+  return heap
+}
+
+/** The quota's alarm is a different subject, so the quota is the whole heap. */
+const config = { memoryQuotaBytes: 100 * megabyte }
+
+/** Deploys `next` on a single node, and waits for longer than the leader waits for a garbage collection. */
+const release = Effect.fnUntraced(function* (
+  next: typeof Migrated | typeof WithSameState,
+  stateMegabytes: number,
+  heap: Heap["Service"]
+) {
+  const withHeap = Effect.provideService(Heap, heap)
+  const cluster = yield* withHeap(RaftTest.make(Text, { config, size: 1 }))
+  yield* cluster.client(Text).Resize({ megabytes: stateMegabytes })
+  yield* withHeap(cluster.deploy("n1", next))
+  yield* cluster.advance("40 seconds")
+  const status = Effect.map(cluster.node("n1").status, ({ machines }) => machines[0]!)
+  return { cluster, status }
+})
+
+describe("the memory for a trial", () => {
+  it.effect(
+    "while two further states don't fit, the status says so, and the upgrade follows when they do",
+    () =>
+      Effect.gen(function* () {
+        // 61 MB and twice 20 MB are just above the limit.
+        const heap = makeHeap(61)
+        const { cluster, status } = yield* release(Migrated, 20, heap)
+        const waiting = yield* status
+        assert.strictEqual(waiting.version, 0)
+        assert.match(waiting.failedUpgrade?.error ?? "", /too little free space .* larger heap/)
+
+        heap.liveBytes = 59 * megabyte
+        yield* cluster.advance("60 seconds")
+        const upgraded = yield* status
+        assert.strictEqual(upgraded.version, 1)
+        assert.isUndefined(upgraded.failedUpgrade)
+      })
+  )
+
+  it.effect.each([
+    ["the state is small", Migrated, 10, makeHeap(95)],
+    ["the runtime does not enforce the limit", Migrated, 20, makeHeap(95, false)],
+    ["the new version keeps the state", WithSameState, 20, makeHeap(95)],
+    ["most of it is garbage", Migrated, 20, Object.assign(makeHeap(30), { garbageBytes: 65 * megabyte })]
+  ] as const)("a nearly full heap does not stop an upgrade if $0", ([, next, stateMegabytes, heap]) =>
+    Effect.gen(function* () {
+      const { status } = yield* release(next, stateMegabytes, heap)
+      assert.strictEqual((yield* status).version, 1)
+    })
+  )
+
+  it.effect(
+    "of two machines on one heap, the second measures the free space only after the trial of the first",
+    () =>
+      Effect.gen(function* () {
+        const Other = defineText("test/Other")
+        const events: Array<"measure" | "migrate"> = []
+        const migrate = (text: string): string => {
+          events.push("migrate")
+          return text
+        }
+        const allocatedBytes = (): number => {
+          events.push("measure")
+          return 10 * megabyte
+        }
+        const withHeap = Effect.provideService(Heap, { ...makeHeap(10), allocatedBytes })
+        const cluster = yield* withHeap(RaftTest.make([Text, Other], { config, size: 1 }))
+        // A state of several chunks makes a trial take several steps.
+        yield* cluster.client(Text).Resize({ megabytes: 2 })
+        yield* cluster.client(Other).Resize({ megabytes: 2 })
+        yield* withHeap(
+          cluster.deploy("n1", [
+            StateMachine.Service<"Text">()("test/Text", { previous: Text, migrate }),
+            StateMachine.Service<"Text">()("test/Other", { previous: Other, migrate })
+          ])
+        )
+        yield* cluster.advance("5 seconds")
+        const { machines } = yield* cluster.node("n1").status
+        assert.deepStrictEqual(
+          machines.map(({ version }) => version),
+          [1, 1]
+        )
+        assert.deepStrictEqual(events.slice(0, 2), ["measure", "migrate"])
+      })
+  )
+})
+
+describe("a version that keeps the state", () => {
+  it.effect(
+    "becomes active although the state is invalid, so that its new command can repair the state",
+    () =>
+      Effect.gen(function* () {
+        class Usage extends StateMachine.Service<Usage>()("test/Usage", {
+          state: Schema.Struct({ blocks: Schema.Int }),
+          initial: { blocks: 0 },
+          commands: { WriteHalfBlock: { apply: ({ blocks }) => ({ state: { blocks: blocks + 0.5 } }) } }
+        }) {}
+        class Repaired extends StateMachine.Service<Repaired>()("test/Usage", {
+          previous: Usage,
+          commands: { Repair: { apply: ({ blocks }) => ({ state: { blocks: Math.ceil(blocks) } }) } }
+        }) {}
+        // `RaftTest.make` would fail the test as soon as the state is invalid.
+        let program: TestCluster.Version = Usage
+        const options = { size: 1, seed: "repair", isDeterministic: false }
+        const cluster = yield* TestCluster.make(Repaired, options, () => program)
+        yield* cluster.at("n1").WriteHalfBlock()
+        program = Repaired
+        yield* cluster.restart("n1")
+        yield* cluster.at("n1").Repair()
+        assert.deepStrictEqual(yield* cluster.at("n1").state(), { blocks: 1 })
+      })
+  )
+
+  it("is not one with a stricter Schema, nor one that is reached by skipping a version with a migrate", () => {
+    class Stricter extends StateMachine.Service<Stricter>()("test/Text", {
+      previous: Text,
+      state: Schema.String.check(Schema.isMaxLength(1)),
+      migrate: identity,
+      without: ["Resize"]
+    }) {}
+    class Later extends StateMachine.Service<Later>()("test/Text", { previous: Migrated }) {}
+    assert.isFalse(Versions.keepsState(Stricter.internals.machine, 0, 1))
+    assert.isFalse(Versions.keepsState(Later.internals.machine, 0, 2))
+    assert.isTrue(Versions.keepsState(Later.internals.machine, 1, 2))
+  })
+})
+
+it.effect.each([3, 5])(
+  "a migrate that deposes each leader of %i nodes runs in one trial on each node at most, and the group switches",
+  (size) =>
+    virtually(
+      `slow migrate ${size}`,
+      Effect.gen(function* () {
+        // Virtual time can't pass inside `migrate`. Instead, its node is cut off for as long as it would
+        // block.
+        const blockedNodes = yield* Queue.unbounded<NodeId>()
+        const runs = new Map<NodeId, number>()
+        const withSlowMigrate = (nodeId: NodeId) =>
+          StateMachine.Service<"Text">()("test/Text", {
+            previous: Text,
+            migrate: (text) => {
+              runs.set(nodeId, (runs.get(nodeId) ?? 0) + 1)
+              cluster.network.pause(cluster.addressOf(nodeId))
+              Queue.offerUnsafe(blockedNodes, nodeId)
+              return text
+            }
+          })
+        const programs = new Map<NodeId, TestCluster.Version>()
+        const cluster = yield* TestCluster.make(
+          Text,
+          { size, seed: `${size}`, isDeterministic: false },
+          (nodeId) => programs.get(nodeId) ?? Text
+        )
+        const resumeLater = (nodeId: NodeId) =>
+          Effect.sync(() => cluster.network.resume(cluster.addressOf(nodeId))).pipe(
+            Effect.delay("2 seconds"),
+            Effect.forkScoped
+          )
+        yield* Effect.forkScoped(Effect.forever(Effect.flatMap(Queue.take(blockedNodes), resumeLater)))
+
+        yield* cluster.awaitLeader()
+        for (const nodeId of cluster.nodeIds) {
+          programs.set(nodeId, withSlowMigrate(nodeId))
+          yield* cluster.restart(nodeId)
+        }
+        yield* cluster.advance("1 minute")
+
+        for (const nodeId of cluster.nodeIds) {
+          const { machines } = yield* cluster.node(nodeId).status
+          assert.strictEqual(machines[0]!.version, 1)
+          // Once in its trial, and once at the switch.
+          assert.isAtMost(runs.get(nodeId)!, 2)
+        }
+      })
+    )
+)
