@@ -5,6 +5,7 @@ import { Duplex } from "node:stream"
 import * as Tls from "node:tls"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { assert, it, vi } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
@@ -57,22 +58,31 @@ it.live("a handshake survives a stall of the node that is longer than its time l
 it.live("TLS handshakes that begin together are spread over ticks of the event loop", () =>
   Effect.gen(function* () {
     const tls = new Authority().issue(yield* temporaryDirectory, { name: "a" })
-    const { address } = yield* Listener.make({ ...options, tls })
-    const callers = yield* Effect.replicateEffect(dialRaw(address, Buffer.alloc(0)), 60)
-    // This caller is refused, so the others were accepted before.
-    yield* Effect.flatMap(dialRaw(address, Buffer.from("plain")), ({ closed }) => closed)
     // A handshake begins when its socket is passed to a TLS server, so this spy can count them.
     const emit = vi.spyOn(Tls.Server.prototype, "emit")
-    const started = () =>
+    yield* Effect.addFinalizer(() => Effect.sync(() => emit.mockRestore()))
+    const countStarted = () =>
       emit.mock.instances.filter(
         (server, at) => server instanceof Tls.Server && emit.mock.calls[at]![0] === "connection"
       ).length
-    yield* Effect.addFinalizer(() => Effect.sync(() => emit.mockRestore()))
+    // A time slice is measured by the clock, and a fast host can begin most of these handshakes in one. So
+    // each handshake adds a millisecond to the listener's clock, which uses up a slice on any host.
+    const withSlowHandshakes = Effect.updateService(Clock.Clock, (clock): Clock.Clock =>
+      Object.assign(Object.create(clock) as Clock.Clock, {
+        monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + BigInt(countStarted()) * 1_000_000n
+      })
+    )
+    const { address } = yield* withSlowHandshakes(Listener.make({ ...options, tls }))
+    const callers = yield* Effect.replicateEffect(dialRaw(address, Buffer.alloc(0)), 60)
+    // This caller is refused, so the others were accepted before.
+    yield* Effect.flatMap(dialRaw(address, Buffer.from("plain")), ({ closed }) => closed)
+    assert.strictEqual(countStarted(), 0)
+
     for (const { socket } of callers) socket.write(Uint8Array.of(0x16))
-    while (started() < callers.length) {
-      const before = started()
+    while (countStarted() < callers.length) {
+      const before = countStarted()
       yield* Effect.yieldNow
-      assert.isBelow(started() - before, callers.length / 2)
+      assert.isBelow(countStarted() - before, callers.length / 10)
     }
   })
 )
