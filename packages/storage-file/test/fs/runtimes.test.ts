@@ -79,10 +79,14 @@ it.live("a slow fsync on the event loop is reported to the node", () =>
     const directory = yield* temporaryDirectory
     const reported: Array<number> = []
     let blocked = 0
+    // Only a blocking fsync takes time, 10 ms. On the real clock of a slow host, a write could be reported
+    // too, and no fsync might be quick enough for the next one to run on the event loop.
+    const startMillis = Math.ceil(performance.now())
+    const clock = vi.spyOn(performance, "now").mockImplementation(() => startMillis + 10 * blocked)
+    yield* Effect.addFinalizer(() => Effect.sync(() => clock.mockRestore()))
     yield* replaceFs({
       fdatasyncSync: () => {
         blocked += 1
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10)
       },
       fdatasync: ((_: number, done: Fs.NoParamCallback) => done(null)) as typeof fdatasync
     })
