@@ -51,6 +51,27 @@ const start = Effect.fnUntraced(function* (config: RaftConfig) {
   return { acceptsAt, cluster, heap, withHeap }
 })
 
+it.effect(
+  "when the application frees memory on an idle node, the reported use of the quota does not rise",
+  () =>
+    Effect.gen(function* () {
+      const { acceptsAt, cluster, heap } = yield* start({})
+      const readShare = Effect.map(
+        cluster.node("n1").status,
+        ({ machines }) => machines[0]!.usage!["memoryQuotaBytes"]!
+      )
+      // The state is small, so the default quota rises from 400 to 800 bytes.
+      assert.isTrue(yield* acceptsAt(400))
+      yield* cluster.advance("1 second")
+      assert.strictEqual(yield* readShare, 0.5)
+
+      // The default quota is 400 bytes again, but no entry makes the node measure its heap.
+      heap.bytes = 100
+      yield* cluster.advance("1 second")
+      assert.isAtMost(yield* readShare, 0.5)
+    })
+)
+
 it.effect("a small state works until the heap is 80 % full", () =>
   Effect.gen(function* () {
     const { acceptsAt } = yield* start({})
