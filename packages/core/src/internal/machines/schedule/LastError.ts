@@ -28,3 +28,13 @@ export const describeLastError = (error: LastError): string =>
 /** Shortens a text. UTF-8 cannot store a lone surrogate, so a restored node would have another text. */
 export const toLastError = (error: LastError): LastError =>
   typeof error === "string" ? error.slice(0, maxErrorLength).toWellFormed() : error
+
+/**
+ * Keeps only the beginning of a text, for a leader that is short of memory. The dots are ASCII, because with
+ * an ellipsis V8 would need two bytes for each character of the text.
+ */
+export const toShortError = (error: LastError): LastError => {
+  const keptLength = 60
+  if (typeof error !== "string" || error.length <= keptLength) return error
+  return toLastError(`${error.slice(0, keptLength)}...`)
+}
