@@ -9,6 +9,7 @@ import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import * as CopyFormat from "../../src/internal/files/CopyFormat.ts"
+import * as NodeTables from "../../src/internal/sql/NodeTables.ts"
 import { scrubTable } from "../../src/internal/sql/ScrubTable.ts"
 import * as SqlBackup from "../../src/SqlBackup.ts"
 import { namesIn, schema, temporaryDirectory } from "../support/Files.ts"
@@ -61,6 +62,25 @@ describe("SqlBackup.toFile", () => {
         "shop.db"
       )
       assert.deepStrictEqual(disk.unsynced(), Fsyncs.nothing)
+    })
+  )
+
+  // In a node's file, which has `auto_vacuum`, dropping a table moves the root page of the newest table into
+  // the gap. So the order in which the tables were created decides which page is left behind.
+  const [keys, schedule] = [`${NodeTables.prefix}keys`, `${NodeTables.prefix}schedule`]
+  it.effect.each([
+    { newest: keys, older: [scrubTable, schedule] },
+    { newest: schedule, older: [keys, scrubTable] },
+    { newest: scrubTable, older: [schedule, keys] }
+  ])("leaves no row of the node's own tables in a free page, if $newest is the newest", ({ newest, older }) =>
+    Effect.gen(function* () {
+      const { convert, path } = yield* setUp
+      using used = new DatabaseSync(":memory:")
+      used.exec(`PRAGMA auto_vacuum = INCREMENTAL; ${schema}`)
+      for (const table of [...older, newest])
+        used.exec(`CREATE TABLE ${table} (value); INSERT INTO ${table} VALUES ('a secret')`)
+      yield* convert(backupOf(Bytes.concat([sessions, ...CopyFormat.wrap(used.serialize())])))
+      assert.isFalse(NodeFs.readFileSync(path).includes("a secret"))
     })
   )
 
