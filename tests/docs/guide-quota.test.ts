@@ -96,29 +96,35 @@ class Shop extends SqlMachine.Service<Shop>()("tickets/Shop", {
   ...Contract.merge(Sessions, Seats, Orders)
 }) {}
 
-it.effect("the template settles an order, with one charge, if the database fills during the payment", () =>
-  Effect.gen(function* () {
-    const isFull = yield* Latch.make()
-    const calls: Array<string> = []
-    const providers = Layer.succeed(Providers, {
-      charge: () => Effect.map(isFull.await, () => void calls.push("charge")),
-      mail: () => Effect.sync(() => void calls.push("mail"))
-    })
-    const cluster = yield* RaftTest.make(Shop, { ...options, app: Layer.provide(Jobs, providers) })
-    const shop = cluster.client(Shop)
-    const asAnn = Effect.provideService(Caller.Current, Caller.web("ann"))
-    yield* shop.StartSession({ guest: "ann" })
-    yield* asAnn(shop.Hold({ seat: "A1" }))
-    yield* asAnn(shop.Checkout({ seat: "A1" }))
+it.effect.each([
+  { answer: "paid", status: "paid", expectedCalls: ["charge", "mail"] },
+  { answer: "declined", status: "failed", expectedCalls: ["charge"] }
+] as const)(
+  "the template records a charge that is $answer, and does not repeat it, if the database fills meanwhile",
+  ({ answer, expectedCalls, status }) =>
+    Effect.gen(function* () {
+      const isFull = yield* Latch.make()
+      const calls: Array<string> = []
+      const providers = Layer.succeed(Providers, {
+        isCharged: () => Effect.succeed(false),
+        charge: () => Effect.map(isFull.await, () => calls.push("charge")).pipe(Effect.as(answer)),
+        mail: () => Effect.sync(() => void calls.push("mail"))
+      })
+      const cluster = yield* RaftTest.make(Shop, { ...options, app: Layer.provide(Jobs, providers) })
+      const shop = cluster.client(Shop)
+      const asAnn = Effect.provideService(Caller.Current, Caller.web("ann"))
+      yield* shop.StartSession({ guest: "ann" })
+      yield* asAnn(shop.Hold({ seat: "A1" }))
+      yield* asAnn(shop.Checkout({ seat: "A1" }))
 
-    for (let guest = 0; guest < 1000; guest++) {
-      if (!(yield* Effect.isSuccess(shop.StartSession({ guest: `${guest}`.padEnd(900) })))) break
-      yield* cluster.advance("5 millis")
-    }
-    yield* assertRefused(shop.StartSession({ guest: "bob" }))
-    yield* isFull.open
-    yield* cluster.advance("5 seconds")
-    assert.deepStrictEqual(calls, ["charge", "mail"])
-    assert.deepStrictEqual(yield* asAnn(shop.Orders()), [{ orderId: 1, seat: "A1", status: "paid" }])
-  })
+      for (let guest = 0; guest < 1000; guest++) {
+        if (!(yield* Effect.isSuccess(shop.StartSession({ guest: `${guest}`.padEnd(900) })))) break
+        yield* cluster.advance("5 millis")
+      }
+      yield* assertRefused(shop.StartSession({ guest: "bob" }))
+      yield* isFull.open
+      yield* cluster.advance("5 seconds")
+      assert.deepStrictEqual(calls, [...expectedCalls])
+      assert.deepStrictEqual(yield* asAnn(shop.Orders()), [{ orderId: 1, seat: "A1", status }])
+    })
 )

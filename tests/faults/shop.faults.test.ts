@@ -115,7 +115,9 @@ const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Back
 
   const allCharges = [...charges]
   const providers = Layer.succeed(Providers, {
-    charge: (orderId, key) => Effect.sync(() => void allCharges.push({ orderId, key })),
+    // The lookup finds nothing, so that each repeated charge shows its key.
+    isCharged: () => Effect.succeed(false),
+    charge: (orderId, key) => Effect.sync(() => allCharges.push({ orderId, key })).pipe(Effect.as("paid")),
     mail: () => Effect.void
   })
   const runner = RaftCluster.layer({

@@ -235,7 +235,7 @@ scenario(
       const there = (line: string) => shell(folder, `PATH=${folder}:$PATH && ${line}`)
       expect(yield* there("pnpm dlx effect-raft init shop")).toMatch(/needs Node 24\.16 .* 26\.1/)
       expect(yield* there("cd shop && pnpm install && pnpm exec node --version")).toMatch(/^v26\./m)
-      expect(yield* there("cd shop && pnpm test")).toMatch(/6 passed/)
+      expect(yield* there("cd shop && pnpm test")).toMatch(/7 passed/)
       // The bundler only warns about an import that it cannot find.
       expect(yield* there("cd shop && pnpm build 2>&1")).not.toContain("UNRESOLVED_IMPORT")
       expect(NodeFs.readdirSync(NodePath.join(folder, "shop/bundle"))).toEqual(
@@ -392,7 +392,7 @@ scenario(
       yield* shell(folder, "npx -y effect-raft init shop")
       expect(read(directory, "package.json")).toContain(`"@effect-raft/core": "${manifest.version}"`)
       yield* shell(directory, "npm install")
-      expect(yield* shell(directory, "npm test")).toMatch(/6 passed/)
+      expect(yield* shell(directory, "npm test")).toMatch(/7 passed/)
       const dev = yield* npmRun("dev")
       yield* dev.waitForOutput(/Listening on/)
       const second = yield* npmRun("dev")

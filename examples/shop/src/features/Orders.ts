@@ -1,6 +1,9 @@
 /**
- * A checkout starts the job `Pay`. That settles the order, or fails, which cancels the order and frees its
- * seat.
+ * A checkout starts the job `Pay`. That settles the order, or cancels it and frees its seat if the card is
+ * declined.
+ *
+ * If the provider never answers, the job fails, but the customer may have been charged. So `Pay` has no
+ * `onFailure`: the order keeps its seat and its payment key until an operator retries the job.
  */
 import * as Contract from "@effect-raft/core/Contract"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
@@ -28,7 +31,8 @@ export const Orders = SqlMachine.implement(Contract.merge(orders, internal), {
       const changed = sql.run`
         UPDATE seats SET status = 'paying' WHERE seat = ${seat} AND guest = ${guest} AND status = 'held'`
       if (changed === 0) return { error: new NotHeld() }
-      // The order's id won't do as a key: a restored cluster, or another one, hands it out again.
+      // The order's id won't do as a key: a restored cluster, or another one, hands it out again. And a guest
+      // who chose the key could send one that is already paid.
       const paymentKey = crypto.randomUUID()
       const { id } = sql.get<{ id: number }>`
         INSERT INTO orders (seat, guest, status, payment_key)
@@ -39,7 +43,6 @@ export const Orders = SqlMachine.implement(Contract.merge(orders, internal), {
       return { success: id }
     }
   },
-  Pay: { maxAttempts: 8, onFailure: "Cancel" },
   Settle: {
     allow: serverOnly,
     // The customer has been charged, so record that even if the database is over its quota.
@@ -59,7 +62,7 @@ export const Orders = SqlMachine.implement(Contract.merge(orders, internal), {
       const order = endPayment(sql, orderId, "failed")
       if (order === undefined) return
       sql.run`DELETE FROM seats WHERE seat = ${order.seat}`
-      meta.log("order cancelled, because its payment failed", { level: "Warn", annotations: { orderId } })
+      meta.log("order cancelled", { annotations: { orderId } })
     }
   },
   IsPaying: {
