@@ -35,7 +35,7 @@ const restoreSchema = OptionSchema.struct<Restore.RestoreOptions<unknown, unknow
   meta: Schema.ObjectKeyword,
   contents: Schema.ObjectKeyword,
   // `ContinueAfterInvalid` gives its range, which depends on the backup.
-  continueAfter: Schema.optional(Schema.Unknown),
+  continueAfter: Schema.optional(Schema.Number),
   isImport: Schema.optional(Schema.Boolean)
 })
 

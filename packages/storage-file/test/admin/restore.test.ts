@@ -6,6 +6,7 @@ import { snapshotOf } from "@effect-raft/testing/internal/contracts/StorageContr
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"
+import * as FileAdmin from "../../src/FileAdmin.ts"
 import * as Inspect from "../../src/internal/admin/Inspect.ts"
 import * as Restore from "../../src/internal/admin/Restore.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
@@ -95,6 +96,18 @@ describe("a restore", () => {
       }
       assert.strictEqual(files.operations(), 0)
     })
+  )
+
+  it.effect("refuses a string as continueAfter with a typed error", () =>
+    Effect.gen(function* () {
+      const path = `${yield* temporaryDirectory}/restored`
+      const fromEnvironment = String(continueAfter) as never
+      const error = yield* Effect.flip(
+        FileAdmin.restore({ directory: path, owner, meta, contents, continueAfter: fromEnvironment })
+      )
+      assert.strictEqual(error._tag, "InvalidOptions")
+      assert.include(error.message, "continueAfter")
+    }).pipe(Effect.scoped)
   )
 
   it.effect("refuses a continueAfter from before the backup or more than 30 minutes from now", () =>
