@@ -3,6 +3,7 @@ import { StateMachine } from "@effect-raft/core"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { assert, describe, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -154,3 +155,13 @@ describe("a list of machines", () => {
     })
   )
 })
+
+it.effect("with a large timeoutScale, a call waits for an election that takes longer than a minute", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Notes, { size: 1, timeoutScale: 2400 })
+    const beforeMillis = yield* Clock.currentTimeMillis
+    yield* cluster.client(Notes).Add({ text: "late" })
+    assert.isAbove((yield* Clock.currentTimeMillis) - beforeMillis, 60_000)
+    assert.deepStrictEqual(yield* cluster.client(Notes).state(), ["late"])
+  })
+)
