@@ -35,7 +35,6 @@ import * as Scope from "effect/Scope"
 import * as Activity from "effect/workflow/Activity"
 import * as DurableClock from "effect/workflow/DurableClock"
 import * as Workflow from "effect/workflow/Workflow"
-import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import { isSettled, isWorkflowRun, type Request } from "../../src/internal/machine/Message.ts"
 import type { Options } from "../../src/RaftClusterStorage.ts"
@@ -199,11 +198,9 @@ const alongside = (seen: Seen, seed: string, options: Options) => (cluster: Raft
       )
 
       let orders = 0
-      // `Order.execute` would hash its id with a promise, which virtual time does not wait for.
-      const startOrder = WorkflowEngine.use((engine) => {
-        const id = `${life.name}/${orders++}`
-        return Effect.as(engine.execute(Order, { executionId: id, payload: { id }, discard: true }), id)
-      })
+      const startOrder = Effect.suspend(() =>
+        Order.execute({ id: `${life.name}/${orders++}` }, { discard: true })
+      )
       yield* startOrder.pipe(
         Effect.matchCause({
           onSuccess: (id) => void record.accepted.add(id),

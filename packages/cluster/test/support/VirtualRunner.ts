@@ -7,27 +7,13 @@ import * as RunnerHealth from "effect/cluster/RunnerHealth"
 import * as Runners from "effect/cluster/Runners"
 import * as Sharding from "effect/cluster/Sharding"
 import * as ShardingConfig from "effect/cluster/ShardingConfig"
-import { WebCrypto } from "effect/crypto/WebCrypto"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
-import { createHash } from "node:crypto"
+import { layerHashingInPlace } from "../../../../tests/support/HashingInPlace.ts"
 import type { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftClusterStorage from "../../src/RaftClusterStorage.ts"
 import type * as RaftMessageStorage from "../../src/internal/storage/RaftMessageStorage.ts"
-
-/**
- * Workflows hash their keys with WebCrypto, whose threads answer in real time. On a busy machine, virtual
- * minutes would pass.
- */
-const hashingInPlace = Layer.succeed(WebCrypto, {
-  getRandomValues: crypto.getRandomValues.bind(crypto),
-  randomUUID: crypto.randomUUID.bind(crypto),
-  subtle: {
-    digest: (algorithm: string, data: Uint8Array) =>
-      Promise.resolve(new Uint8Array(createHash(algorithm).update(data).digest()).buffer)
-  }
-} as never)
 
 export const layer = (
   name: string,
@@ -48,7 +34,7 @@ export const layer = (
       )
     ),
     options
-  ).pipe(Layer.provideMerge(machine), Layer.provideMerge(hashingInPlace), Layer.orDie)
+  ).pipe(Layer.provideMerge(machine), Layer.provideMerge(layerHashingInPlace), Layer.orDie)
 
 type AnyMethod = (...args: ReadonlyArray<unknown>) => Effect.Effect<unknown, unknown>
 

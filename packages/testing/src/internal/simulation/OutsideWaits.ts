@@ -1,21 +1,25 @@
 /**
- * Notices that a service waits for a promise, which never settles in a simulation. The runtime alone cannot
- * tell, because Raft's timers keep it busy. The run would fail much later for a lack of liveness, and send
- * its reader looking for a bug that is not there.
+ * Notices that a service waits for a callback from outside the simulation, such as that of a socket or a real
+ * timer, which never comes. The runtime alone cannot tell, because Raft's timers keep it busy. The run would
+ * fail much later for a lack of liveness, and send its reader looking for a bug that is not there. A wait for
+ * a promise is noticed at once, by `Promises.ts`.
  */
 import * as Clock from "effect/Clock"
-import * as Context from "effect/Context"
-import * as Supervisor from "effect/Supervisor"
+import type * as Context from "effect/Context"
 import { Failed } from "../cluster/Failures.ts"
-import { watchOutsideWaits } from "../time/Time.ts"
+import { addSupervisor, watchOutsideWaits } from "../time/Time.ts"
 
 /**
- * An `Effect.callback` looks like a promise, but another fiber may resume it. So only a long wait counts, and
- * only in a run that hangs.
+ * An `Effect.callback` is allowed if another fiber resumes it. So only a long wait counts, and only in a run
+ * that hangs.
  */
 const suspectNanos = 10_000_000_000n
 
 const livenessProperties = ["Liveness", "Every call ends"]
+
+/** What the author of a service can do instead of waiting for something outside the simulation. */
+export const realIoAdvice =
+  "Keep the data on RaftTest.Disk, or test real I/O with makeOnDisk, or with makeService and holdClock"
 
 export class OutsideWaits {
   /** For each fiber that waits, whether it has waited long by now. */
@@ -35,8 +39,7 @@ export class OutsideWaits {
         this.waiting.delete(fiber)
       }
     })
-    const outer = Context.get(context, Supervisor.Supervisor)
-    return Context.add(context, Supervisor.Supervisor, outer ? Supervisor.combine(outer, own) : own)
+    return addSupervisor(context, own)
   }
 
   /** Returns the failure of the run, or the wait that has caused it. */
@@ -44,9 +47,8 @@ export class OutsideWaits {
     const isStuck = this.hasWaitedLong || Array.from(this.waiting.values()).some((isLong) => isLong())
     if (!isStuck || !livenessProperties.includes(failure.property)) return failure
     const detail =
-      "Your code is stuck waiting for a promise or a callback. A simulation runs in one synchronous call, so it cannot wait for a promise, " +
-      "a socket or a real timer. Keep the data on RaftTest.Disk, or test real I/O with makeOnDisk, or with makeService and holdClock.\n" +
-      `As a result: ${failure.detail}`
+      "Your code is stuck waiting for a callback. A simulation runs in one synchronous call, so it cannot wait for " +
+      `a socket or a real timer. ${realIoAdvice}.\nAs a result: ${failure.detail}`
     return new Failed({ property: "Stuck", detail }, seed, failure.events)
   }
 }

@@ -26,7 +26,7 @@ import { Network } from "../network/Rpc.ts"
 import { clientName } from "./DrawServicePlan.ts"
 import * as EngineCalls from "./EngineCalls.ts"
 import * as Nemesis from "./Nemesis.ts"
-import { OutsideWaits } from "./OutsideWaits.ts"
+import { OutsideWaits, realIoAdvice } from "./OutsideWaits.ts"
 import type { Plan } from "./Plan.ts"
 import * as Run from "./Run.ts"
 import * as SimulatedCluster from "./SimulatedCluster.ts"
@@ -86,7 +86,8 @@ export const run = <State, Input, Output>(
 ): Run.Report<History.Operation<Input, Output>> => {
   const outside = new OutsideWaits()
   const context = outside.install(options.context ?? Context.empty())
-  const report = Run.execute<History.Operation<Input, Output>>(plan, { ...options, context }, (started) =>
+  const settings = { ...options, context, promiseAdvice: realIoAdvice }
+  const report = Run.execute<History.Operation<Input, Output>>(plan, settings, (started) =>
     simulate(started, service, workload)
   )
   return { ...report, failure: report.failure && outside.explain(report.failure, plan.seed) }

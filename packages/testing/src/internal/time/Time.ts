@@ -11,7 +11,7 @@ import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import { constVoid } from "effect/Function"
-import type * as Supervisor from "effect/Supervisor"
+import * as Supervisor from "effect/Supervisor"
 
 export interface Time {
   /** Waits until `holds` returns true, but at most `withinMillis`. Returns whether it holds. */
@@ -100,6 +100,15 @@ export const watchOutsideWaits = (on: {
   onBlock: (fiber, blockedOn) => (blockedOn === undefined ? on.onBegin(fiber) : undefined),
   onUnblock: on.onEnd
 })
+
+/** Adds a Supervisor to these services, and keeps the one that they may have already. */
+export const addSupervisor = (
+  services: Context.Context<never>,
+  added: Supervisor.Supervisor
+): Context.Context<never> => {
+  const existing = Context.get(services, Supervisor.Supervisor)
+  return Context.add(services, Supervisor.Supervisor, existing ? Supervisor.combine(existing, added) : added)
+}
 
 /** Fibers run without end, while no time passes. */
 export class Endless extends Error {
