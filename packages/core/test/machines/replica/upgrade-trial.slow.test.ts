@@ -4,6 +4,7 @@ import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { identity } from "effect/Function"
+import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
@@ -140,7 +141,102 @@ describe("the memory for a trial", () => {
   )
 })
 
+describe("the log of a trial", () => {
+  const Blocks = StateMachine.Service<"Blocks">()("test/Blocks", {
+    state: Schema.Int,
+    initial: 0,
+    commands: {
+      Add: { payload: { by: Schema.Finite }, apply: (blocks, { by }) => ({ state: blocks + by }) }
+    }
+  })
+
+  /** Adds `by` to the state, deploys a version with `migrate`, and returns the lines about the upgrade. */
+  const logOfRelease = (by: number, migrate: (blocks: number) => number) => {
+    const lines: Array<string> = []
+    return Effect.gen(function* () {
+      const Next = StateMachine.Service<"Blocks">()("test/Blocks", { previous: Blocks, migrate })
+      let program: TestCluster.Version = Blocks
+      const options = { size: 1, seed: "log", isDeterministic: false }
+      const cluster = yield* TestCluster.make(Next, options, () => program)
+      yield* cluster.at("n1").Add({ by })
+      yield* cluster.expectFailure("the upgrade to version 1 failed")
+      program = Next
+      yield* cluster.restart("n1")
+      yield* cluster.advance("5 seconds")
+      return lines.filter((line) => line.includes("the upgrade"))
+    }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
+  }
+
+  it.effect("shows its start, and advises to roll all nodes back if migrate returns an invalid state", () =>
+    Effect.gen(function* () {
+      const [start, failure] = yield* logOfRelease(1, (blocks) => blocks / 2)
+      assert.strictEqual(start, "Trying the upgrade of test/Blocks to version 1 on a copy of the state")
+      assert.include(failure, "Roll all nodes back")
+      assert.notInclude(failure, "the current state")
+    })
+  )
+
+  it.effect("blames the current state if that is invalid, and says how to repair it", () =>
+    Effect.gen(function* () {
+      const lines = yield* logOfRelease(0.5, Math.ceil)
+      assert.match(
+        lines.at(-1)!,
+        /the current state can't be copied, because its own Schema rejects it.*neither migrate nor state/
+      )
+    })
+  )
+})
+
+it.effect("after a failed trial and a rollback of all nodes, a correction with another Schema switches", () =>
+  Effect.gen(function* () {
+    const Faulty = StateMachine.Service<"Text">()("test/Text", {
+      previous: Text,
+      state: Schema.Int,
+      migrate: () => 0.5,
+      without: ["Resize"]
+    })
+    const Corrected = StateMachine.Service<"Text">()("test/Text", {
+      previous: Text,
+      state: Schema.Struct({ length: Schema.Int }),
+      migrate: ({ length }) => ({ length }),
+      without: ["Resize"]
+    })
+    let program: TestCluster.Version = Text
+    const options = { size: 3, seed: "correction", isDeterministic: false }
+    const cluster = yield* TestCluster.make(Corrected, options, () => program)
+    yield* cluster.awaitLeader()
+    yield* cluster.expectFailure("the upgrade to version 1 failed")
+    for (program of [Faulty, Text, Corrected]) {
+      for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
+      yield* cluster.advance("5 seconds")
+    }
+    assert.strictEqual((yield* cluster.node("n1").status).machines[0]!.version, 1)
+  })
+)
+
 describe("a version that keeps the state", () => {
+  it.effect("is not said to have a migration when RaftTest finds an invalid state at the switch", () =>
+    Effect.gen(function* () {
+      // This stands for an invalid state that the checks have skipped, as they may for a large one.
+      let isValid = true
+      const First = StateMachine.Service<"Flag">()("test/Flag", {
+        state: Schema.Int.check(Schema.makeFilter(() => isValid)),
+        initial: 0,
+        commands: { Add: { apply: (count) => ({ state: count + 1 }) } }
+      })
+      const Second = StateMachine.Service<"Flag">()("test/Flag", { previous: First })
+      const rehearsal = Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(Second, { startWith: First, size: 2 })
+        yield* cluster.deploy("n1", Second)
+        yield* cluster.deploy("n2", Second)
+        isValid = false
+        yield* cluster.advance("5 seconds")
+      })
+      const exit = yield* Effect.exit(Effect.scoped(rehearsal))
+      assert.include(String(exit), "the Schema rejects the state before the switch to version 1")
+    })
+  )
+
   it.effect(
     "becomes active although the state is invalid, so that its new command can repair the state",
     () =>
