@@ -42,7 +42,7 @@ const defineRelease = (name: string, payload: Record<string, Schema.Codec<unknow
 const testRelease = (Next: typeof Deployed) =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Next, { startWith: Deployed, timeoutScale: 10 })
-    yield* cluster.client(Deployed).Subscribe()
+    yield* cluster.remote(Deployed, yield* cluster.awaitLeader()).Subscribe()
     for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, Next)
     yield* cluster.advance("2 minutes")
     return cluster.stateOf(Next, yield* cluster.awaitLeader()).all`SELECT id FROM invoices`
