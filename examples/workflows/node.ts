@@ -62,7 +62,7 @@ const Reports = ClusterCron.make({
 const [nodeId = "n1", ...hosts] = process.argv.slice(2)
 const [n1, n2, n3] = hosts
 const host = hosts[Number(nodeId.slice(1)) - 1]!
-const tls = { certificateFile: `${nodeId}.crt`, keyFile: `${nodeId}.key`, authorityFile: "authority.crt" }
+const tls = { certFile: `${nodeId}.crt`, keyFile: `${nodeId}.key`, caFile: "ca.crt" }
 
 // The list can also have state machines of your own.
 const node = NodeRaft.layer([ClusterMachine], {

@@ -43,9 +43,9 @@ scenario(
       const client = NodeRaft.layerClient(ClusterMachine, {
         endpoints: [1, 2, 3].map((n) => localized(`10.0.0.${n}:7201`)),
         tls: {
-          certificateFile: join(directory, "me.crt"),
+          certFile: join(directory, "me.crt"),
           keyFile: join(directory, "me.key"),
-          authorityFile: join(directory, "authority.crt")
+          caFile: join(directory, "ca.crt")
         }
       })
       const runners = yield* Effect.provide(

@@ -27,22 +27,18 @@ for (const hasTls of [false, true])
         const authority = new Authority()
         for (const id of nodeIds) {
           yield* startProxy(proxies[id], listen[id], { bytesPerSecond: 600_000 })
-          const { authorityFile, certificateFile, keyFile } = authority.issue(root, { name: id })
+          const { caFile, certFile, keyFile } = authority.issue(root, { name: id })
           const node = yield* Command.start([
             ...["serve", "--node-id", id, "--directory", `${root}/data-${id}`],
             ...["--listen", listen[id], "--http", http[id]],
             ...nodeIds.flatMap((member) => ["--member", `${member}=${proxies[member]}`]),
-            ...(hasTls
-              ? ["--tls-cert", certificateFile, "--tls-key", keyFile, "--tls-ca", authorityFile]
-              : [])
+            ...(hasTls ? ["--tls-cert", certFile, "--tls-key", keyFile, "--tls-ca", caFile] : [])
           ])
           yield* node.waitForOutput(/ ready: /)
         }
 
         const own = authority.issue(root, { name: "me" })
-        const [ca, cert, key] = [own.authorityFile, own.certificateFile, own.keyFile].map((file) =>
-          readFileSync(file)
-        )
+        const [ca, cert, key] = [own.caFile, own.certFile, own.keyFile].map((file) => readFileSync(file))
         const client = yield* Effect.provideServiceEffect(
           NodeHttpClient.makeNodeHttp,
           NodeHttpClient.HttpAgent,

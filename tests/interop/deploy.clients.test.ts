@@ -53,7 +53,7 @@ const makeHost = Effect.fnUntraced(function* (
   const [data, tls] = service.volumes.map((volume) => volume.split(":")[1]!)
   expect(data).toBe(instructionOf("VOLUME"))
   NodeFs.mkdirSync(disk + data)
-  for (const file of [`n${n}.key`, `n${n}.crt`, "authority.crt"])
+  for (const file of [`n${n}.key`, `n${n}.crt`, "ca.crt"])
     NodeFs.cpSync(`${directory}/${file}`, `${disk}${tls}/${file}`)
   const mount = (json: string) => json.replaceAll(new RegExp(`"(${app}|${data}|${tls})/`, "g"), `"${disk}$1/`)
   const envFile = blockOf("ini")

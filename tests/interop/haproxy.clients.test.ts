@@ -24,11 +24,11 @@ const issue = (name: string, role: string) =>
 
 /** Starts a node that advertises an address reserved for documentation, which no client can reach. */
 const serve = Effect.fnUntraced(function* (place: Serving.Place) {
-  const { authorityFile, certificateFile, keyFile } = yield* issue(place.id, "node")
+  const { caFile, certFile, keyFile } = yield* issue(place.id, "node")
   return yield* Command.start([
     ...["serve", ...place.flags, ...Serving.clientsFlag(place)],
     ...["--clients-at", `192.0.2.1:${place.clientsPort}`],
-    ...["--tls-cert", certificateFile, "--tls-key", keyFile, "--tls-ca", authorityFile]
+    ...["--tls-cert", certFile, "--tls-key", keyFile, "--tls-ca", caFile]
   ])
 })
 
@@ -38,7 +38,7 @@ const startHaproxy = Effect.fnUntraced(function* (places: ReadonlyArray<Serving.
   const config = /^listen raft\n[^`]*/m
     .exec(guide)![0]
     .replace(":7200", endpoint)
-    .replace("/etc/haproxy/ca.crt", tls.authorityFile)
+    .replace("/etc/haproxy/ca.crt", tls.caFile)
     .replace(/10\.0\.0\.(\d):7201 port 7101/g, (_, digit: string) => {
       const { clientsPort, httpPort } = places[Number(digit) - 1]!
       return `127.0.0.1:${clientsPort} port ${httpPort}`
@@ -54,7 +54,7 @@ const startHaproxy = Effect.fnUntraced(function* (places: ReadonlyArray<Serving.
 const isLeader = Effect.fnUntraced(function* ({ httpPort, id }: Serving.Place, tls: Files) {
   const status = yield* Programs.run("curl", [
     ...["-fsS", "--noproxy", "*", `https://127.0.0.1:${httpPort}/status`],
-    ...["--cert", tls.certificateFile, "--key", tls.keyFile, "--cacert", tls.authorityFile]
+    ...["--cert", tls.certFile, "--key", tls.keyFile, "--cacert", tls.caFile]
   ])
   return (JSON.parse(status) as { readonly leader: string | null }).leader === id
 })

@@ -26,7 +26,7 @@ const prepareHosts = Effect.fnUntraced(function* (data: string) {
   const { directory, localized, paste } = terminal
   yield* paste(blocksOf("docs/guides/operate/tls.md")[0]!.code)
   // Only root could give the keys to the container's user, as the guides do.
-  yield* paste("mkdir tls && cp n?.key n?.crt authority.crt tls && chmod -R a+rX tls")
+  yield* paste("mkdir tls && cp n?.key n?.crt ca.crt tls && chmod -R a+rX tls")
   const volumes = yield* Effect.forEach(hosts, () => Engine.makeVolume)
   return {
     ...terminal,
@@ -35,7 +35,7 @@ const prepareHosts = Effect.fnUntraced(function* (data: string) {
     /** Runs `effect-raft` as an operator, outside the containers. */
     admin: (n: number, args: string) =>
       paste(
-        `effect-raft ${args} --endpoint https://10.0.0.${n}:7101 --tls-cert me.crt --tls-key me.key --tls-ca authority.crt`
+        `effect-raft ${args} --endpoint https://10.0.0.${n}:7101 --tls-cert me.crt --tls-key me.key --tls-ca ca.crt`
       ).pipe(Effect.map(({ output }) => output))
   }
 })
@@ -44,7 +44,7 @@ type Hosts = Effect.Success<ReturnType<typeof prepareHosts>>
 
 /** Waits for `/readyz` of the admin API, and fails as soon as the container has exited. */
 const awaitReady = ({ paste }: Hosts, n: number, container: Engine.Container) => {
-  const curl = `curl --cacert authority.crt --cert me.crt --key me.key https://10.0.0.${n}:7101/readyz`
+  const curl = `curl --cacert ca.crt --cert me.crt --key me.key https://10.0.0.${n}:7101/readyz`
   return Effect.gen(function* () {
     yield* Effect.sleep("250 millis")
     expect(yield* container.isRunning, `n${n} is running`).toBe(true)
@@ -88,7 +88,7 @@ Command.scenario(
       const tlsOf = (n: number) => [
         `--tls-cert=/tls/n${n}.crt`,
         `--tls-key=/tls/n${n}.key`,
-        "--tls-ca=/tls/authority.crt"
+        "--tls-ca=/tls/ca.crt"
       ]
       const start = (n: number, membership: ReadonlyArray<string>) =>
         Engine.startContainer([
@@ -169,9 +169,9 @@ Command.scenario(
           address: addressOf(n, 7001),
           http: addressOf(n, 7101),
           tls: {
-            certificateFile: `/tls/n${n}.crt`,
+            certFile: `/tls/n${n}.crt`,
             keyFile: `/tls/n${n}.key`,
-            authorityFile: "/tls/authority.crt"
+            caFile: "/tls/ca.crt"
           },
           ...membership
         }

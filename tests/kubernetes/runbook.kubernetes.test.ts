@@ -170,17 +170,13 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     done`)
 
   test("gets a new authority in one step, as after an expiry", function* () {
-    const renew = sh(
-      `rm authority.key; kubectl delete secret ${name}-tls; bash chart/make-certificate.sh ${name}`
-    )
+    const renew = sh(`rm ca.key; kubectl delete secret ${name}-tls; bash chart/make-certificate.sh ${name}`)
     expect(yield* throughOutage(Effect.all([renew, upgradeAndDeletePods, deliver]))).toEqual([])
   })
 
   test("gets a new authority without the old key, and then refuses the old certificate", function* () {
     const useOld = `kubectl exec ${name}-0 -- effect-raft member list --tls-cert /tmp/old.pem --tls-key /tmp/old.pem`
-    yield* sh(
-      `rm authority.key authority.crt; kubectl exec ${name}-0 -- cat /tls/tls.crt /tls/tls.key >old.pem`
-    )
+    yield* sh(`rm ca.key ca.crt; kubectl exec ${name}-0 -- cat /tls/tls.crt /tls/tls.key >old.pem`)
     const replace = Effect.gen(function* () {
       yield* Effect.all([paste("openssl req"), deliver, paste("make-certificate.sh shop"), deliver])
       yield* sh(`kubectl cp old.pem ${name}-0:/tmp/old.pem\n${useOld}`)

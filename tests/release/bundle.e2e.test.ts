@@ -46,9 +46,9 @@ scenario("every command of the bundle works without the sources", () =>
     const tlsOf = (name: string) => {
       const files = authority.issue(root, { name })
       return [
-        ...["--tls-cert", files.certificateFile],
+        ...["--tls-cert", files.certFile],
         ...["--tls-key", files.keyFile],
-        ...["--tls-ca", files.authorityFile]
+        ...["--tls-ca", files.caFile]
       ]
     }
     const places = yield* Serving.places(3)

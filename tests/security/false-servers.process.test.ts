@@ -37,7 +37,7 @@ const listen = Effect.fnUntraced(function* (files: Files | undefined, secret: Re
         text += bytes.toString("latin1")
         if (secret.test(text)) socket.destroy()
       })
-  const pem = files && { cert: readFileSync(files.certificateFile), key: readFileSync(files.keyFile) }
+  const pem = files && { cert: readFileSync(files.certFile), key: readFileSync(files.keyFile) }
   const server =
     pem === undefined
       ? Net.createServer(record)
@@ -81,9 +81,7 @@ const nodes = ["node", "node of another host"] as const
 
 const command = (args: ReadonlyArray<string>, tls?: Files) => {
   const flags =
-    tls === undefined
-      ? []
-      : ["--tls-cert", tls.certificateFile, "--tls-key", tls.keyFile, "--tls-ca", tls.authorityFile]
+    tls === undefined ? [] : ["--tls-cert", tls.certFile, "--tls-key", tls.keyFile, "--tls-ca", tls.caFile]
   return Effect.map(InProcess.run([...args, "--user", "root:secret", ...flags]), ({ code }) => code)
 }
 

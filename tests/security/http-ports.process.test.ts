@@ -73,7 +73,7 @@ const start = Effect.fnUntraced(function* ({ hasTls, listen }: (typeof ports)[nu
 
   const open = (): Net.Socket => {
     if (tls === undefined) return Net.connect(port, "127.0.0.1")
-    const [cert, key] = [readFileSync(tls.certificateFile), readFileSync(tls.keyFile)]
+    const [cert, key] = [readFileSync(tls.certFile), readFileSync(tls.keyFile)]
     return Tls.connect(port, "127.0.0.1", { cert, key, rejectUnauthorized: false })
   }
 

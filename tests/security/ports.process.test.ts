@@ -42,7 +42,7 @@ const encrypted =
     Tls.connect(port, "127.0.0.1", {
       rejectUnauthorized: false,
       ALPNProtocols: [protocol],
-      ...(files && { cert: Fs.readFileSync(files.certificateFile), key: Fs.readFileSync(files.keyFile) })
+      ...(files && { cert: Fs.readFileSync(files.certFile), key: Fs.readFileSync(files.keyFile) })
     })
 
 /** Everything that arrives until the connection closes. A reset counts as closing. */

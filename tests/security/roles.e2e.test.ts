@@ -11,10 +11,10 @@ import * as Serving from "../support/Serving.ts"
 
 const authority = new Authority()
 
-const flagsOf = ({ authorityFile, certificateFile, keyFile }: Files) => [
-  ...["--tls-cert", certificateFile],
+const flagsOf = ({ caFile, certFile, keyFile }: Files) => [
+  ...["--tls-cert", certFile],
   ...["--tls-key", keyFile],
-  ...["--tls-ca", authorityFile]
+  ...["--tls-ca", caFile]
 ]
 
 /** Two nodes with certificates, and the clients of an operator. */

@@ -62,7 +62,7 @@ http:
 clients:
   listen: "{{ .Values.listenHost }}:7201"
   address: {{ include "effect-raft.host" . }}:7201
-tls: { certificateFile: /tls/tls.crt, keyFile: /tls/tls.key, authorityFile: /tls/ca.crt }
+tls: { certFile: /tls/tls.crt, keyFile: /tls/tls.key, caFile: /tls/ca.crt }
 autopilot:
   kubernetes: { statefulSet: {{ quote $name }}, port: 7001 }
   # The node needs the rest of the grace period to close its files and to finish its last upload.

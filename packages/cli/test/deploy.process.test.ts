@@ -37,12 +37,8 @@ const metrics = Effect.gen(function* () {
     yield* Metric.value(metric)
   const [place] = yield* Serving.places(1)
   const files = new Authority().issue(yield* temporaryDirectory, { name: place!.id })
-  const { authorityFile, certificateFile, keyFile } = files
-  yield* InProcess.serve(place!, [
-    `--tls-cert=${certificateFile}`,
-    `--tls-key=${keyFile}`,
-    `--tls-ca=${authorityFile}`
-  ])
+  const { caFile, certFile, keyFile } = files
+  yield* InProcess.serve(place!, [`--tls-cert=${certFile}`, `--tls-key=${keyFile}`, `--tls-ca=${caFile}`])
   const get = (path: string) => HttpClient.get(`https://127.0.0.1:${place!.httpPort}${path}`)
   const text = yield* get("/kv/missing").pipe(
     Effect.andThen(get("/metrics")),

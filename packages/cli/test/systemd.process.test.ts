@@ -24,14 +24,14 @@ const runUnit = Effect.fnUntraced(function* (changes: Readonly<Record<string, st
   const journal = join(directory, "journal")
   writeFileSync(journal, "")
   const { dev, ino } = statSync(journal, { bigint: true })
-  const { authorityFile, certificateFile, keyFile } = new Authority().issue(directory, { name: "n1" })
+  const { caFile, certFile, keyFile } = new Authority().issue(directory, { name: "n1" })
   const settings = parseEnv(read("node.env")) as Record<string, string>
   const command = settings["COMMAND"]!.replace(/^node/, process.execPath)
     .replace("/usr/local/bin/effect-raft", Command.bundle)
     .replace("/var/lib/effect-raft", directory)
-    .replace("/etc/effect-raft/node.crt", certificateFile)
+    .replace("/etc/effect-raft/node.crt", certFile)
     .replace("/etc/effect-raft/node.key", keyFile)
-    .replace("/etc/effect-raft/authority.crt", authorityFile)
+    .replace("/etc/effect-raft/ca.crt", caFile)
   const { code } = yield* Command.run([], "", {
     shell: `${scriptOf("ExecStart")} 2>> "$JOURNAL"`,
     env: { ...settings, COMMAND: command, JOURNAL: journal, JOURNAL_STREAM: `${dev}:${ino}`, ...changes }

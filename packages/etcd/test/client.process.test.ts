@@ -40,7 +40,7 @@ it.live("ends its streams and makes no further call when the server's authority 
     const other = new Authority("other").issue(NodeFs.mkdtempSync(NodePath.join(own, "other-")), {
       name: "n2"
     })
-    NodeFs.copyFileSync(other.authorityFile, options.tls.authorityFile)
+    NodeFs.copyFileSync(other.caFile, options.tls.caFile)
     yield* Queue.offer(reloads, undefined)
     assert.include(String(yield* Effect.exit(watches.next)), "the trusted authorities have changed")
     assert.strictEqual((yield* Effect.flip(etcd.call("Status", {}))).code, 14)

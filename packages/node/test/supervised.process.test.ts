@@ -33,7 +33,7 @@ const launch = Effect.fnUntraced(function* (
 })
 
 describe("the exit code", () => {
-  const missingFiles = { certificateFile: "/nowhere", keyFile: "/nowhere", authorityFile: "/nowhere" }
+  const missingFiles = { certFile: "/nowhere", keyFile: "/nowhere", caFile: "/nowhere" }
   const cases = [
     ["an unknown option", 2, "plain", { htpp: "" }, "htpp: unknown option"],
     ["a missing variable", 2, "missingSetting", {}, "NOT_SET"],
@@ -60,8 +60,8 @@ describe("SIGHUP", () => {
   Command.scenario("reloads the certificates at once, and the node keeps running", () =>
     Effect.gen(function* () {
       const [authority, directory] = [new Authority(), yield* Command.temporaryDirectory]
-      const { authorityFile, certificateFile, keyFile } = authority.issue(directory, { name: "n1" })
-      const tls = { authorityFile, certificateFile, keyFile }
+      const { caFile, certFile, keyFile } = authority.issue(directory, { name: "n1" })
+      const tls = { caFile, certFile, keyFile }
       // The reload after ten seconds must not make this test pass.
       const preload = `data:text/javascript,${encodeURIComponent(
         "const set = setTimeout; globalThis.setTimeout = (run, millis) => set(run, millis === 10000 ? 1e9 : millis)"

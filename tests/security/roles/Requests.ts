@@ -17,10 +17,10 @@ import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTranspo
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 
-const certificateOf = ({ authorityFile, certificateFile, keyFile }: Files) => ({
-  cert: NodeFs.readFileSync(certificateFile),
+const certificateOf = ({ caFile, certFile, keyFile }: Files) => ({
+  cert: NodeFs.readFileSync(certFile),
   key: NodeFs.readFileSync(keyFile),
-  ca: NodeFs.readFileSync(authorityFile)
+  ca: NodeFs.readFileSync(caFile)
 })
 
 // --- HTTP ------------------------------------------------------------------------------------------------

@@ -12,9 +12,9 @@ import * as NodePath from "node:path"
 
 /** The three files that a node or a client is started with. */
 export interface Files {
-  readonly certificateFile: string
+  readonly certFile: string
   readonly keyFile: string
-  readonly authorityFile: string
+  readonly caFile: string
 }
 
 /** What a certificate says; all but the name has a default. */
@@ -106,16 +106,13 @@ export class Authority {
   /** Writes certificate, key and authority into `directory`, named after the certificate. */
   issue(directory: string, wanted: Wanted): Files {
     const files = {
-      certificateFile: NodePath.join(directory, `${wanted.name}.crt`),
+      certFile: NodePath.join(directory, `${wanted.name}.crt`),
       keyFile: NodePath.join(directory, `${wanted.name}.key`),
-      authorityFile: NodePath.join(directory, `${wanted.name}.authority.crt`)
+      caFile: NodePath.join(directory, `${wanted.name}.ca.crt`)
     }
-    NodeFs.writeFileSync(
-      files.certificateFile,
-      this.sign(wanted) + (this.parent === undefined ? "" : this.pem)
-    )
+    NodeFs.writeFileSync(files.certFile, this.sign(wanted) + (this.parent === undefined ? "" : this.pem))
     NodeFs.writeFileSync(files.keyFile, sharedKeys().privatePem, { mode: 0o600 })
-    NodeFs.writeFileSync(files.authorityFile, (this.parent ?? this).pem)
+    NodeFs.writeFileSync(files.caFile, (this.parent ?? this).pem)
     return files
   }
 }

@@ -52,7 +52,7 @@ export const mistake = (input: Flags): string | undefined => {
 
 /** The files of the flags; `undefined` without flags. */
 export const filesOf = ({ authority, certificate, key }: Flags): TlsFiles | undefined =>
-  Option.getOrUndefined(Option.all({ authorityFile: authority, certificateFile: certificate, keyFile: key }))
+  Option.getOrUndefined(Option.all({ caFile: authority, certFile: certificate, keyFile: key }))
 
 /** As {@link filesOf}, for commands that check their flags when they run. */
 export const requireFiles = (input: Flags): Effect.Effect<TlsFiles | undefined, CommandFailed> => {

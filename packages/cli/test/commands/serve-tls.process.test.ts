@@ -14,10 +14,10 @@ import * as Serving from "../../../../tests/support/Serving.ts"
 
 const authority = new Authority()
 
-const flagsOf = ({ authorityFile, certificateFile, keyFile }: Files) => [
-  ...["--tls-cert", certificateFile],
+const flagsOf = ({ caFile, certFile, keyFile }: Files) => [
+  ...["--tls-cert", certFile],
   ...["--tls-key", keyFile],
-  ...["--tls-ca", authorityFile]
+  ...["--tls-ca", caFile]
 ]
 
 /** Runs a node with these certificates. */
@@ -37,9 +37,9 @@ describe("a cluster with certificates", () => {
       const own = authority.issue(directory, { name: "n1" })
       const env = {
         EFFECT_RAFT_ENDPOINT: `https://127.0.0.1:${place!.httpPort}`,
-        EFFECT_RAFT_TLS_CERT: own.certificateFile,
+        EFFECT_RAFT_TLS_CERT: own.certFile,
         EFFECT_RAFT_TLS_KEY: own.keyFile,
-        EFFECT_RAFT_TLS_CA: own.authorityFile
+        EFFECT_RAFT_TLS_CA: own.caFile
       }
       yield* Effect.gen(function* () {
         yield* InProcess.serve(place!)
@@ -87,7 +87,7 @@ describe("a cluster with certificates", () => {
         expect(errors(blank)).toMatch(/certificate.*--tls-cert, --tls-key and --tls-ca$/)
 
         const files = new Authority("another authority").issue(directory, { name: "stranger" })
-        NodeFs.writeFileSync(files.authorityFile, authority.pem)
+        NodeFs.writeFileSync(files.caFile, authority.pem)
         const stranger = ["put", "k", "v", "--endpoint", node.url, ...flagsOf(files)]
         const refused = yield* InProcess.run(stranger)
         expect(refused.code).toBe(2)

@@ -110,8 +110,8 @@ it.live("with TLS, the role of a client's certificate limits it, and a stranger 
       name: "stranger",
       role: "operator"
     })
-    const { authorityFile } = authority.issue(directory, { name: "any", role: "reader" })
-    const stranger = yield* EtcdClient.make({ endpoint: url, tls: { ...foreign, authorityFile } })
+    const { caFile } = authority.issue(directory, { name: "any", role: "reader" })
+    const stranger = yield* EtcdClient.make({ endpoint: url, tls: { ...foreign, caFile } })
     assert.include((yield* Effect.flip(stranger.call("Range", { key }))).message, "this client is refused")
     assert.strictEqual((yield* stranger.call("Check", {})).status, 1)
   })

@@ -31,11 +31,11 @@ const start = Effect.fnUntraced(function* (isTrusted = true) {
   const write = (name: string, text: string | Buffer) =>
     NodeFs.writeFileSync(NodePath.join(accountDirectory, name), text)
   const own = new Authority().issue(accountDirectory, { name: "api", role: "node" })
-  const pem = { cert: NodeFs.readFileSync(own.certificateFile), key: NodeFs.readFileSync(own.keyFile) }
+  const pem = { cert: NodeFs.readFileSync(own.certFile), key: NodeFs.readFileSync(own.keyFile) }
   const trusted = isTrusted
     ? own
     : new Authority("another").issue(yield* temporaryDirectory, { name: "other", role: "node" })
-  write("ca.crt", NodeFs.readFileSync(trusted.authorityFile))
+  write("ca.crt", NodeFs.readFileSync(trusted.caFile))
   write("namespace", "prod")
   write("token", "first\n")
 

@@ -21,8 +21,8 @@ const start = Effect.fnUntraced(function* (wanted: Wanted) {
     (created) => Effect.sync(() => NodeFs.rmSync(created, { recursive: true }))
   )
   const authority = new Authority()
-  const { certificateFile, keyFile } = authority.issue(directory, wanted)
-  const pem = { cert: NodeFs.readFileSync(certificateFile), key: NodeFs.readFileSync(keyFile) }
+  const { certFile, keyFile } = authority.issue(directory, wanted)
+  const pem = { cert: NodeFs.readFileSync(certFile), key: NodeFs.readFileSync(keyFile) }
   const requests: Array<unknown> = []
   const server = NodeHttps.createServer(pem, (request, response) => {
     requests.push(request.url)
@@ -66,7 +66,7 @@ it.live("ends an open response when the server's authority is removed", () =>
     const other = new Authority("other").issue(NodeFs.mkdtempSync(NodePath.join(directory, "other-")), {
       name: "n2"
     })
-    NodeFs.copyFileSync(other.authorityFile, files.authorityFile)
+    NodeFs.copyFileSync(other.caFile, files.caFile)
     yield* Queue.offer(reloads, undefined)
     assert.strictEqual((yield* Effect.flip(Stream.runDrain(response.stream)))._tag, "HttpClientError")
   })

@@ -65,7 +65,7 @@ const ask = (
 ): Effect.Effect<Answer> =>
   Effect.callback((resume) => {
     const certificate = files && {
-      cert: NodeFs.readFileSync(files.certificateFile),
+      cert: NodeFs.readFileSync(files.certFile),
       key: NodeFs.readFileSync(files.keyFile)
     }
     const asked = request(
@@ -133,7 +133,7 @@ describe("an HTTPS server", () => {
       const { issue, port } = yield* start
       const files = issue({ name: "client" })
       const certificate = {
-        cert: NodeFs.readFileSync(files.certificateFile),
+        cert: NodeFs.readFileSync(files.certFile),
         key: NodeFs.readFileSync(files.keyFile)
       }
       const connect = (session?: Buffer) =>
@@ -156,7 +156,7 @@ describe("an HTTPS server", () => {
       const { issue, port } = yield* start
       const files = issue({ name: "client", toMillis: hourMillis })
       const certificate = {
-        cert: NodeFs.readFileSync(files.certificateFile),
+        cert: NodeFs.readFileSync(files.certFile),
         key: NodeFs.readFileSync(files.keyFile)
       }
       const socket = connectTls({ host: "127.0.0.1", port, rejectUnauthorized: false, ...certificate })

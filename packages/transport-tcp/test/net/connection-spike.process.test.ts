@@ -115,7 +115,7 @@ it.live("TLS handshakes that end together are spread over ticks too, and stalled
       return Effect.never
     })
     const context = Tls.createSecureContext({
-      cert: readFileSync(tls.certificateFile),
+      cert: readFileSync(tls.certFile),
       key: readFileSync(tls.keyFile)
     })
     const stalled = yield* Effect.replicateEffect(stallHalfway(port, context), 80)
@@ -150,7 +150,7 @@ it.live("handshakes share one parsed context, but a client can't resume a sessio
         return String(await socket.take(1).toArray())
       })
     assert.strictEqual(
-      yield* askName({ cert: readFileSync(tls.certificateFile), key: readFileSync(tls.keyFile) }),
+      yield* askName({ cert: readFileSync(tls.certFile), key: readFileSync(tls.keyFile) }),
       "a"
     )
     assert.isDefined(session)

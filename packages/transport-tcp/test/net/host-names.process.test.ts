@@ -46,10 +46,10 @@ it.effect.each<[string, Array<string>]>([
   ["127.0.0.1", []]
 ])("a TLS dial sends a host name, also to its second address, but no IP address: %s", ([host, expected]) =>
   Effect.gen(function* () {
-    const { certificateFile, keyFile } = yield* issue
+    const { certFile, keyFile } = yield* issue
     const names: Array<string> = []
     const server = Tls.createServer({
-      cert: readFileSync(certificateFile),
+      cert: readFileSync(certFile),
       key: readFileSync(keyFile),
       SNICallback: (name, proceed) => {
         names.push(name)

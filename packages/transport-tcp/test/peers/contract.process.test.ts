@@ -29,9 +29,9 @@ describe("TcpTransport with certificates", () => {
   })
   afterAll(() => NodeFs.rmSync(directory, { recursive: true }))
   const tls = {
-    certificateFile: NodePath.join(directory, "suite.crt"),
+    certFile: NodePath.join(directory, "suite.crt"),
     keyFile: NodePath.join(directory, "suite.key"),
-    authorityFile: NodePath.join(directory, "suite.authority.crt")
+    caFile: NodePath.join(directory, "suite.ca.crt")
   }
   const network = Effect.succeed(
     Effect.catchTag(TcpTransport.make({ listen: "127.0.0.1:0", tls }), "InvalidOptions", Effect.die)

@@ -16,7 +16,7 @@ export const dialTls = (address: string, files?: Files) =>
           rejectUnauthorized: false,
           ...(files === undefined
             ? {}
-            : { cert: NodeFs.readFileSync(files.certificateFile), key: NodeFs.readFileSync(files.keyFile) })
+            : { cert: NodeFs.readFileSync(files.certFile), key: NodeFs.readFileSync(files.keyFile) })
         })
         const chunks: Array<Buffer> = []
         socket.on("data", (chunk: Buffer) => chunks.push(chunk))

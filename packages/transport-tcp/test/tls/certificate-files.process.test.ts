@@ -32,11 +32,11 @@ describe("certificate files", () => {
   it.live("unusable files prevent the start, and the error names them", () =>
     Effect.gen(function* () {
       const { directory, tls } = yield* good
-      const missing = { ...tls, certificateFile: `${directory}/nowhere.crt` }
+      const missing = { ...tls, certFile: `${directory}/nowhere.crt` }
       assert.match(yield* rejection(missing), /nowhere\.crt cannot be read: ENOENT/)
-      const noCertificate = { ...tls, authorityFile: tls.keyFile }
+      const noCertificate = { ...tls, caFile: tls.keyFile }
       assert.match(yield* rejection(noCertificate), /a\.key contains no certificate in PEM/)
-      const noKey = { ...tls, keyFile: tls.certificateFile }
+      const noKey = { ...tls, keyFile: tls.certFile }
       assert.match(yield* rejection(noKey), /a\.crt contains no private key in PEM/)
       NodeFs.writeFileSync(tls.keyFile, strangeKey())
       assert.match(yield* rejection(tls), /a\.key is not the key of the certificate in .*a\.crt/)
@@ -83,7 +83,7 @@ describe("certificate files", () => {
         ({ socket }) => socket.getPeerX509Certificate()?.serialNumber
       )
       const before = yield* serialOf
-      NodeFs.writeFileSync(tls.certificateFile, "half a certific")
+      NodeFs.writeFileSync(tls.certFile, "half a certific")
       yield* TestClock.adjust(10_000)
       yield* logged(
         one.lines,
@@ -119,7 +119,7 @@ describe("certificate files", () => {
           ({ socket }) => socket.getPeerX509Certificate()?.serialNumber
         )
         const before = yield* serialOf
-        NodeFs.writeFileSync(tls.certificateFile, authority.sign(wanted))
+        NodeFs.writeFileSync(tls.certFile, authority.sign(wanted))
         yield* TestClock.adjust(10_000)
         yield* logged(one.lines, problem)
         assert.strictEqual(yield* serialOf, before)
@@ -135,13 +135,13 @@ describe("certificate files", () => {
       const tls = authority.issue(directory, { name: "a", role })
       const { layer, lines } = yield* captureLog
       yield* Effect.provide(TcpTransport.make({ ...anyPort, tls }), layer)
-      NodeFs.writeFileSync(tls.certificateFile, authority.sign({ name: "a" }))
+      NodeFs.writeFileSync(tls.certFile, authority.sign({ name: "a" }))
       yield* TestClock.adjust(10_000)
       yield* logged(lines, /^Error: .*a\.crt has no role.*the previous certificate stays/)
     })
   )
 
-  it.live.each(["certificateFile", "authorityFile"] as const)(
+  it.live.each(["certFile", "caFile"] as const)(
     "an intermediate authority in the %s that expires soon is named in a warning and in the metric",
     (name) =>
       Effect.gen(function* () {
@@ -171,7 +171,7 @@ describe("certificate files", () => {
         const { lines } = yield* Sites.start("a", { tls })
         const warning = /^Warn: The certificate in .*a\.crt is valid until/
         yield* logged(lines, warning)
-        NodeFs.writeFileSync(tls.certificateFile, "half a certific")
+        NodeFs.writeFileSync(tls.certFile, "half a certific")
         yield* TestClock.adjust("10 seconds")
         assert.match(yield* logged(lines, /is valid until|stays in use/), /stays in use/)
         yield* Effect.raceFirst(logged(lines, warning), Effect.forever(TestClock.adjust("1 day")))

@@ -51,7 +51,7 @@ describe("clients with certificates", () => {
       const mine = yield* filesOf("me")
       const theirs = yield* filesOf("me", otherAuthority)
       // The client's own certificate is from another authority, but it trusts the right one.
-      const error = yield* Effect.flip(connect(address, { ...theirs, authorityFile: mine.authorityFile }))
+      const error = yield* Effect.flip(connect(address, { ...theirs, caFile: mine.caFile }))
       assert.match(error.message, /refuses this client: .*authority that this end does not trust/)
       yield* logged(lines, /Closed a client's connection.*authority that this end does not trust/)
     })

@@ -110,7 +110,7 @@ describe("a caller", () => {
       name: "with a certificate of another authority",
       issue: (directory: string) => {
         const files = otherAuthority.issue(directory, { name: "b" })
-        NodeFs.appendFileSync(files.authorityFile, authority.pem)
+        NodeFs.appendFileSync(files.caFile, authority.pem)
         return files
       },
       reason: /CN=b.* is signed by an authority that this end does not trust: CN=another authority/
@@ -216,7 +216,7 @@ describe("a node that answers", () => {
   it.live("with a certificate of an unknown authority is rejected, and both nodes log the reason", () =>
     Effect.gen(function* () {
       const { directory, tls } = yield* good
-      NodeFs.appendFileSync(tls.authorityFile, otherAuthority.pem)
+      NodeFs.appendFileSync(tls.caFile, otherAuthority.pem)
       const one = yield* Sites.start("a", { tls })
       const other = yield* Sites.start("b", {
         tls: otherAuthority.issue(directory, { name: "b" }),

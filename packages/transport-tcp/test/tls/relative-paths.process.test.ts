@@ -18,16 +18,16 @@ it.live.runIf(process.platform !== "win32")(
         NodeFs.mkdirSync(release)
         return root.issue(release, { name: "n1" })
       }
-      const { authorityFile, certificateFile, keyFile } = install()
+      const { caFile, certFile, keyFile } = install()
       process.chdir(release)
       onTestFinished(() => process.chdir(previous))
       const credentials = yield* Credentials.make({
-        certificateFile: NodePath.relative(release, certificateFile),
+        certFile: NodePath.relative(release, certFile),
         keyFile: NodePath.relative(release, keyFile),
-        authorityFile: NodePath.relative(release, authorityFile)
+        caFile: NodePath.relative(release, caFile)
       }).pipe(Effect.provideService(Credentials.ReloadRequested, Effect.sleep(10)))
       install()
-      const renewed = NodeFs.readFileSync(certificateFile, "utf8")
+      const renewed = NodeFs.readFileSync(certFile, "utf8")
       const current = Effect.sync(() => credentials.pem().cert).pipe(Effect.delay(10))
       expect(yield* Effect.repeat(current, { until: (cert) => cert === renewed })).toBe(renewed)
     })

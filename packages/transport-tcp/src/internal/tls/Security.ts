@@ -31,9 +31,9 @@ const PemPath = OptionSchema.string(
 )
 
 export const tlsSchema = OptionSchema.struct<Credentials.TlsFiles>()({
-  certificateFile: PemPath,
+  certFile: PemPath,
   keyFile: PemPath,
-  authorityFile: PemPath
+  caFile: PemPath
 })
 
 /** The options that all listeners and clients have. */
