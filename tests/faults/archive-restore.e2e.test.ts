@@ -62,7 +62,7 @@ const loseEverythingTwice = Effect.fnUntraced(function* ({ read, start, write }:
       expect(answers[1]!.text).toContain(reason)
       expect(JSON.parse(answers[2]!.text)).toMatchObject({
         clusterId: null,
-        creationObstacle: expect.stringContaining(reason) as string
+        bootstrapBlockedReason: expect.stringContaining(reason) as string
       })
       expect((yield* Http.request("GET", `${url}/readyz`)).status).toBe(503)
     }

@@ -109,8 +109,8 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     claim: "it is not ready until the other members are voters (the module Restorer)",
     package: "archive",
     file: "creation/Start.ts",
-    find: "lacksVoters || creationObstacle !== null",
-    replace: "creationObstacle !== null",
+    find: "lacksVoters || bootstrapBlockedReason !== null",
+    replace: "bootstrapBlockedReason !== null",
     unseen,
     test: "archive/test/creation/restore",
     title: "only the lowest member restores"

@@ -56,7 +56,7 @@ describe("empty nodes", () => {
       for (const nodeId of cluster.nodeIds)
         expect(yield* cluster.node(nodeId).status).toMatchObject({
           clusterId: null,
-          creationObstacle: expect.stringContaining(`on all nodes to ${history!.name} (1970-`) as string
+          bootstrapBlockedReason: expect.stringContaining(`on all nodes to ${history!.name} (1970-`) as string
         })
     }).pipe(Effect.provideService(CreationGuard, Guard.make(store)), logTo([]))
   })
@@ -74,13 +74,13 @@ describe("empty nodes", () => {
       yield* TestClock.adjust("1 minute")
       expect(yield* status).toMatchObject({
         clusterId: null,
-        creationObstacle:
+        bootstrapBlockedReason:
           "it has no data but is not creating a cluster, because it cannot use the archive; the node's log has the cause"
       })
       expect(log).toContainEqual(expect.stringMatching(/is not creating a cluster.*injected/))
       isDown = false
       yield* TestClock.adjust("5 seconds")
-      expect(yield* status).toMatchObject({ role: "Leader", creationObstacle: null })
+      expect(yield* status).toMatchObject({ role: "Leader", bootstrapBlockedReason: null })
       expect(log).not.toContainEqual(expect.stringContaining("has no backup"))
     })
   )

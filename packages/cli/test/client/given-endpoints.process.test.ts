@@ -25,7 +25,7 @@ const published: typeof fetch = (input) => {
   const cluster = {
     clusterName: "effect-raft",
     clusterId: null,
-    creationObstacle: null,
+    bootstrapBlockedReason: null,
     groupId: "default",
     machines: [],
     peers: [],
@@ -98,7 +98,7 @@ it.live("status says if another cluster has restored the history, and how to rel
 )
 
 it.live.each([
-  [{ creationObstacle: "restart all nodes" }, /^effect-raft: n\d: restart all nodes/],
+  [{ bootstrapBlockedReason: "restart all nodes" }, /^effect-raft: n\d: restart all nodes/],
   [{ archive: { lagMillis: 9000, isLagEstimated: true, problem: null } }, /last 9.0 s or more may be missing/]
 ] as const)("status explains %j", ([changed, expected]) =>
   Effect.gen(function* () {

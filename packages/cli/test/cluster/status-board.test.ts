@@ -48,7 +48,7 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
   life: { _tag: "Running", process },
   status: {
     clusterId: null,
-    creationObstacle: null,
+    bootstrapBlockedReason: null,
     peers: [],
     machines: [],
     clusterName: "c",

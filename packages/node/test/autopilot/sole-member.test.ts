@@ -81,9 +81,9 @@ it.effect("it creates no cluster if a peer expects it, but refuses it for its st
       }) {}
       const { start, startEmpty } = yield* makeCluster
       const n1 = yield* startEmpty(15, start("n2"), Other)
-      const { clusterId, creationObstacle } = yield* n1.node.status
+      const { clusterId, bootstrapBlockedReason } = yield* n1.node.status
       assert.isNull(clusterId)
-      assert.include(creationObstacle, "test/Journal")
+      assert.include(bootstrapBlockedReason, "test/Journal")
     })
   )
 )

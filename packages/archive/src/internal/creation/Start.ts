@@ -53,8 +53,8 @@ export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, s
     const layer = makeNode((own) => ({
       ...own,
       // Without a cluster, `ready` would wait for a leader until it times out.
-      ready: Effect.flatMap(own.status, ({ creationObstacle }) =>
-        lacksVoters || creationObstacle !== null ? notReady : own.ready
+      ready: Effect.flatMap(own.status, ({ bootstrapBlockedReason }) =>
+        lacksVoters || bootstrapBlockedReason !== null ? notReady : own.ready
       )
     }))
     const staged = yield* Deferred.make<true>()

@@ -129,7 +129,10 @@ optionsTest(
       for (const nodeId of [n2, n3, n1]) yield* cluster.start(nodeId)
       yield* cluster.advance("10 seconds")
       assert.deepStrictEqual(cluster.leaders(), [])
-      assert.include((yield* statusOf(cluster, n2)).creationObstacle, "recover a member that still has it")
+      assert.include(
+        (yield* statusOf(cluster, n2)).bootstrapBlockedReason,
+        "recover a member that still has it"
+      )
       assert.isAtLeast(cluster.state(n1).log.lastIndex, lastIndex)
     })
 )

@@ -179,7 +179,7 @@ export const NodeStatus = Schema.Struct({
    * Why this node, which has no cluster, is not creating one: its archive already has a history, or it is
    * waiting to join a cluster that it has met.
    */
-  creationObstacle: Schema.NullOr(Schema.String),
+  bootstrapBlockedReason: Schema.NullOr(Schema.String),
   /** Peers that are not connected because one of the two nodes refuses the other. */
   refusals: Refusals,
   groupId: GroupId,
