@@ -1,6 +1,6 @@
 import { Console, Effect, Layer, Schema } from "effect"
 import { Activity, Workflow } from "effect/workflow"
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 
@@ -23,6 +23,6 @@ const node = NodeRaft.layer(ClusterMachine, {
   members: { n1: "127.0.0.1:7001" },
   directory: "data/cluster"
 })
-const cluster = Layer.provide(RaftCluster.layer({ runner: "127.0.0.1:7021" }), node)
+const cluster = Layer.provide(RaftRunner.layer({ runner: "127.0.0.1:7021" }), node)
 const program = Effect.flatMap(Greeting.execute({ name: "ann" }), Console.log)
 NodeRuntime.runMain(Effect.provide(program, Layer.provideMerge(GreetingLive, cluster)))

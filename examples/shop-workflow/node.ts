@@ -3,7 +3,7 @@
  * member.
  */
 import { Layer } from "effect"
-import { RaftCluster } from "@effect-raft/cluster"
+import { RaftRunner } from "@effect-raft/workflows"
 import { Dashboard } from "@effect-raft/dashboard"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
@@ -23,7 +23,7 @@ const node = NodeRaft.layer(machines, {
   directory: `data/shop/${nodeId}`
 })
 
-const runner = RaftCluster.layer({
+const runner = RaftRunner.layer({
   runner: own(20),
   keepFinished: "1 hour",
   fastFailover: true,

@@ -6,7 +6,7 @@ import { Console, Cron, Effect, Layer, Schedule, Schema } from "effect"
 import { ClusterCron, ClusterSchema, Entity, MessageRetention } from "effect/cluster"
 import { Rpc } from "effect/rpc"
 import { Activity, Workflow } from "effect/workflow"
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
 import { NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 
@@ -73,7 +73,7 @@ const node = NodeRaft.layer([ClusterMachine], {
   directory: `data/${nodeId}`,
   tls
 })
-const runner = RaftCluster.layer({ runner: `${host}:7301`, tls, keepFinished: "1 day" })
+const runner = RaftRunner.layer({ runner: `${host}:7301`, tls, keepFinished: "1 day" })
 const cluster = Layer.provideMerge(runner, node)
 
 const app = Layer.mergeAll(CustomerLive, CustomerRetention, ReportLive, Reports)

@@ -2,7 +2,7 @@
 import { mkdtemp, rm } from "node:fs/promises"
 import { tmpdir } from "node:os"
 import * as path from "node:path"
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
 import { NodeRaft } from "@effect-raft/node"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -14,7 +14,7 @@ import * as Workflow from "effect/workflow/Workflow"
 import type { Page } from "playwright-core"
 import { afterAll, assert, beforeAll } from "vitest"
 import { timeoutMillis } from "../../tools/vitest/Chromium.ts"
-import * as StoredWorkflows from "../../packages/cluster/test/support/StoredWorkflows.ts"
+import * as StoredWorkflows from "../../packages/workflows/test/support/StoredWorkflows.ts"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { checkAccess, it, looks, phone, tabTo } from "../support/Browser.ts"
 import { reserveBasePort } from "./Cluster.ts"
@@ -70,7 +70,7 @@ const url = `http://${address(2)}/`
 const options = { nodeId: "n1", members: { n1: address(1) }, directory, http: address(2) }
 const node = ManagedRuntime.make(
   Layer.merge(workflows, Dashboard.layer).pipe(
-    Layer.provideMerge(RaftCluster.layer({ runner: address(3) })),
+    Layer.provideMerge(RaftRunner.layer({ runner: address(3) })),
     Layer.provideMerge(NodeRaft.layer(ClusterMachine, options))
   )
 )

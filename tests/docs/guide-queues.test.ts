@@ -1,7 +1,7 @@
 /** The examples of docs/guides/workflows/queues-and-caches.md, which stand in this file word for word. */
 // guide: layers
-import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
-import * as RaftPersistedQueue from "@effect-raft/cluster/RaftPersistedQueue"
+import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
+import * as RaftPersistedQueue from "@effect-raft/workflows/RaftPersistedQueue"
 import { Effect, Layer, Schema } from "effect"
 import { PersistedQueue } from "effect/persistence"
 

@@ -1,5 +1,5 @@
 /** The program and the shell blocks in the guides to Effect's cluster, and a client of its nodes. */
-import { ClusterMachine } from "@effect-raft/cluster"
+import { ClusterMachine } from "@effect-raft/workflows"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
 import * as Context from "effect/Context"

@@ -1,5 +1,5 @@
 /** One of three processes with a singleton that prints ten times a second: `node SingletonNode.ts 1 7000`. */
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Singleton from "effect/cluster/Singleton"
@@ -14,7 +14,7 @@ const task = Effect.andThen(print("starts"), Effect.forever(Effect.delay(print("
 const members = { n1: address(1), n2: address(2), n3: address(3) }
 const app = Singleton.make("task", task).pipe(
   Layer.provide(
-    RaftCluster.layer({ runner: address(10 + number), sharding: { shardLockExpiration: "6 seconds" } })
+    RaftRunner.layer({ runner: address(10 + number), sharding: { shardLockExpiration: "6 seconds" } })
   ),
   Layer.provideMerge(
     NodeRaft.layer(ClusterMachine, { nodeId: `n${number}`, members, directory: `n${number}` })

@@ -4,7 +4,7 @@
  *
  * How long the work of a killed process waits depends on the machine, so it is printed and not checked.
  */
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
 import * as Caller from "@effect-raft/core/Caller"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -120,7 +120,7 @@ const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Back
     charge: (orderId, key) => Effect.sync(() => allCharges.push({ orderId, key })).pipe(Effect.as("paid")),
     mail: () => Effect.void
   })
-  const runner = RaftCluster.layer({
+  const runner = RaftRunner.layer({
     runner: `127.0.0.1:${port + 1}`,
     sharding: { shardLockExpiration: "6 seconds" }
   })

@@ -12,9 +12,9 @@ import * as TestClock from "effect/testing/TestClock"
 import * as Activity from "effect/workflow/Activity"
 import * as DurableClock from "effect/workflow/DurableClock"
 import * as Workflow from "effect/workflow/Workflow"
-import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
-import { maxTimers } from "@effect-raft/cluster/internal/storage/LocalRunner"
-import * as VirtualRunner from "../../packages/cluster/test/support/VirtualRunner.ts"
+import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
+import { maxTimers } from "@effect-raft/workflows/internal/storage/LocalRunner"
+import * as VirtualRunner from "../../packages/workflows/test/support/VirtualRunner.ts"
 
 const count = 3 * maxTimers
 const ids = Array.from({ length: count }, (_, id) => id)

@@ -1,8 +1,8 @@
 /** Which certificates a runner accepts. `false-servers.process.test.ts` has the other direction. */
 import * as Ports from "@effect-raft/cli/cluster/Ports"
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
-import { holdConnection } from "@effect-raft/cluster/internal/runner/DeadRunners"
-import { makeDial } from "@effect-raft/cluster/internal/runner/RunnerSockets"
+import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
+import { holdConnection } from "@effect-raft/workflows/internal/runner/DeadRunners"
+import { makeDial } from "@effect-raft/workflows/internal/runner/RunnerSockets"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { expect, it } from "@effect/vitest"
@@ -21,7 +21,7 @@ const startRunner = Effect.fnUntraced(function* (role: string) {
   const port = yield* Ports.reserve((base) => [base])
   const { layer, lines } = yield* captureLog
   yield* Vault.toLayer({ Open: () => Effect.succeed("gold") }).pipe(
-    Layer.provide(RaftCluster.layer({ runner: `127.0.0.1:${port}`, tls: yield* issue(role) })),
+    Layer.provide(RaftRunner.layer({ runner: `127.0.0.1:${port}`, tls: yield* issue(role) })),
     Layer.provide(ClusterMachine.layerMemory),
     Layer.provide(layer),
     Layer.build

@@ -1,7 +1,7 @@
 /** The files in `deploy`. They use only flags and metrics that exist, so that a renamed one is noticed. */
 import { globSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
-import { gauges } from "@effect-raft/cluster/internal/http/Metrics"
+import { gauges } from "@effect-raft/workflows/internal/http/Metrics"
 import { MachineMetrics, RaftMetrics } from "@effect-raft/core/unstable"
 import * as Autopilot from "@effect-raft/node/internal/autopilot/Metrics"
 import { Authority } from "@effect-raft/test-certificates/Authority"

@@ -1,6 +1,6 @@
 /** Each command and query of the state machine behind Effect's cluster and persistence. */
 import type * as StateMachine from "@effect-raft/core/StateMachine"
-import type { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
+import type { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 
 const first = "10.0.0.1:7301"
 const second = "10.0.0.2:7301"

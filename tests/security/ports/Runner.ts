@@ -1,12 +1,12 @@
 /** An entity, and a process that calls it at a runner of which it knows only the port. */
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
 import { Effect, Layer, Schema } from "effect"
 import { Entity } from "effect/cluster"
 import { Rpc } from "effect/rpc"
 
 export const Vault = Entity.make("Vault", [Rpc.make("Open", { success: Schema.String })])
 
-const layerClient = (port: number, options: Omit<RaftCluster.Options, "runner">) => {
+const layerClient = (port: number, options: Omit<RaftRunner.Options, "runner">) => {
   const register = ClusterMachine.use((cluster) =>
     cluster.RegisterRunner({
       address: `127.0.0.1:${port}`,
@@ -16,7 +16,7 @@ const layerClient = (port: number, options: Omit<RaftCluster.Options, "runner">)
       ttlMillis: 600_000
     })
   )
-  return RaftCluster.layer({ runner: false, ...options }).pipe(
+  return RaftRunner.layer({ runner: false, ...options }).pipe(
     Layer.provide(Layer.effectDiscard(register)),
     Layer.provide(ClusterMachine.layerMemory),
     Layer.fresh
@@ -24,7 +24,7 @@ const layerClient = (port: number, options: Omit<RaftCluster.Options, "runner">)
 }
 
 /** Effect retries until a runner answers, so a refused call never ends. */
-export const openVault = (port: number, tls: RaftCluster.Options["tls"]) =>
+export const openVault = (port: number, tls: RaftRunner.Options["tls"]) =>
   Effect.provide(
     Effect.flatMap(Vault.client, (client) => client("ann").Open()),
     layerClient(port, { tls })

@@ -3,7 +3,7 @@
  * the etcd API.
  */
 import * as Archive from "@effect-raft/archive/Archive"
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
 import { EtcdServer } from "@effect-raft/etcd"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
@@ -27,7 +27,7 @@ const app = Layer.effectDiscard(Console.log("all started")).pipe(
     EtcdServer.layer({ listen: etcd, tls }),
     Vault.toLayer({ Open: () => Effect.succeed("gold") })
   ]),
-  Layer.provide([Kv.layer, RaftCluster.layer({ runner, tls, fastFailover: true })]),
+  Layer.provide([Kv.layer, RaftRunner.layer({ runner, tls, fastFailover: true })]),
   Layer.provideMerge(
     NodeRaft.layer([Shop, KvMachine, ClusterMachine], { ...options, archive, autopilot: true })
   )

@@ -1,7 +1,7 @@
 /**
  * A node with TLS and every API, and its entries. They are taken from the code, so a new one is among them.
  */
-import { ClusterMachine, RaftWorkflowsHttp } from "@effect-raft/cluster"
+import { ClusterMachine, RaftWorkflowsHttp } from "@effect-raft/workflows"
 import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { EtcdClient, EtcdServer } from "@effect-raft/etcd"

@@ -199,14 +199,14 @@ const services: ReadonlyArray<Group> = [
   ["Import from etcd", "The options of `EtcdImport`", ["etcd/src/EtcdImport.ts", "Options"]],
   [
     "Effect's cluster",
-    "The options of `RaftCluster`",
-    ["cluster/src/RaftCluster.ts", "Options"],
-    ["cluster/src/internal/storage/RaftMessageStorage.ts", "Options"]
+    "The options of `RaftRunner`",
+    ["workflows/src/RaftRunner.ts", "Options"],
+    ["workflows/src/internal/storage/RaftMessageStorage.ts", "Options"]
   ],
   [
     "Listing workflows",
     "The options with which `RaftWorkflows` lists executions",
-    ["cluster/src/RaftWorkflows.ts", "ListOptions"]
+    ["workflows/src/RaftWorkflows.ts", "ListOptions"]
   ]
 ]
 

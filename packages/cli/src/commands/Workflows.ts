@@ -1,5 +1,5 @@
 /** `effect-raft workflows`: the durable workflows of a cluster that runs `ClusterMachine`. */
-import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
+import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 import {
   type ActionError,
   type Details,
@@ -8,7 +8,7 @@ import {
   State,
   type Step,
   type Summary
-} from "@effect-raft/cluster/RaftWorkflows"
+} from "@effect-raft/workflows/RaftWorkflows"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import * as Console from "effect/Console"
 import * as Duration from "effect/Duration"
@@ -91,7 +91,7 @@ const one = {
 
 const show = Command.make(
   "show",
-  { ...one, json: Flags.json("Print one JSON object: `RaftWorkflows.Details` of @effect-raft/cluster") },
+  { ...one, json: Flags.json("Print one JSON object: `RaftWorkflows.Details` of @effect-raft/workflows") },
   Effect.fnUntraced(function* ({ id, json, nodes }) {
     const details = yield* use(nodes, ({ show }) => show(id))
     yield* Console.log(json ? JSON.stringify(details) : formatDetails(details))
@@ -168,7 +168,7 @@ const remove = Command.make(
 
 export const workflows = Command.make("workflows").pipe(
   Command.withDescription(
-    "Manage the durable workflows of an application that uses @effect-raft/cluster. Its nodes must listen for clients (the `clients` option)."
+    "Manage the durable workflows of an application that uses @effect-raft/workflows. Its nodes must listen for clients (the `clients` option)."
   ),
   Command.withShortDescription("List, show, retry, interrupt and delete Effect's workflows"),
   Command.withSubcommands([list, show, retry, interrupt, remove]),

@@ -1,7 +1,8 @@
 /**
- * `effect-raft workflows` with a node that has no runner: what the actions do is tested in packages/cluster.
+ * `effect-raft workflows` with a node that has no runner: what the actions do is tested in
+ * packages/workflows.
  */
-import { ClusterMachine } from "@effect-raft/cluster/ClusterMachine"
+import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { describe, expect } from "@effect/vitest"
 import * as Context from "effect/Context"

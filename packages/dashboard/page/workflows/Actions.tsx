@@ -1,5 +1,5 @@
 /** The buttons of a workflow. Each asks first, and says what follows: even a retry repeats side effects. */
-import type { Details } from "@effect-raft/cluster/RaftWorkflows"
+import type { Details } from "@effect-raft/workflows/RaftWorkflows"
 import { useSignal } from "@preact/signals"
 import { useEffect, useRef } from "preact/hooks"
 import * as data from "./data.ts"

@@ -1,5 +1,5 @@
 /** All workflows: how many have failed, a filtered list, the storage and the runners. */
-import type { Count, State, Summary } from "@effect-raft/cluster/RaftWorkflows"
+import type { Count, State, Summary } from "@effect-raft/workflows/RaftWorkflows"
 import { formatCount, inShortTime } from "../sentences.ts"
 import * as state from "../state.ts"
 import { Runners, Storage } from "./Aside.tsx"

@@ -1,5 +1,5 @@
 /** One workflow: its error, its steps, its payload and its result. */
-import type { Details } from "@effect-raft/cluster/RaftWorkflows"
+import type { Details } from "@effect-raft/workflows/RaftWorkflows"
 import { Actions } from "./Actions.tsx"
 import * as data from "./data.ts"
 import { Problem, takeFocus } from "./parts.tsx"

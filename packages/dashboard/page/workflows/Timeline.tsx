@@ -1,5 +1,5 @@
 /** The steps of a workflow as bars over time. A step can be opened to read its result or error. */
-import type { Details } from "@effect-raft/cluster/RaftWorkflows"
+import type { Details } from "@effect-raft/workflows/RaftWorkflows"
 import { useSignal } from "@preact/signals"
 import { formatCount } from "../sentences.ts"
 import * as state from "../state.ts"

@@ -1,5 +1,5 @@
 /** Where the steps of a workflow are on its timeline. */
-import type { Details, Step } from "@effect-raft/cluster/RaftWorkflows"
+import type { Details, Step } from "@effect-raft/workflows/RaftWorkflows"
 
 export interface Bar {
   /** `undefined` for the wait of a suspended workflow that no step explains. */

@@ -1,6 +1,6 @@
 /** What the node has said about the workflows, as signals. Only what the current view shows is read. */
-import type { Details, Page } from "@effect-raft/cluster/RaftWorkflows"
-import type { Overview } from "@effect-raft/cluster/internal/http/Api"
+import type { Details, Page } from "@effect-raft/workflows/RaftWorkflows"
+import type { Overview } from "@effect-raft/workflows/internal/http/Api"
 import { batch, computed, effect, type Signal, signal, untracked } from "@preact/signals"
 import * as Request from "../request.ts"
 import { asSentence } from "../sentences.ts"

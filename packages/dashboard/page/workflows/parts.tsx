@@ -1,5 +1,5 @@
 /** What both views of workflows have. */
-import type { State } from "@effect-raft/cluster/RaftWorkflows"
+import type { State } from "@effect-raft/workflows/RaftWorkflows"
 import * as data from "./data.ts"
 import { capitalized } from "./texts.ts"
 

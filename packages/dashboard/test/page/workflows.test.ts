@@ -1,5 +1,5 @@
 /** What the pages of workflows compute: their URLs, their timeline and their texts. */
-import type { Step } from "@effect-raft/cluster/RaftWorkflows"
+import type { Step } from "@effect-raft/workflows/RaftWorkflows"
 import { assert, it } from "vitest"
 import { barsOf } from "../../page/workflows/bars.ts"
 import * as Route from "../../page/workflows/route.ts"

@@ -1,5 +1,5 @@
 /** A promise never settles in a simulation. Workflows must run all the same, and any other wait must fail. */
-import { ClusterMachine, RaftCluster } from "@effect-raft/cluster"
+import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { assert, describe, it } from "@effect/vitest"
 import * as Digest from "effect/crypto/Digest"
@@ -42,7 +42,7 @@ describe("a workflow that a job starts with execute, as in the guide", () => {
   const makeApp = (charge: Effect.Effect<void>) =>
     Shop.layerJobs({ Pay: (order) => Payment.execute(order, { discard: true }) }).pipe(
       Layer.provide(Payment.toLayer(() => Activity.make({ name: "charge", execute: charge }))),
-      Layer.provide(RaftCluster.layerMemory)
+      Layer.provide(RaftRunner.layerMemory)
     )
 
   it.effect("runs its step for every order", () =>

@@ -3,12 +3,12 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
-import * as RaftCluster from "../src/RaftCluster.ts"
+import * as RaftRunner from "../src/RaftRunner.ts"
 import * as NodeSocketServer from "@effect/platform-node/NodeSocketServer"
 import type * as NetAddress from "effect/net/NetAddress"
 
-const failureOf = (options: RaftCluster.Options) =>
-  Effect.flip(Layer.build(Layer.provide(RaftCluster.layer(options), ClusterMachine.layerMemory)))
+const failureOf = (options: RaftRunner.Options) =>
+  Effect.flip(Layer.build(Layer.provide(RaftRunner.layer(options), ClusterMachine.layerMemory)))
 
 it.effect.each([
   [{ fastFailOver: true }, "fastFailOver: unknown option; did you mean fastFailover?"],

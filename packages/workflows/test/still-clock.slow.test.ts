@@ -4,7 +4,7 @@ import { it } from "@effect/vitest"
 import { Effect, Exit, Layer, Logger, Scope } from "effect"
 import { TestClock } from "effect/testing"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
-import * as RaftCluster from "../src/RaftCluster.ts"
+import * as RaftRunner from "../src/RaftRunner.ts"
 
 const members = { n1: "n1", n2: "n2", n3: "n3" }
 const memory = Layer.mergeAll(RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([]))
@@ -13,7 +13,7 @@ const start = Effect.fnUntraced(function* (nodeId: string) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   const runner = yield* Layer.buildWithScope(ClusterMachine.layer({ nodeId, members }), scope)
   return {
-    run: Effect.provide(Layer.buildWithScope(Layer.fresh(RaftCluster.layerMemory), scope), runner),
+    run: Effect.provide(Layer.buildWithScope(Layer.fresh(RaftRunner.layerMemory), scope), runner),
     close: Scope.close(scope, Exit.void)
   }
 })

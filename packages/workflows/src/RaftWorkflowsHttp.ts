@@ -19,13 +19,13 @@ export { WorkflowsApi as api } from "./internal/http/Api.ts"
 
 /**
  * Adds the routes of {@link api} to the node's server, and the `cluster_…` gauges to `/metrics`.
- * `RaftCluster.layer` on a node with `http` includes it; on a storage-only node, add it yourself.
+ * `RaftRunner.layer` on a node with `http` includes it; on a storage-only node, add it yourself.
  *
  * **Example**
  *
  * ```ts
  * import { Layer } from "effect"
- * import { ClusterMachine, RaftWorkflowsHttp } from "@effect-raft/cluster"
+ * import { ClusterMachine, RaftWorkflowsHttp } from "@effect-raft/workflows"
  * import { NodeRaft } from "@effect-raft/node"
  *
  * const members = { n1: "127.0.0.1:7001" }

@@ -1,4 +1,4 @@
-/** `RaftCluster.layerMemory`: runners inside the nodes of a test cluster. */
+/** `RaftRunner.layerMemory`: runners inside the nodes of a test cluster. */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
@@ -10,13 +10,13 @@ import * as Schema from "effect/Schema"
 import * as Tracer from "effect/Tracer"
 import * as Workflow from "effect/workflow/Workflow"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
-import * as RaftCluster from "../../src/RaftCluster.ts"
+import * as RaftRunner from "../../src/RaftRunner.ts"
 
 /** Its requests are not persisted, so they reach another runner only through a connection. */
 const Host = Entity.make("Host", [Rpc.make("Where", { success: Schema.String })])
 
 const hosts = Host.toLayer(RaftNode.useSync(({ nodeId }) => ({ Where: () => Effect.succeed(nodeId) }))).pipe(
-  Layer.provideMerge(RaftCluster.layerMemory)
+  Layer.provideMerge(RaftRunner.layerMemory)
 )
 
 const numbers = Array.from({ length: 30 }, (_, number) => number)
@@ -56,7 +56,7 @@ it.effect.each(["leader", "follower"])("the workflows of a killed %s resume with
         RaftNode.useSync(({ nodeId }) => places.set(id, nodeId)),
         Effect.never
       )
-    ).pipe(Layer.provideMerge(RaftCluster.layerMemory))
+    ).pipe(Layer.provideMerge(RaftRunner.layerMemory))
     const cluster = yield* RaftTest.make(ClusterMachine, { app })
     const leader = yield* cluster.awaitLeader()
     const victim = role === "leader" ? leader : cluster.nodeIds.find((id) => id !== leader)!

@@ -55,7 +55,7 @@ interface Unanswered {
 }
 
 export class LocalRunner extends Context.Service<LocalRunner, RunnerState>()(
-  "@effect-raft/cluster/LocalRunner"
+  "@effect-raft/workflows/LocalRunner"
 ) {
   static readonly layer = Layer.effect(
     LocalRunner,
