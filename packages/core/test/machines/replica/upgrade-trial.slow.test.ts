@@ -4,12 +4,14 @@ import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { identity } from "effect/Function"
+import * as HashSet from "effect/HashSet"
 import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
 import { Heap } from "../../../src/RaftNode.ts"
 import * as Versions from "../../../src/internal/machines/definition/Versions.ts"
+import * as TrialMemory from "../../../src/internal/machines/replica/TrialMemory.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
@@ -140,6 +142,77 @@ describe("the memory for a trial", () => {
       })
   )
 })
+
+describe("the estimate of a state's memory", () => {
+  const count = 100_000
+  const listOf = <A>(make: (index: number) => A) => Array.from({ length: count }, (_, index) => make(index))
+  const uuid = (index: number) => String(index).padStart(36, "0")
+
+  // The last column has the bytes for each element, as measured in the heap of Node 26.
+  it.effect.each([
+    ["a HashSet of numbers", () => HashSet.fromIterable(listOf(identity)), 114],
+    ["a Set of numbers", () => new Set(listOf(identity)), 26],
+    ["a Record with UUIDs as keys", () => Object.fromEntries(listOf((index) => [uuid(index), index])), 119],
+    ["small byte arrays", () => listOf(() => new Uint8Array(32)), 256],
+    ["bigints", () => listOf(BigInt), 32],
+    ["texts with one curly apostrophe", () => listOf(() => `’${"a".repeat(499)}`), 1024]
+  ] as const)("is within a factor of 1.5 for $0", ([, makeState, measuredBytes]) =>
+    Effect.map(TrialMemory.estimateBytes(makeState(), Infinity), (bytes) => {
+      assert.isAbove(bytes / count, measuredBytes / 1.5)
+      assert.isBelow(bytes / count, measuredBytes * 1.5)
+    })
+  )
+})
+
+it.effect(
+  "while a pending timer delays the switch, no trial runs, and a later trial sees the later state",
+  () =>
+    Effect.gen(function* () {
+      const Mails = StateMachine.Service<"Mails">()("test/Mails", {
+        state: Schema.Array(Schema.String),
+        initial: [],
+        commands: {
+          Add: {
+            payload: { mail: Schema.String },
+            apply: (mails, { mail }) => ({ state: [...mails, mail] })
+          },
+          Remind: { apply: (state) => ({ state }) },
+          Plan: {
+            apply: (state, _, meta) => {
+              meta.schedule("Remind", {}, { after: "40 seconds" })
+              return { state }
+            }
+          }
+        }
+      })
+      let migrations = 0
+      const Domains = StateMachine.Service<"Mails">()("test/Mails", {
+        previous: Mails,
+        without: ["Plan", "Remind"],
+        migrate: (mails) => {
+          migrations += 1
+          return mails.map((mail) => mail.split("@")[1]!.toLowerCase())
+        }
+      })
+      let program: TestCluster.Version = Mails
+      // With this timeout, a node would remember a trial for longer than the pause after a refusal.
+      const config = { electionTimeoutMillis: 5000 }
+      const options = { size: 1, seed: "pending", isDeterministic: false, config }
+      const cluster = yield* TestCluster.make(Mails, options, () => program)
+      yield* cluster.at("n1").Plan()
+      program = Domains
+      yield* cluster.restart("n1")
+      yield* cluster.advance("20 seconds")
+      assert.strictEqual(migrations, 0)
+
+      yield* cluster.at("n1").Add({ mail: "no domain" })
+      yield* cluster.expectFailure("the upgrade to version 1 failed")
+      yield* cluster.advance("1 minute")
+      const { failedUpgrade, version } = (yield* cluster.node("n1").status).machines[0]!
+      assert.strictEqual(version, 0)
+      assert.include(failedUpgrade?.error, "toLowerCase")
+    })
+)
 
 describe("the log of a trial", () => {
   const Blocks = StateMachine.Service<"Blocks">()("test/Blocks", {

@@ -8,6 +8,8 @@
  * `Structure`, which may hide its contents.
  */
 import * as Effect from "effect/Effect"
+import * as HashSet from "effect/HashSet"
+import * as Predicate from "effect/Predicate"
 import * as Versions from "../definition/Versions.ts"
 import type { Heap } from "../model/Heap.ts"
 import { childrenOf } from "../state/StateShape.ts"
@@ -26,10 +28,25 @@ const collectionTimeoutSeconds = 30
 /** The estimate lets other fibers run after this many values, so that it doesn't delay the heartbeats. */
 const valuesPerStep = 10_000
 
-/** Roughly what V8 needs for a value: for a number or a boolean, for a string's header, and for an object. */
-const primitiveBytes = 8
-const stringHeaderBytes = 24
-const objectBytes = 80
+/** Roughly what V8 needs for each kind of value, without the values that it contains. */
+const bytesPer = {
+  numberOrBoolean: 8,
+  bigint: 32,
+  stringHeader: 24,
+  byteArrayHeader: 220,
+  object: 80,
+  memberOfSet: 20,
+  memberOfHashSet: 100
+}
+
+/**
+ * An object with more fields than this is taken for a Record. The objects of a Struct share the names of
+ * their fields, while each key of a Record takes memory of its own.
+ */
+const maxStructFields = 64
+
+/** V8 stores a string with two bytes per character if it has even one character outside Latin-1. */
+const outsideLatin1 = /[\u0100-\uffff]/
 
 /** Whether a trial fits. If the heap is more than a third full, this may wait for a garbage collection. */
 export const fits = Effect.fnUntraced(function* (heap: Heap["Service"], replica: Replica) {
@@ -74,24 +91,36 @@ const measureAfterCollection = Effect.fnUntraced(function* (heap: Heap["Service"
  * Estimates the memory that a copy of an immutable state takes. It stops counting once it is above
  * `maxBytes`, because a third of the heap's limit is already too much.
  */
-const estimateBytes = Effect.fnUntraced(function* (state: unknown, maxBytes: number) {
+export const estimateBytes = Effect.fnUntraced(function* (state: unknown, maxBytes: number) {
   /** For each object on the path to the current value, the children that are still to be counted. */
   const path: Array<Iterator<unknown>> = [[state].values()]
   let bytes = 0
   for (let steps = 1; path.length > 0 && bytes <= maxBytes; steps++) {
     if (steps % valuesPerStep === 0) yield* Effect.yieldNow
     const next = path.at(-1)!.next()
-    const value: unknown = next.value
     if (next.done === true) {
       path.pop()
-    } else if (typeof value === "string" || value instanceof Uint8Array) {
-      bytes += stringHeaderBytes + value.length
-    } else if (typeof value === "object" && value !== null) {
-      bytes += objectBytes
-      path.push(childrenOf(value, withLongKeys)[Symbol.iterator]())
-    } else {
-      bytes += primitiveBytes
+      continue
     }
+    const value: unknown = next.value
+    bytes += estimateOwnBytes(value)
+    if (Predicate.isObjectOrArray(value) && !(value instanceof Uint8Array))
+      path.push(childrenOf(value, listFields)[Symbol.iterator]())
   }
   return bytes
 })
+
+/** Estimates the memory of a value, without that of the values that it contains. */
+const estimateOwnBytes = (value: unknown): number => {
+  if (typeof value === "string")
+    return bytesPer.stringHeader + value.length * (outsideLatin1.test(value) ? 2 : 1)
+  if (typeof value === "bigint") return bytesPer.bigint
+  if (value instanceof Uint8Array) return bytesPer.byteArrayHeader + value.length
+  if (value instanceof Set) return bytesPer.object + value.size * bytesPer.memberOfSet
+  if (HashSet.isHashSet(value)) return bytesPer.object + HashSet.size(value) * bytesPer.memberOfHashSet
+  return Predicate.isObjectOrArray(value) ? bytesPer.object : bytesPer.numberOrBoolean
+}
+
+/** Lists the values of a Struct, or the pairs of key and value of a Record, as a Map would. */
+const listFields = (object: object): ReadonlyArray<unknown> =>
+  Object.keys(object).length > maxStructFields ? Object.entries(object) : withLongKeys(object)
