@@ -152,8 +152,10 @@ const linkSettings = ({ network }: Plan): LinkFaults.LinkSettings => ({
 const ofNode = (list: ReadonlyArray<number>, nodeId: NodeId): number => list[Number(nodeId.slice(1)) - 1] ?? 0
 
 /** Liveness: without faults the cluster elects a leader, and all members apply the whole log. */
-export const recover = Effect.fnUntraced(function* ({ cluster }: Nemesis.Target) {
+export const recover = Effect.fnUntraced(function* (target: Nemesis.Target) {
+  const { cluster } = target
   yield* cluster.awaitLeader({ within: recoveryMillis })
+  yield* moveEmptyMembersBack(target)
   const haveAllApplied = () => {
     const [leader] = cluster.leaders()
     if (leader === undefined) return false
@@ -164,6 +166,30 @@ export const recover = Effect.fnUntraced(function* ({ cluster }: Nemesis.Target)
     )
   }
   yield* cluster.until("every member has applied the whole log", haveAllApplied, { within: recoveryMillis })
+})
+
+/** How often the operator asks for a move, a second apart. The leader refuses it during another change. */
+const maxMoveAttempts = 10
+
+/**
+ * The operator of a plan moves members to addresses at which their nodes don't listen. A node that has its
+ * data corrects that when it next connects. But if it loses its disk first, its peers take it for a node of
+ * another cluster, and refuse it until an operator moves the member to the node's address. This function does
+ * that.
+ */
+const moveEmptyMembersBack = Effect.fnUntraced(function* ({ cluster, operate, stores }: Nemesis.Target) {
+  const addressOf = (nodeId: NodeId) => `memory:${nodeId}`
+  for (let attempt = 1; attempt <= maxMoveAttempts; attempt++) {
+    const leader = yield* cluster.awaitLeader({ within: recoveryMillis })
+    const refused = Membership.allMembers(cluster.state(leader).membership).find(
+      ({ address, id }) => address !== addressOf(id) && !stores.hasData(id)
+    )
+    if (refused === undefined) return
+    const move = { _tag: "Move", nodeId: refused.id, address: addressOf(refused.id) } as const
+    // If the move has failed, the next attempt finds the member again.
+    yield* Effect.ignore(operate(leader).changeMembership(move))
+    yield* Effect.sleep("1 second")
+  }
 })
 
 /**
