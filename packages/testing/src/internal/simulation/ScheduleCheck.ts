@@ -37,7 +37,16 @@ interface Item {
   readonly key: string | undefined
 }
 
-const runEnds: ReadonlyArray<string> = ["Fire", "Done", "AttemptFailed", "Failed"]
+/** How far the timers or jobs of one name have got, at best. A timer that has fired counts as "Succeeded". */
+export type Progress = "Scheduled" | "Failed" | "Succeeded"
+
+/** What each kind of entry that ends an attempt says about that attempt. */
+const progressAfter: Readonly<Record<string, Progress>> = {
+  Fire: "Succeeded",
+  Done: "Succeeded",
+  AttemptFailed: "Failed",
+  Failed: "Failed"
+}
 
 export class ScheduleCheck {
   private readonly pending = new Map<string, Item>()
@@ -54,11 +63,11 @@ export class ScheduleCheck {
   private readonly names = new Map<LogEntry["machine"], string>()
   private readonly counters: Coverage.Counters
   private readonly onWrong: (what: string) => void
-  /** Whether a timer or job of each name has run. Several runs may share it. */
-  private readonly hasRun: Map<string, boolean>
+  /** The progress of the timers or jobs of each name. Several runs may share it. */
+  private readonly progress: Map<string, Progress>
 
-  constructor(counters: Coverage.Counters, onWrong: (what: string) => void, hasRun: Map<string, boolean>) {
-    this.hasRun = hasRun
+  constructor(counters: Coverage.Counters, onWrong: (what: string) => void, progress: Map<string, Progress>) {
+    this.progress = progress
     this.counters = counters
     this.onWrong = onWrong
   }
@@ -118,7 +127,7 @@ export class ScheduleCheck {
       if (key !== undefined) this.remove(this.byKey.get(key))
       if (typeof step === "string") continue
       this.pending.set(step.id, step)
-      this.note(entry, step, false)
+      this.note(entry, step, "Scheduled")
       if (key !== undefined) this.byKey.set(key, step)
     }
   }
@@ -132,12 +141,13 @@ export class ScheduleCheck {
     if (entry._tag === "SetCron") {
       const cron = { name: entry.name, isJob: entry.kind === "Job", firedMillis: -Infinity }
       this.crons.set(toItemId(logEntry, 0), cron)
-      this.note(logEntry, cron, false)
+      this.note(logEntry, cron, "Scheduled")
     }
     if (!("id" in entry)) return
     const item = this.pending.get(entry.id)
     const dueMillis = logEntry.timestampMillis
-    if (item !== undefined && runEnds.includes(entry._tag)) this.note(logEntry, item, true)
+    const reached = progressAfter[entry._tag]
+    if (item !== undefined && reached !== undefined) this.note(logEntry, item, reached)
     if (entry._tag === "Fire") this.expected.set(logEntry.index, this.fire(item, dueMillis, applied))
     else if (applied._tag === "Ignored") this.counters.firingsSuppressed += 1
     else if (entry._tag === "FireCron") this.fireCron(entry, logEntry)
@@ -152,9 +162,14 @@ export class ScheduleCheck {
     }
   }
 
-  private note({ machine }: LogEntry, { isJob, name }: Pick<Item, "isJob" | "name">, hasRun: boolean): void {
+  private note(
+    { machine }: LogEntry,
+    { isJob, name }: Pick<Item, "isJob" | "name">,
+    reached: Progress
+  ): void {
     const item = `The ${isJob ? "job" : "timer"} ${name} of ${this.names.get(machine)}`
-    if (this.hasRun.get(item) !== true) this.hasRun.set(item, hasRun)
+    const best = this.progress.get(item) ?? "Scheduled"
+    if (best === "Scheduled" || reached === "Succeeded") this.progress.set(item, reached)
   }
 
   private addDueItem(entry: LogEntry, name: string, isJob: boolean): void {
