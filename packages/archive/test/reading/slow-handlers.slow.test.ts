@@ -1,6 +1,8 @@
 /**
  * Time spent in handlers makes a snapshot due (see `Snapshotter.ts` in the core). Snapshots compact the log,
  * which the archiver reads, so this test checks that the extra ones leave no gap in an archive.
+ *
+ * In a SQL machine only the handlers' statements count, because a node that starts repeats only those.
  */
 import { Backup } from "@effect-raft/core"
 import { makeReplicas } from "@effect-raft/core/unstable"
