@@ -7,7 +7,7 @@ import * as Declarations from "./api/Declarations.ts"
 import * as EarlierRelease from "./EarlierRelease.ts"
 
 /** The API was frozen at this commit, before the first release. */
-const baseline = EarlierRelease.findLastRelease() ?? "af0b2050e"
+const baseline = EarlierRelease.findLastRelease() ?? "1a9dd4a4f"
 const directory = NodeFs.mkdtempSync(`${NodeOs.tmpdir()}/effect-raft-api-`)
 
 beforeAll(() => {
