@@ -199,6 +199,7 @@ it.effect(
       const config = { electionTimeoutMillis: 5000 }
       const options = { size: 1, seed: "pending", isDeterministic: false, config }
       const cluster = yield* TestCluster.make(Mails, options, () => program)
+      yield* cluster.awaitLeader({ within: "1 minute" })
       yield* cluster.at("n1").Plan()
       program = Domains
       yield* cluster.restart("n1")
