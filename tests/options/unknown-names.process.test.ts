@@ -23,7 +23,7 @@ const notOptions = [
   // A contract.
   /^web\/MachineHttp\.group$/,
   // All machines share their methods' options, which `core/StateMachine` covers.
-  /^cluster\/ClusterMachine\./,
+  /^workflows\/ClusterMachine\./,
   /^kv\/KvMachine\./,
   // A caller, or what a client has presented.
   /^kv\/Auth\.Auth\.(identify|kvFor|requireRoot|requireUser|checkRead)$/
