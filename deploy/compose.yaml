@@ -1,4 +1,4 @@
-# Three nodes on this machine, to try the image out. They talk in plain text, in a network of their own.
+# Three nodes on this host, to try the image out. They talk in plain text, in a network of their own.
 # For nodes on several machines, see docs/guides/store/docker.md.
 name: effect-raft
 

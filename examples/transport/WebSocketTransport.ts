@@ -92,15 +92,15 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
     const fork = yield* FiberSet.makeRuntime()
     server.on("connection", (socket) => void fork(serve(socket)))
 
-    const diallers = yield* FiberMap.make<string>()
+    const dialers = yield* FiberMap.make<string>()
     let addresses: typeof peers = new Map()
     const setPeers = Effect.fnUntraced(function* (next: typeof peers) {
       for (const [peer, address] of addresses)
-        if (next.get(peer) !== address) yield* FiberMap.remove(diallers, peer)
+        if (next.get(peer) !== address) yield* FiberMap.remove(dialers, peer)
       for (const [peer, address] of (addresses = next)) {
         const dial = Effect.suspend(() => serve(new WebSocket(`ws://${address}`), peer))
         if (peer !== nodeId)
-          yield* FiberMap.run(diallers, peer, Effect.repeat(dial, Schedule.spaced("50 millis")), {
+          yield* FiberMap.run(dialers, peer, Effect.repeat(dial, Schedule.spaced("50 millis")), {
             onlyIfMissing: true
           })
       }

@@ -8,7 +8,7 @@ import * as Layer from "effect/Layer"
 import * as ManagedRuntime from "effect/ManagedRuntime"
 import * as Schedule from "effect/Schedule"
 import { assert } from "vitest"
-import * as Patient from "../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import { Counter } from "../../docs/snippets/Counter.ts"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { checkAccess, it } from "../support/Browser.ts"
@@ -27,7 +27,7 @@ it("the page of a counter names it, shows its nodes and writes, and has no keys 
     const options = {
       nodeId: `n${n}`,
       members,
-      config: Patient.config,
+      config: LongTimeouts.config,
       directory: path.join(directory, `n${n}`)
     }
     const node = NodeRaft.layer(Counter, { ...options, http: address(100 + n) })

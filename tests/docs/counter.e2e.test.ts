@@ -111,7 +111,7 @@ Command.scenario("call, status, member add, transfer, backup and restore work on
       `${Math.ceil(Date.now() / 1000)}`
     ])
 
-    const [store] = yield* Serving.places(1)
+    const [store] = yield* Serving.nodeSpecs(1)
     const wrong = [
       "--node-id",
       "n1",

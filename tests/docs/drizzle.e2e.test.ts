@@ -17,7 +17,7 @@ import * as Serving from "../support/Serving.ts"
 
 scenario("an imported database is migrated, and Drizzle's joins and relational queries read it", () =>
   Effect.gen(function* () {
-    const { directory, peerPort } = (yield* Serving.places(1))[0]!
+    const { directory, peerPort } = (yield* Serving.nodeSpecs(1))[0]!
     const file = NodePath.join(yield* temporaryDirectory, "blog.db")
     const db = new DatabaseSync(file)
     db.exec(

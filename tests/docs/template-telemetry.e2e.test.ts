@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import { once } from "node:events"
 import { createServer, type RequestListener } from "node:http"
 import type { AddressInfo } from "node:net"
-import * as Patient from "../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 
@@ -24,7 +24,7 @@ const buyTicket = Effect.fnUntraced(function* (collect: RequestListener, env: Re
         directory,
         http,
         autopilot: false,
-        config: Patient.soleConfig
+        config: LongTimeouts.soleConfig
       }),
       PORT: web.split(":")[1]!,
       OTEL_EXPORTER_OTLP_ENDPOINT: `http://127.0.0.1:${(collector.address() as AddressInfo).port}`,

@@ -4,7 +4,7 @@
  */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Patient from "../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
@@ -21,7 +21,7 @@ Command.scenario("the template builds, and its three nodes serve the page and ho
 
     const place = ["--directory", `${directory}/data`, "--base-port", withFreePorts("7000")]
     const program = ["--program", `${directory}/bundle/main.mjs`]
-    const up = yield* Command.start(["up", ...program, ...place, ...Patient.flagsFor(3)])
+    const up = yield* Command.start(["up", ...program, ...place, ...LongTimeouts.flagsFor(3)])
     const [first, second] = [`http://${address(301)}`, `http://${address(302)}`]
     for (const url of [first, second]) {
       yield* Http.awaitListening(`${url}/readyz`)

@@ -5,7 +5,7 @@ import * as NodeFs from "node:fs"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
-import * as Patient from "../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import * as Command from "../support/Command.ts"
 import * as ArchivedShop from "../support/fixtures/archive/ArchivedShop.ts"
 import * as Http from "../support/Http.ts"
@@ -15,9 +15,9 @@ import * as Shell from "../support/Shell.ts"
 
 interface Application {
   readonly start: (
-    place: Serving.Place,
+    place: Serving.NodeSpec,
     given: {
-      readonly places: ReadonlyArray<Serving.Place>
+      readonly places: ReadonlyArray<Serving.NodeSpec>
       readonly archive: string
       readonly restore?: string | undefined
     }
@@ -27,10 +27,10 @@ interface Application {
   readonly read: (url: string, values: ReadonlyArray<string>) => Effect.Effect<string, Error>
 }
 
-const run = (...args: ReadonlyArray<string>) => InProcess.run([...args, ...Patient.clientFlags])
+const run = (...args: ReadonlyArray<string>) => InProcess.run([...args, ...LongTimeouts.clientFlags])
 
 const loseEverythingTwice = Effect.fnUntraced(function* ({ read, start, write }: Application) {
-  const places = yield* Serving.places(3)
+  const places = yield* Serving.nodeSpecs(3)
   const urls = places.map(({ url }) => url)
   const archive = `file:${yield* Command.temporaryDirectory}/archive`
   let nodes: ReadonlyArray<Command.Running> = []
@@ -127,7 +127,7 @@ Command.scenario("so does a SQL machine, without the autopilot", () =>
           members: Object.fromEntries(places.map((each) => [each.id, `127.0.0.1:${each.peerPort}`])),
           directory,
           http: `127.0.0.1:${httpPort}`,
-          config: Patient.config
+          config: LongTimeouts.config
         },
         restore
       ),

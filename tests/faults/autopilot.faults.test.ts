@@ -11,10 +11,10 @@ import * as Http from "../support/Http.ts"
 import * as InProcess from "../support/InProcess.ts"
 import * as Serving from "../support/Serving.ts"
 
-const serve = (place: Serving.Place) =>
+const serve = (place: Serving.NodeSpec) =>
   Serving.serveWith(place, ["--autopilot", "--max-stop-delay", "600000"])
 
-const statusOf = ({ url }: Serving.Place) =>
+const statusOf = ({ url }: Serving.NodeSpec) =>
   Effect.flatMap(Http.request("GET", `${url}/status`), ({ text }) =>
     Schema.decodeEffect(Schema.fromJsonString(Status))(text)
   )
@@ -25,7 +25,7 @@ const logs = (node: Running, text: string) => until(Effect.sync(() => node.stder
 
 /** The writer sends each write once, to the follower `stays`, and fails the test if one fails. */
 const start = Effect.gen(function* () {
-  const places = yield* Serving.placesWithDefaults(3)
+  const places = yield* Serving.nodeSpecsWithDefaults(3)
   const nodes = yield* Effect.forEach(places, serve, { concurrency: 3 })
   for (const { url } of places) yield* Http.awaitReady(url)
   const { leader } = yield* statusOf(places[0]!)

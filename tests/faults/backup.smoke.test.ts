@@ -25,7 +25,7 @@ const endAll = (nodes: ReadonlyArray<Running>) =>
 describe("a backup", () => {
   scenario("of a cluster under load is restored as another cluster with every value and revision", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
+      const places = yield* Serving.nodeSpecs(3)
       const nodes = yield* Effect.forEach(places, Serving.serve, { concurrency: 3 })
       const urls = places.map(({ url }) => url)
       const written: Acknowledged = new Map()
@@ -43,7 +43,7 @@ describe("a backup", () => {
       yield* endAll(nodes)
       for (const { directory } of places) NodeFs.rmSync(directory, { recursive: true })
 
-      const others = yield* Serving.places(3)
+      const others = yield* Serving.nodeSpecs(3)
       const members = others.flatMap(({ id, peerPort }) => ["--member", `${id}=127.0.0.1:${peerPort}`])
       const now = yield* Clock.currentTimeMillis
       const restored = yield* Effect.forEach(others, ({ directory, id }) =>

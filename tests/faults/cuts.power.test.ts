@@ -13,7 +13,7 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
-import * as Patient from "../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Serving from "../support/Serving.ts"
@@ -48,11 +48,11 @@ interface Client {
 
 const connect = Effect.fnUntraced(function* (
   { machine }: Workload,
-  places: ReadonlyArray<Serving.Place>
+  places: ReadonlyArray<Serving.NodeSpec>
 ): Effect.gen.Return<Client, Error, Scope.Scope> {
   const options = {
     endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
-    ...Patient.client
+    ...LongTimeouts.client
   }
   if (machine === "sql") {
     const notes = Context.get(yield* Layer.build(NodeRaft.layerClient(Notes, options)), Notes)
@@ -80,13 +80,16 @@ const whileRunning = <A, E, R>(nodes: ReadonlyArray<Command.Running>, effect: Ef
 
 const makeCluster = Effect.fnUntraced(function* (workload: Workload) {
   const disks = yield* Effect.replicateEffect(Disks.make, 3)
-  const places = (yield* Serving.places(3)).map((place, at) => ({ ...place, directory: `${disks[at]}/data` }))
+  const places = (yield* Serving.nodeSpecs(3)).map((place, at) => ({
+    ...place,
+    directory: `${disks[at]}/data`
+  }))
   const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
   const valueOf = (key: string) => "".padEnd(workload.valueBytes, `${key};`)
   const acknowledged: Array<string> = []
   let sent = 0
 
-  const start = Effect.fnUntraced(function* (some: ReadonlyArray<Serving.Place>, archive = "") {
+  const start = Effect.fnUntraced(function* (some: ReadonlyArray<Serving.NodeSpec>, archive = "") {
     const nodes = yield* Effect.forEach(some, ({ clientsPort, directory, httpPort, id }) => {
       const addresses = { http: `127.0.0.1:${httpPort}`, clients: `127.0.0.1:${clientsPort}` }
       const options = { nodeId: id, directory, members, config: workload.config, ...addresses }
@@ -120,7 +123,7 @@ const makeCluster = Effect.fnUntraced(function* (workload: Workload) {
   }, Effect.scoped)
 
   /** The two nodes run on copies of their directories, so that they cannot repair them for the next pair. */
-  const expectAllWithout = Effect.fnUntraced(function* (absent: Serving.Place) {
+  const expectAllWithout = Effect.fnUntraced(function* (absent: Serving.NodeSpec) {
     const copies = yield* Command.temporaryDirectory
     const pair = places.filter((place) => place !== absent)
     for (const { directory, id } of pair) NodeFs.cpSync(directory, `${copies}/${id}`, { recursive: true })
@@ -142,7 +145,7 @@ const makeCluster = Effect.fnUntraced(function* (workload: Workload) {
 
 const survivesCuts = Effect.fnUntraced(function* (
   workload: Workload,
-  isReadyForCut: (place: Serving.Place) => Effect.Effect<boolean, Error> = () => Effect.succeed(true)
+  isReadyForCut: (place: Serving.NodeSpec) => Effect.Effect<boolean, Error> = () => Effect.succeed(true)
 ) {
   const { disks, expectAllInEachPair, places, writeAndKill } = yield* makeCluster(workload)
   for (let cut = 0; cut < cuts; cut++) {
@@ -153,7 +156,7 @@ const survivesCuts = Effect.fnUntraced(function* (
 })
 
 /** Whether the node has taken a snapshot since it started. */
-const hasTakenSnapshot = ({ url }: Serving.Place) =>
+const hasTakenSnapshot = ({ url }: Serving.NodeSpec) =>
   Effect.map(Http.request("GET", `${url}/metrics`), ({ text }) =>
     /^raft_snapshot_duration_seconds_count\S* [1-9]/m.test(text)
   )

@@ -127,7 +127,7 @@ describe("serve", () => {
     "does not load grpc-js or the modules for faults, and needs no file of its release when the page is opened",
     () =>
       Effect.gen(function* () {
-        const [place] = yield* Serving.placesWithDefaults(1)
+        const [place] = yield* Serving.nodeSpecsWithDefaults(1)
         const preload = NodePath.resolve(import.meta.dirname, "LoadedModules.ts")
         const node = yield* Serving.serveWith(place!, ["--etcd", `127.0.0.1:${place!.etcdPort}`], { preload })
         expect(node.stderr()).toMatch(/loaded .*\/etcd\/src\/EtcdServer\.ts/)

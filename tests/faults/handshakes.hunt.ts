@@ -64,10 +64,10 @@ const openProxy = (port: number, delays: Delays) => {
     from.on("error", () => from.destroy())
     from.on("close", () => enqueue(0.3, () => to.destroySoon()))
   }
-  const server = Net.createServer((dialler) => {
+  const server = Net.createServer((dialer) => {
     const listener = Net.connect(port + 1, "127.0.0.1")
-    forward(dialler, listener, [0.5, 0.1])
-    forward(listener, dialler, [0.15, 0.15])
+    forward(dialer, listener, [0.5, 0.1])
+    forward(listener, dialer, [0.15, 0.15])
   })
   return Effect.acquireRelease(
     Effect.sync(() => server.listen(port, "127.0.0.1")),

@@ -14,7 +14,7 @@ import * as Http from "../support/Http.ts"
 import * as InProcess from "../support/InProcess.ts"
 import * as Serving from "../support/Serving.ts"
 
-const putMany = (place: Serving.Place, name: string) =>
+const putMany = (place: Serving.NodeSpec, name: string) =>
   Effect.forEach(
     [1, 2, 3, 4, 5],
     (number) => Http.putDuringFault(place.url, `${name}-${number}`, `value of ${name}-${number}`),
@@ -23,13 +23,13 @@ const putMany = (place: Serving.Place, name: string) =>
     }
   )
 
-const statusOf = ({ url }: Serving.Place) =>
+const statusOf = ({ url }: Serving.NodeSpec) =>
   Effect.flatMap(Http.request("GET", `${url}/status`), ({ text }) =>
     Schema.decodeEffect(Schema.fromJsonString(Status))(text)
   )
 
 /** The value in a node's own state, read without asking other nodes. */
-const hasItself = ({ url }: Serving.Place, key: string) =>
+const hasItself = ({ url }: Serving.NodeSpec, key: string) =>
   Effect.map(
     Http.request("GET", `${url}/kv/${key}?consistency=stale`),
     ({ text }) => text === `value of ${key}`
@@ -44,8 +44,8 @@ const kill = (node: Running) =>
 describe("a follower whose disk fails, or a leader whose disk is full,", () => {
   scenario("stops, reports why, and has every acknowledged write after a restart", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.placesWithDefaults(3)
-      const [first, second, victim] = places as [Serving.Place, Serving.Place, Serving.Place]
+      const places = yield* Serving.nodeSpecsWithDefaults(3)
+      const [first, second, victim] = places as [Serving.NodeSpec, Serving.NodeSpec, Serving.NodeSpec]
       yield* Effect.forEach([first, second], Serving.serve, { concurrency: 2 })
       for (const [code, leader, words] of [
         [
@@ -95,10 +95,10 @@ describe("a follower whose disk fails, or a leader whose disk is full,", () => {
 describe("a node", () => {
   scenario("whose fsync hangs fails its probes, is named by status, and exits on SIGTERM", () =>
     Effect.gen(function* () {
-      const [first, second, victim] = (yield* Serving.placesWithDefaults(3)) as [
-        Serving.Place,
-        Serving.Place,
-        Serving.Place
+      const [first, second, victim] = (yield* Serving.nodeSpecsWithDefaults(3)) as [
+        Serving.NodeSpec,
+        Serving.NodeSpec,
+        Serving.NodeSpec
       ]
       yield* Effect.forEach([first, second], Serving.serve, { concurrency: 2 })
       const fault = NodePath.join(yield* temporaryDirectory, "fault")
@@ -134,8 +134,8 @@ describe("a node", () => {
 
   scenario("whose directory is copied while it runs continues, and a second process on the copy stops", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.placesWithDefaults(3)
-      const [original, other] = places as [Serving.Place, Serving.Place]
+      const places = yield* Serving.nodeSpecsWithDefaults(3)
+      const [original, other] = places as [Serving.NodeSpec, Serving.NodeSpec]
       yield* Effect.forEach(places, Serving.serve, { concurrency: 3 })
       yield* putMany(original, "before")
       const copy = NodePath.join(yield* temporaryDirectory, "copy")
@@ -159,9 +159,9 @@ describe("a node", () => {
     "whose directory is replaced by an old copy gets the missing entries, and a node whose directory is emptied is refused",
     () =>
       Effect.gen(function* () {
-        const places = yield* Serving.placesWithDefaults(3)
+        const places = yield* Serving.nodeSpecsWithDefaults(3)
         const running = new Map<string, Running>()
-        const start = (place: Serving.Place) =>
+        const start = (place: Serving.NodeSpec) =>
           Effect.map(Serving.serve(place), (node) => running.set(place.id, node))
         yield* Effect.forEach(places, start, { concurrency: 3 })
         const first = places[0]!

@@ -15,14 +15,14 @@ import * as Serving from "../support/Serving.ts"
 const program = NodePath.resolve(import.meta.dirname, "../support/fixtures/machines/node.ts")
 
 const makeCluster = Effect.fnUntraced(function* (size: number) {
-  const places = yield* Serving.placesWithDefaults(size)
+  const places = yield* Serving.nodeSpecsWithDefaults(size)
   const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
-  const launch = ({ clientsPort, directory, httpPort, id }: Serving.Place, binary: Binary) => {
+  const launch = ({ clientsPort, directory, httpPort, id }: Serving.NodeSpec, binary: Binary) => {
     const addresses = { http: `127.0.0.1:${httpPort}`, clients: `127.0.0.1:${clientsPort}` }
     const options = { nodeId: id, members, directory, ...addresses }
     return Command.start([binary, JSON.stringify(options)], "", { program })
   }
-  const start = Effect.fnUntraced(function* (place: Serving.Place, binary: Binary) {
+  const start = Effect.fnUntraced(function* (place: Serving.NodeSpec, binary: Binary) {
     const running = yield* launch(place, binary)
     const isReady = Effect.match(Http.request("GET", `${place.url}/readyz`), {
       onSuccess: ({ status }) => status === 200,

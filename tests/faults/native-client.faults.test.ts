@@ -14,7 +14,7 @@ import * as Serving from "../support/Serving.ts"
 const bytes = Uint8Array.from({ length: 256 }, (_, at) => at)
 
 /** Starts a node that listens for native clients too. */
-const serve = Effect.fnUntraced(function* (place: Serving.Place) {
+const serve = Effect.fnUntraced(function* (place: Serving.NodeSpec) {
   const address = `127.0.0.1:${place.clientsPort}`
   const running = yield* Command.start(["serve", ...place.flags, "--clients", address])
   yield* running.waitForOutput(new RegExp(`^node ${place.id} ready: .*, clients at ${address}$`, "m"))
@@ -23,7 +23,7 @@ const serve = Effect.fnUntraced(function* (place: Serving.Place) {
 
 scenario("with sessions every write is acknowledged and kept although the leader is killed", () =>
   Effect.gen(function* () {
-    const nodes = yield* Effect.forEach(yield* Serving.placesWithDefaults(3), serve, { concurrency: 3 })
+    const nodes = yield* Effect.forEach(yield* Serving.nodeSpecsWithDefaults(3), serve, { concurrency: 3 })
     const endpoints = nodes.map(({ address }) => address)
     const client = yield* Layer.build(
       Layer.provide(Kv.layer, KvMachine.layerClient({ endpoints, exactlyOnce: true })).pipe(

@@ -16,7 +16,7 @@ Command.scenario(
   "a runaway query fails without an election, and one that the budget misses blocks only one node",
   () =>
     Effect.gen(function* () {
-      const places = yield* Serving.placesWithDefaults(3)
+      const places = yield* Serving.nodeSpecsWithDefaults(3)
       const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
       const endpoints = places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`)
       const nodes = yield* Effect.forEach(places, ({ directory, httpPort, id }, at) => {

@@ -12,11 +12,11 @@ import * as Http from "../support/Http.ts"
 import * as Serving from "../support/Serving.ts"
 
 interface Node {
-  readonly place: Serving.Place
+  readonly place: Serving.NodeSpec
   readonly running: Running
 }
 
-const startAll = (places: ReadonlyArray<Serving.Place>) =>
+const startAll = (places: ReadonlyArray<Serving.NodeSpec>) =>
   Effect.forEach(
     places,
     (place) => Effect.map(Serving.serve(place), (running): Node => ({ place, running })),
@@ -49,7 +49,7 @@ const kill = (node: Node) =>
 describe("three nodes", () => {
   scenario("stop in order at SIGINT and SIGTERM", () =>
     Effect.gen(function* () {
-      const nodes = yield* startAll(yield* Serving.places(3))
+      const nodes = yield* startAll(yield* Serving.nodeSpecs(3))
       for (const [at, signal] of (["SIGTERM", "SIGINT", "SIGTERM"] as const).entries()) {
         const { running } = nodes[at]!
         running.kill(signal)
@@ -60,7 +60,7 @@ describe("three nodes", () => {
 
   scenario("keep every acknowledged write through kill -9 of the leader, and of all nodes", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
+      const places = yield* Serving.nodeSpecs(3)
       const nodes = yield* startAll(places)
       const [first, second] = places
       const bytes = Uint8Array.from({ length: 1_000 }, (_, at) => at % 256)
@@ -99,7 +99,7 @@ describe("three nodes", () => {
 describe("a node", () => {
   scenario("continues after the signals of hooks and log rotation, and opens no debugger", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const node = yield* Serving.serveWith(place!, [], { env: { NODE_OPTIONS: "--inspect-port=0" } })
       for (const signal of ["SIGUSR1", "SIGHUP", "SIGUSR2", "SIGALRM"] as const) {
         node.kill(signal)

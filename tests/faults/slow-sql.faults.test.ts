@@ -27,7 +27,7 @@ Command.scenario(
   "every slow answer is linearizable and from one state, no process is left, and the WAL stays bounded",
   () =>
     Effect.gen(function* () {
-      const places = yield* Serving.placesWithDefaults(3)
+      const places = yield* Serving.nodeSpecsWithDefaults(3)
       const dir = `${places[0]!.directory}-bundle`
       const output = { dir, entryFileNames: "main.mjs", chunkFileNames: "[name]-[hash].mjs" }
       const input = NodePath.join(import.meta.dirname, "slow-sql/node.ts")

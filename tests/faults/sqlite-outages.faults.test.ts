@@ -20,7 +20,7 @@ const config = { diskQuotaBytes: "2 MiB" }
  * A cluster with five files, and a client that writes all the time. The test fails if one of its writes does.
  */
 const underWrites = Effect.gen(function* () {
-  const places = yield* Serving.placesWithDefaults(3)
+  const places = yield* Serving.nodeSpecsWithDefaults(3)
   const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
   const endpoints = places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`)
   const nodes: Array<Command.Running> = []

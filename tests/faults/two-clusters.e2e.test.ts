@@ -8,7 +8,7 @@ import * as InProcess from "../support/InProcess.ts"
 import * as Serving from "../support/Serving.ts"
 
 const cluster = Effect.gen(function* () {
-  const [place] = yield* Serving.places(1)
+  const [place] = yield* Serving.nodeSpecs(1)
   yield* InProcess.serve(place!)
   yield* Http.put(place!.url, "key", place!.url)
   const { text } = yield* Http.request("GET", `${place!.url}/status`)
@@ -65,7 +65,7 @@ scenario("commands exit with 2 if one node is of another cluster and the others 
 scenario("the dashboard does not pass an operation on to another cluster at the leader's URL", () =>
   Effect.gen(function* () {
     const other = yield* cluster
-    const [n1, n2] = yield* Serving.places(2)
+    const [n1, n2] = yield* Serving.nodeSpecs(2)
     yield* Effect.all([InProcess.serve(n1!), InProcess.serve(n2!, ["--http-url", other.url])], {
       concurrency: 2
     })

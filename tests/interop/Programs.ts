@@ -83,8 +83,8 @@ export const startEtcd = Effect.gen(function* () {
   return url
 })
 
-export const urlOf = ({ etcdPort }: Serving.Place): string => `http://127.0.0.1:${etcdPort}`
+export const urlOf = ({ etcdPort }: Serving.NodeSpec): string => `http://127.0.0.1:${etcdPort}`
 
 /** Starts a node with the etcd API, also again after a kill. */
-export const serve = (place: Serving.Place) =>
+export const serve = (place: Serving.NodeSpec) =>
   Serving.serveWith(place, ["--etcd", `127.0.0.1:${place.etcdPort}`])

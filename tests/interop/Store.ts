@@ -8,13 +8,13 @@ import * as Programs from "./Programs.ts"
 const mebibyte = 1024 * 1024
 export const historyBytes = (Programs.isShort ? 8 : 64) * mebibyte
 
-export const serve = (place: Serving.Place) =>
+export const serve = (place: Serving.NodeSpec) =>
   Serving.serveWith(place, [
     ...["--etcd", `127.0.0.1:${place.etcdPort}`],
     ...["--history", `${historyBytes / mebibyte}`]
   ])
 
-const startNode = Effect.fnUntraced(function* (place: Serving.Place) {
+const startNode = Effect.fnUntraced(function* (place: Serving.NodeSpec) {
   let running = yield* serve(place)
   const url = Programs.urlOf(place)
   const client = yield* Programs.connect(url)
@@ -34,7 +34,7 @@ const startNode = Effect.fnUntraced(function* (place: Serving.Place) {
 })
 
 export const start = Effect.gen(function* () {
-  const nodes = yield* Effect.forEach(yield* Serving.places(3), startNode, { concurrency: "unbounded" })
+  const nodes = yield* Effect.forEach(yield* Serving.nodeSpecs(3), startNode, { concurrency: "unbounded" })
   const leaders = Effect.filter(nodes, ({ client }) =>
     Effect.match(client.call("Status", {}), {
       onFailure: () => false,

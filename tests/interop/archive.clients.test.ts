@@ -24,7 +24,7 @@ const checkStore = Effect.fnUntraced(function* (toUrl: (prefix: string) => strin
   for (const [at, [, check]] of StoreContract.cases.entries())
     yield* check(yield* ObjectStore.open(toUrl(`case-${at}`)))
 
-  const [place] = yield* Serving.places(1)
+  const [place] = yield* Serving.nodeSpecs(1)
   const { stderr } = yield* Serving.serveWith(place!, ["--archive", toUrl("kv")], {
     env: { AWS_SECRET_ACCESS_KEY: "wrong-secret" }
   })

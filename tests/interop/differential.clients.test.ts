@@ -109,7 +109,7 @@ scenario(
   "random requests and watches get the same answers as from etcd, except for the listed differences",
   () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       yield* Programs.serve(place!)
       const [etcd, ours] = [
         yield* Programs.connect(yield* Programs.startEtcd),

@@ -128,8 +128,8 @@ scenario("etcdctl inspects the cluster, moves its leader and changes its members
 
     // The previous leader forwards each change.
     const follower = etcdctlAt(old.url)
-    const [[one], [other]] = [yield* Serving.places(1), yield* Serving.places(1)]
-    const joinAt = (place: Serving.Place) =>
+    const [[one], [other]] = [yield* Serving.nodeSpecs(1), yield* Serving.nodeSpecs(1)]
+    const joinAt = (place: Serving.NodeSpec) =>
       Store.serve({
         ...place,
         id: "n4",
@@ -277,7 +277,7 @@ const resultsOf = (output: string) => output.match(/(PASS|FAIL|Slowest|Stddev).*
 scenario("etcdctl checks the memory of a cluster, and removes its keys", () =>
   Effect.gen(function* () {
     // With the default timeouts.
-    const places = yield* Serving.places(3, [])
+    const places = yield* Serving.nodeSpecs(3, [])
     yield* Effect.forEach(places, Store.serve, { concurrency: "unbounded" })
     const url = Programs.urlOf(places[0]!)
     const client = yield* Programs.connect(url)

@@ -23,7 +23,7 @@ const issue = (name: string, role: string) =>
   )
 
 /** Starts a node that advertises an address reserved for documentation, which no client can reach. */
-const serve = Effect.fnUntraced(function* (place: Serving.Place) {
+const serve = Effect.fnUntraced(function* (place: Serving.NodeSpec) {
   const { caFile, certFile, keyFile } = yield* issue(place.id, "node")
   return yield* Command.start([
     ...["serve", ...place.flags, ...Serving.clientsFlag(place)],
@@ -32,7 +32,7 @@ const serve = Effect.fnUntraced(function* (place: Serving.Place) {
   ])
 })
 
-const startHaproxy = Effect.fnUntraced(function* (places: ReadonlyArray<Serving.Place>, tls: Files) {
+const startHaproxy = Effect.fnUntraced(function* (places: ReadonlyArray<Serving.NodeSpec>, tls: Files) {
   const endpoint = `127.0.0.1:${yield* Effect.orDie(Ports.reserve((port) => [port]))}`
   const guide = readFileSync(`${Command.root}/docs/guides/machines/remote-clients.md`, "utf8")
   const config = /^listen raft\n[^`]*/m
@@ -46,12 +46,12 @@ const startHaproxy = Effect.fnUntraced(function* (places: ReadonlyArray<Serving.
   const file = `${yield* Command.temporaryDirectory}/haproxy.cfg`
   writeFileSync(file, config)
   const { stderr } = yield* Programs.start("haproxy", ["-db", "-n", "100", "-f", file])
-  const awaitState = ({ id }: Serving.Place, state: "UP" | "DOWN") =>
+  const awaitState = ({ id }: Serving.NodeSpec, state: "UP" | "DOWN") =>
     Programs.eventually(Effect.sync(stderr), (log) => log.split(`raft/${id} is `).at(-1)!.startsWith(state))
   return { awaitState, endpoint }
 })
 
-const isLeader = Effect.fnUntraced(function* ({ httpPort, id }: Serving.Place, tls: Files) {
+const isLeader = Effect.fnUntraced(function* ({ httpPort, id }: Serving.NodeSpec, tls: Files) {
   const status = yield* Programs.run("curl", [
     ...["-fsS", "--noproxy", "*", `https://127.0.0.1:${httpPort}/status`],
     ...["--cert", tls.certFile, "--key", tls.keyFile, "--cacert", tls.caFile]
@@ -61,7 +61,7 @@ const isLeader = Effect.fnUntraced(function* ({ httpPort, id }: Serving.Place, t
 
 Command.scenario("clients that can reach only HAProxy lose no write when the leader is killed", () =>
   Effect.gen(function* () {
-    const places = yield* Serving.placesWithDefaults(3)
+    const places = yield* Serving.nodeSpecsWithDefaults(3)
     const tls = yield* issue("app", "writer")
     const operator = yield* issue("admin", "operator")
     const { awaitState, endpoint } = yield* startHaproxy(places, tls)

@@ -39,7 +39,7 @@ Command.scenario(
       const imported = yield* Command.run(["import", "--from-etcd", source, file])
       expect(imported.stdout).toContain(`1406 keys and 2 leases at revision ${before.header!.revision}`)
       expect(imported.stderr, "no progress in a pipe").toBe("")
-      const place = (yield* Serving.places(1))[0]!
+      const place = (yield* Serving.nodeSpecs(1))[0]!
       yield* Command.run([
         "restore",
         file,

@@ -64,7 +64,10 @@ const connect = (endpoint: string) =>
 Command.scenario("a rolling restart behind HAProxy fails no write on any port", () =>
   Effect.gen(function* () {
     const webPorts = yield* reserve(3)
-    const places = (yield* Serving.places(3)).map((place, index) => ({ ...place, webPort: webPorts[index]! }))
+    const places = (yield* Serving.nodeSpecs(3)).map((place, index) => ({
+      ...place,
+      webPort: webPorts[index]!
+    }))
     const [native, http, etcd, web, unreachable] = (yield* reserve(5)) as [
       number,
       number,

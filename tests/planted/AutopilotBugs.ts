@@ -36,7 +36,7 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
     ...simulated,
     name: "autopilot: one short answer of the source removes healthy voters",
     claim: `a member counts as undeclared only after ten election timeouts of agreeing answers (${source})`,
-    file: "autopilot/Source.ts",
+    file: "autopilot/DeclaredMembers.ts",
     find: "isSettled = askedMillis - sameSinceMillis >= settlingTime * timeoutMillis",
     replace: "isSettled = true",
     seed: 3

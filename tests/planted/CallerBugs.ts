@@ -50,7 +50,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "the idempotency key of a command in a session is not looked up",
     claim: firstReply,
-    file: "machines/sessions/Verdict.ts",
+    file: "machines/sessions/RunDecision.ts",
     find: "if (reply !== undefined) return",
     replace: "if (reply !== undefined && session === undefined) return",
     machine: "Journals"
@@ -58,7 +58,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "the key of a caller is looked up among those of the node's process",
     claim: firstReply,
-    file: "machines/sessions/Verdict.ts",
+    file: "machines/sessions/RunDecision.ts",
     find: "toCall(key, caller)",
     replace: "toCall(key, undefined)",
     machine: "SqlJournals"

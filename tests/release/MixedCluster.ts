@@ -10,7 +10,7 @@ import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as Layer from "effect/Layer"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
-import * as Patient from "../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import { machines, Memory, Sql } from "./upgrade/Machines.ts"
@@ -21,7 +21,7 @@ type Id = (typeof nodeIds)[number]
 export const sessionTimeoutMillis = 4_000
 
 const config = {
-  ...Patient.config,
+  ...LongTimeouts.config,
   consistencyCheckInterval: 100,
   sessionTimeout: sessionTimeoutMillis,
   diskQuotaBytes: 1_000_000
@@ -64,7 +64,7 @@ export const make = Effect.fnUntraced(function* (checkouts: Readonly<Record<Id, 
 
   yield* Effect.forEach(nodeIds, (nodeId) => start(nodeId, checkouts[nodeId]), { concurrency: 3 })
   const admin = yield* Effect.provide(Admin.make({ endpoints: nodeIds.map(urlOf) }), FetchHttpClient.layer)
-  const clientOptions = { endpoints: Object.values(clients), ...Patient.client }
+  const clientOptions = { endpoints: Object.values(clients), ...LongTimeouts.client }
   const services = yield* Layer.build(NodeRaft.layerClient(machines, clientOptions))
   const kv = Context.get(services, KvMachine)
 

@@ -11,7 +11,7 @@ import * as NodeChildProcess from "node:child_process"
 import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
 import { promisify } from "node:util"
-import * as Patient from "../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import * as Command from "../support/Command.ts"
 import * as Serving from "../support/Serving.ts"
 import * as Shell from "../support/Shell.ts"
@@ -39,13 +39,13 @@ describe.each([
     () =>
       Effect.gen(function* () {
         const start = yield* install
-        const places = yield* Serving.places(3)
+        const places = yield* Serving.nodeSpecs(3)
         const [authority, certificates] = [new Authority(), yield* Command.temporaryDirectory]
         const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
         // A node that was down has to catch up from a snapshot.
-        const config = { ...Patient.config, snapshotEveryEntries: 20, snapshotTrailingEntries: 5 }
+        const config = { ...LongTimeouts.config, snapshotEveryEntries: 20, snapshotTrailingEntries: 5 }
         const startNode = Effect.fnUntraced(function* (
-          { clientsPort, directory, id }: Serving.Place,
+          { clientsPort, directory, id }: Serving.NodeSpec,
           total: number
         ) {
           const tls = authority.issue(certificates, { name: id, role: "node" })
@@ -65,7 +65,7 @@ describe.each([
 
         const nodes = yield* startAll(0)
         const clientOptions = {
-          ...Patient.client,
+          ...LongTimeouts.client,
           endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
           ...(hasTls && { tls: authority.issue(certificates, { name: "app", role: "writer" }) })
         }

@@ -51,7 +51,7 @@ scenario("every command of the bundle works without the sources", () =>
         ...["--tls-ca", files.caFile]
       ]
     }
-    const places = yield* Serving.places(3)
+    const places = yield* Serving.nodeSpecs(3)
     const nodes = yield* Effect.forEach(places, (place) =>
       start(["serve", ...place.flags, "--etcd", `127.0.0.1:${place.etcdPort}`, ...tlsOf(place.id)], "", {
         program

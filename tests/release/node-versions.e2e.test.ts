@@ -19,7 +19,7 @@ const program = NodePath.resolve(import.meta.dirname, "node-versions/node.ts")
 const all = [0, 1, 2]
 
 const startCluster = Effect.fnUntraced(function* (first: string) {
-  const places = yield* Serving.places(3)
+  const places = yield* Serving.nodeSpecs(3)
   const root = yield* Command.temporaryDirectory
   const archive = `file:${root}/archive`
   const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))

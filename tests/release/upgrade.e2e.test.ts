@@ -33,14 +33,14 @@ const writeForever = Effect.fnUntraced(function* (kv: Kv["Service"], name: strin
   }
 })
 
-const connect = (places: ReadonlyArray<Serving.Place>, exactlyOnce: boolean) => {
+const connect = (places: ReadonlyArray<Serving.NodeSpec>, exactlyOnce: boolean) => {
   const endpoints = places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`)
   const client = NodeRaft.layerClient(KvMachine, { endpoints, exactlyOnce, queryAt: "any" })
   return Effect.map(Layer.build(Layer.provide(Kv.layer, client)), Context.get(Kv))
 }
 
 /** The acknowledged keys that a node does not have, with their value and their revision or a later one. */
-const lostAt = Effect.fnUntraced(function* (place: Serving.Place, written: Acknowledged) {
+const lostAt = Effect.fnUntraced(function* (place: Serving.NodeSpec, written: Acknowledged) {
   const kv = yield* connect([place], false)
   const entries = yield* Stream.runCollect(kv.entries({ prefix: "" }))
   const found = new Map(entries.map((entry) => [entry.key, entry]))
@@ -68,8 +68,8 @@ describe("a rolling upgrade", () => {
         program: NodePath.join(lastRelease, "packages/cli/src/main.ts"),
         env: { NODE_COMPILE_CACHE: NodePath.join(lastRelease, "node_modules/.cache/compiled") }
       }
-      const places = yield* Serving.places(3)
-      const serve = Effect.fnUntraced(function* (place: Serving.Place, options?: Command.StartOptions) {
+      const places = yield* Serving.nodeSpecs(3)
+      const serve = Effect.fnUntraced(function* (place: Serving.NodeSpec, options?: Command.StartOptions) {
         const address = `127.0.0.1:${place.clientsPort}`
         const running = yield* Command.start(["serve", ...place.flags, "--clients", address], "", options)
         yield* running.waitForOutput(new RegExp(address))

@@ -21,16 +21,16 @@ import * as InProcess from "../support/InProcess.ts"
 import { bytes, publicKeys, setUp } from "./roles/Users.ts"
 import * as Serving from "../support/Serving.ts"
 
-const portsOf = ({ clientsPort, etcdPort }: Serving.Place) => [
+const portsOf = ({ clientsPort, etcdPort }: Serving.NodeSpec) => [
   ...["--clients", `127.0.0.1:${clientsPort}`],
   ...["--etcd", `127.0.0.1:${etcdPort}`]
 ]
 
-const native = ({ clientsPort }: Serving.Place) =>
+const native = ({ clientsPort }: Serving.NodeSpec) =>
   NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], exactlyOnce: false })
 
 /** A client of Ann with default options. */
-const logIn = ({ clientsPort }: Serving.Place, password: string) => {
+const logIn = ({ clientsPort }: Serving.NodeSpec, password: string) => {
   const options = { endpoints: [`127.0.0.1:${clientsPort}`], user: { name: "ann", password } }
   return Effect.map(
     Layer.build(Layer.provide(Kv.layer, NodeRaft.layerClient(KvMachine, options))),
@@ -58,7 +58,7 @@ const follow = Effect.fnUntraced(function* (url: string, headers?: Record<string
   return Fiber.join(yield* Effect.forkChild(Effect.promise(() => response.text())))
 })
 
-const gatewayOf = ({ id, url }: Serving.Place) =>
+const gatewayOf = ({ id, url }: Serving.NodeSpec) =>
   Layer.build(
     Layer.provideMerge(
       Dashboard.layerGateway({
@@ -73,8 +73,8 @@ const gatewayOf = ({ id, url }: Serving.Place) =>
 
 scenario("passwords and tokens work on every node, and streams that are open end with their permission", () =>
   Effect.gen(function* () {
-    const places = yield* Serving.places(2)
-    const [one, other] = places as [Serving.Place, Serving.Place]
+    const places = yield* Serving.nodeSpecs(2)
+    const [one, other] = places as [Serving.NodeSpec, Serving.NodeSpec]
     yield* Effect.forEach(places, (place) => InProcess.serve(place, portsOf(place)), { concurrency: 2 })
     const etcd = yield* EtcdClient.make({ endpoint: `127.0.0.1:${one.etcdPort}` })
     const gateway = yield* gatewayOf(one)
@@ -162,7 +162,7 @@ scenario("passwords and tokens work on every node, and streams that are open end
 
 scenario("a native client logs in again after a denial, so it recovers once its password is valid", () =>
   Effect.gen(function* () {
-    const place = (yield* Serving.places(1))[0]!
+    const place = (yield* Serving.nodeSpecs(1))[0]!
     yield* InProcess.serve(place, portsOf(place))
     const etcd = yield* EtcdClient.make({ endpoint: `127.0.0.1:${place.etcdPort}` })
     yield* setUp(etcd)
@@ -196,7 +196,7 @@ scenario("a native client logs in again after a denial, so it recovers once its 
 
 scenario("a lost password of root is replaced when a node starts, and the other users are kept", () =>
   Effect.gen(function* () {
-    const place = (yield* Serving.places(1))[0]!
+    const place = (yield* Serving.nodeSpecs(1))[0]!
     const { stop } = yield* InProcess.serve(place, portsOf(place))
     yield* Effect.scoped(Effect.flatMap(EtcdClient.make({ endpoint: `127.0.0.1:${place.etcdPort}` }), setUp))
     yield* stop

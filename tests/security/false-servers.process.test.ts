@@ -11,7 +11,7 @@ import * as Net from "node:net"
 import { tmpdir } from "node:os"
 import * as Tls from "node:tls"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
-import * as Patient from "../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import { temporaryDirectory } from "../support/Command.ts"
 import * as InProcess from "../support/InProcess.ts"
 import { openVault } from "./ports/Runner.ts"
@@ -86,7 +86,12 @@ const command = (args: ReadonlyArray<string>, tls?: Files) => {
 }
 
 const native: Client["run"] = ({ address }, tls) => {
-  const options = { endpoints: [address], tls, user: { name: "root", password: "secret" }, ...Patient.client }
+  const options = {
+    endpoints: [address],
+    tls,
+    user: { name: "root", password: "secret" },
+    ...LongTimeouts.client
+  }
   return Effect.provide(
     KvMachine.use((kv) => kv.Revision()),
     NodeRaft.layerClient(KvMachine, options)
@@ -134,7 +139,7 @@ const clients: ReadonlyArray<Client> = [
     name: "effect-raft put",
     trusts: overHttps,
     run: ({ address }, tls) =>
-      command(["put", "k", "v", "-e", `https://${address}`, ...Patient.clientFlags], tls)
+      command(["put", "k", "v", "-e", `https://${address}`, ...LongTimeouts.clientFlags], tls)
   },
   {
     name: "the command without a certificate",
@@ -142,7 +147,7 @@ const clients: ReadonlyArray<Client> = [
     run: ({ address }) =>
       Effect.andThen(
         trustInSystem,
-        command(["member", "remove", "n3", "-e", `https://${address}`, ...Patient.clientFlags])
+        command(["member", "remove", "n3", "-e", `https://${address}`, ...LongTimeouts.clientFlags])
       )
   },
   {
@@ -200,7 +205,7 @@ it.live.each([
     const server = yield* listen(scheme === "http" ? undefined : servers.reader, anyByte)
     const error = yield* Admin.makeNode(`${scheme}://${server.address}`).pipe(
       Effect.flatMap((node) =>
-        node.request((api) => api.node.status({}), Patient.client.timeout, { preflight: false })
+        node.request((api) => api.node.status({}), LongTimeouts.client.timeout, { preflight: false })
       ),
       Effect.provide(NodeHttp.layerClient(servers.operator)),
       Effect.flip

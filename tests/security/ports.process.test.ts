@@ -14,7 +14,7 @@ import * as Fs from "node:fs"
 import * as Net from "node:net"
 import * as Tls from "node:tls"
 import * as Peers from "../../packages/transport-tcp/test/support/Peers.ts"
-import * as Patient from "../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import * as Command from "../support/Command.ts"
 import { openVault } from "./ports/Runner.ts"
 
@@ -93,11 +93,11 @@ const http = (line: string, body = "") =>
 
 const callNative = (port: number) =>
   KvMachine.use((kv) => kv.Revision()).pipe(
-    Effect.provide(NodeRaft.layerClient(KvMachine, { endpoints: [at(port)], ...Patient.client }))
+    Effect.provide(NodeRaft.layerClient(KvMachine, { endpoints: [at(port)], ...LongTimeouts.client }))
   )
 
 const callGrpc = (port: number) =>
-  EtcdClient.make({ endpoint: at(port), timeout: Patient.client.timeout }).pipe(
+  EtcdClient.make({ endpoint: at(port), timeout: LongTimeouts.client.timeout }).pipe(
     Effect.flatMap((etcd) => etcd.call("Range", { key: Buffer.from("k") })),
     Effect.match({ onSuccess: () => "answered", onFailure: ({ message }) => message })
   )
@@ -123,7 +123,7 @@ const start = Effect.gen(function* () {
     clients: at(ports.clients),
     http: at(ports.admin),
     directory: `${directory}/n1`,
-    config: Patient.soleConfig,
+    config: LongTimeouts.soleConfig,
     tls: authority.issue(directory, { name: "n1", role: "node" })
   }
   const node = yield* Command.start([JSON.stringify(options), at(ports.runner), at(ports.etcd)], "", {

@@ -63,7 +63,7 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
 type Machine = StateMachine.Class<object, string, unknown, unknown, object>
 
 /** The options of a node that is the only member of its cluster. */
-const single = Effect.map(Serving.places(1), ([place]) => ({
+const single = Effect.map(Serving.nodeSpecs(1), ([place]) => ({
   nodeId: "n1",
   members: { n1: `127.0.0.1:${place!.peerPort}` },
   directory: place!.directory,

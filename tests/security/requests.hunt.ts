@@ -26,7 +26,7 @@ import { hasStackTrace } from "./fuzz/Library.ts"
 import * as Native from "./fuzz/Native.ts"
 import * as Routes from "./fuzz/Routes.ts"
 import { show, Values } from "./fuzz/Values.ts"
-import type { Place } from "../support/Serving.ts"
+import type { NodeSpec } from "../support/Serving.ts"
 import * as Serving from "../support/Serving.ts"
 
 const seed = Number(process.env["SEED"] ?? 1)
@@ -38,10 +38,10 @@ const maxRssBytes = 3 * Extremes.maxDataBytes + 512 * 1024 * 1024
 const Usage = Schema.fromJsonString(
   Schema.Struct({ peakBytes: Schema.Finite, longestBlockMillis: Schema.Finite })
 )
-const usageFile = ({ directory }: Place) => `${directory}.usage`
-const usageOf = (place: Place) => Schema.decodeSync(Usage)(NodeFs.readFileSync(usageFile(place), "utf8"))
+const usageFile = ({ directory }: NodeSpec) => `${directory}.usage`
+const usageOf = (place: NodeSpec) => Schema.decodeSync(Usage)(NodeFs.readFileSync(usageFile(place), "utf8"))
 
-const startAll = (places: ReadonlyArray<Place>) =>
+const startAll = (places: ReadonlyArray<NodeSpec>) =>
   Effect.forEach(
     places,
     Effect.fnUntraced(function* (place) {
@@ -76,7 +76,7 @@ const values = new Values(seed, ["n9", KvMachine.key, "large/0", "large/", "smal
  * Sends each request to a random node, and on to the leader if that node says so. Returns the GETs that
  * succeeded.
  */
-const fuzzRoutes = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {
+const fuzzRoutes = Effect.fnUntraced(function* (places: ReadonlyArray<NodeSpec>) {
   const { paths } = yield* Effect.promise(async () => {
     const document = await fetch(`${places[0]!.url}/openapi.json`)
     return (await document.json()) as { readonly paths: Record<string, object> }
@@ -106,7 +106,7 @@ const fuzzRoutes = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {
     .filter((request) => request.method === "GET" && succeeded.has(request))
 })
 
-const fuzzNative = (places: ReadonlyArray<Place>) =>
+const fuzzNative = (places: ReadonlyArray<NodeSpec>) =>
   Effect.forEach(places, ({ clientsPort }) => Native.fuzz(clientsPort, values, rounds / 2)).pipe(
     Effect.map((reasons) => reasons.flatMap((ofNode) => [...ofNode])),
     Effect.provide(TcpClientTransport.layer())
@@ -116,7 +116,7 @@ const fuzzNative = (places: ReadonlyArray<Place>) =>
  * Each transaction also writes a key of its own, whose version says how often the transaction was applied.
  */
 const fuzzLimits = Effect.fnUntraced(function* (
-  places: ReadonlyArray<Place>,
+  places: ReadonlyArray<NodeSpec>,
   gets: ReadonlyArray<Apis.Request>
 ) {
   const draw = new Extremes.Extremes(seed)
@@ -149,7 +149,7 @@ const fuzzLimits = Effect.fnUntraced(function* (
 }, Effect.scoped)
 
 /** The versions of the marks, and a hash of all entries, as this node has them. */
-const contentsAt = Effect.fnUntraced(function* (place: Place) {
+const contentsAt = Effect.fnUntraced(function* (place: NodeSpec) {
   const kv = yield* Apis.nativeClient([place], false, "any")
   // Nothing that was proposed earlier can be applied after this write.
   yield* patiently(kv.delete("barrier"))
@@ -166,7 +166,7 @@ const allowedVersions = { applied: [1], none: [0], unknown: [0, 1] }
 Command.scenario(
   `invalid and extreme requests get true answers, stop no node, stay within the memory bound, and are replayed (seed ${seed})`,
   Effect.fnUntraced(function* () {
-    const places = yield* Serving.places(3)
+    const places = yield* Serving.nodeSpecs(3)
     const nodes = yield* startAll(places)
     const gets = yield* fuzzRoutes(places)
     yield* Effect.scoped(Effect.flatMap(Apis.nativeClient(places, true), fill))

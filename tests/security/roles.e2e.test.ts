@@ -22,7 +22,7 @@ const start = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
   const issue = (name: string, role?: string) =>
     authority.issue(directory, { name, ...(role === undefined ? {} : { role }) })
-  const places = yield* Serving.places(2)
+  const places = yield* Serving.nodeSpecs(2)
   yield* Effect.forEach(
     places,
     (place) =>

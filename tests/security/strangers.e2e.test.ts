@@ -60,7 +60,7 @@ Command.scenario(
   "no attack fails a page's command, stops a node or fills the log",
   () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
+      const places = yield* Serving.nodeSpecs(3)
       const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
       const config = scale > 1 ? {} : { electionTimeout: "2 seconds" }
       const nodes = yield* Effect.forEach(places, ({ clientsPort, directory, httpPort, id }) =>

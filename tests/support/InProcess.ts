@@ -15,7 +15,7 @@ import * as Cli from "@effect-raft/cli/Cli"
 import * as ExitCode from "@effect-raft/cli/ExitCode"
 import { checked } from "./Checked.ts"
 import { until } from "./Command.ts"
-import type { Place } from "./Serving.ts"
+import type { NodeSpec } from "./Serving.ts"
 
 export interface Ended {
   readonly code: number
@@ -65,7 +65,7 @@ export interface Node {
 }
 
 /** Runs `effect-raft serve` at a place, and waits until the node is ready. */
-export const serve = Effect.fnUntraced(function* (place: Place, flags: ReadonlyArray<string> = []) {
+export const serve = Effect.fnUntraced(function* (place: NodeSpec, flags: ReadonlyArray<string> = []) {
   const console = yield* TestConsole.make
   const running = yield* Cli.run(["serve", ...place.flags, ...flags]).pipe(
     Effect.provide(NodeServices.layer),

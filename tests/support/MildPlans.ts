@@ -14,12 +14,12 @@ interface Conditions {
   readonly clients?: number
 }
 
-type Place = FaultOf<"Rush">["at"]
+type Place = FaultOf<"LoadSpike">["at"]
 
 const handlers: Timed = [0, 20_000, { _tag: "SlowHandler", node: "all", handlerMillis: 20 }]
 
 const spike = (at: Place, hasSessions: boolean, perSecond = 150, timeoutMillis = 1_000): Fault => ({
-  _tag: "Rush",
+  _tag: "LoadSpike",
   at,
   hasSessions,
   perSecond,

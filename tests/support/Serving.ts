@@ -6,12 +6,12 @@ import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Patient from "../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import * as Command from "./Command.ts"
 
-export interface Place {
+export interface NodeSpec {
   readonly id: string
   readonly url: string
   readonly directory: string
@@ -26,30 +26,30 @@ export interface Place {
 }
 
 /** The flag with which a node listens at its `clientsPort`. */
-export const clientsFlag = ({ clientsPort }: Place) => ["--clients", `127.0.0.1:${clientsPort}`]
+export const clientsFlag = ({ clientsPort }: NodeSpec) => ["--clients", `127.0.0.1:${clientsPort}`]
 
 /** A native client of a node that has {@link clientsFlag}. */
-export const connect = ({ clientsPort }: Place) =>
+export const connect = ({ clientsPort }: NodeSpec) =>
   Layer.build(
     Layer.provide(
       Kv.layer,
-      NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], ...Patient.client })
+      NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], ...LongTimeouts.client })
     )
   ).pipe(Effect.map(Context.get(Kv)))
 
 /**
- * The places of the nodes of a new cluster: free ports and new directories. `timing` are the flags for their
+ * Describes the nodes of a new cluster: free ports and new directories. `timing` are the flags for their
  * timeouts.
  */
-export const places = Effect.fnUntraced(function* (
+export const nodeSpecs = Effect.fnUntraced(function* (
   count: number,
-  timing: ReadonlyArray<string> = Patient.flagsFor(count)
+  timing: ReadonlyArray<string> = LongTimeouts.flagsFor(count)
 ) {
   const root = yield* Command.temporaryDirectory
   const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, count)))
   const ids = Array.from({ length: count }, (_, at) => `n${at + 1}`)
   const members = ids.flatMap((id, at) => ["--member", `${id}=127.0.0.1:${base + at + 1}`])
-  return ids.map((id, at): Place => {
+  return ids.map((id, at): NodeSpec => {
     const peerPort = base + at + 1
     const httpPort = base + 101 + at
     const clientsPort = base + 201 + at
@@ -70,14 +70,14 @@ export const places = Effect.fnUntraced(function* (
 })
 
 /** Places whose nodes have the timeouts that users have, for the fault tests. */
-export const placesWithDefaults = (count: number) => places(count, [])
+export const nodeSpecsWithDefaults = (count: number) => nodeSpecs(count, [])
 
 /** Starts a node and waits until it reports that it is ready. */
-export const serve = (place: Place) => serveWith(place, [])
+export const serve = (place: NodeSpec) => serveWith(place, [])
 
 /** Starts a node with more flags and with options for its process. */
 export const serveWith = Effect.fnUntraced(function* (
-  place: Place,
+  place: NodeSpec,
   flags: ReadonlyArray<string>,
   options?: Command.StartOptions
 ) {

@@ -14,7 +14,7 @@ export interface Story {
 /**
  * What a reader can do to a node. In a story no time passes by itself, so a node times out only on request.
  */
-export type Deed =
+export type UserAction =
   | Act
   | { readonly _tag: "TimeOut"; readonly node: string }
   | { readonly _tag: "Heartbeat"; readonly node: string }
@@ -54,25 +54,25 @@ export const commandsUntil = (
   return [...before, last.line]
 }
 
-/** A deed as commands of a script. */
-export const toCommands = (deed: Deed): ReadonlyArray<string> => {
-  switch (deed._tag) {
+/** An action as commands of a script. */
+export const toCommands = (action: UserAction): ReadonlyArray<string> => {
+  switch (action._tag) {
     case "Propose":
-      return [`${deed.node} proposes ${deed.command}`, "let it run"]
+      return [`${action.node} proposes ${action.command}`, "let it run"]
     case "Crash":
-      return [`${deed.node} crashes`]
+      return [`${action.node} crashes`]
     case "Restart":
-      return [`${deed.node} restarts`]
+      return [`${action.node} restarts`]
     case "CutOff":
-      return [deed.nodes.length === 0 ? "heal" : `cut off ${deed.nodes.join(" ")}`]
+      return [action.nodes.length === 0 ? "heal" : `cut off ${action.nodes.join(" ")}`]
     case "Heal":
       return ["heal"]
     case "TimeOut":
-      return [`${deed.node} times out`, "let it run"]
+      return [`${action.node} times out`, "let it run"]
     case "Heartbeat":
-      return [`${deed.node} sends heartbeats`, "let it run"]
+      return [`${action.node} sends heartbeats`, "let it run"]
     case "Flush":
       // All that it has begun. A step of a story begins fewer.
-      return [`${deed.node} finishes 99 writes`, "let it run"]
+      return [`${action.node} finishes 99 writes`, "let it run"]
   }
 }

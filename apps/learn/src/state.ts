@@ -210,16 +210,21 @@ export const showSection = (position: number): void => {
 }
 
 /** Does something to a node now. What happened after this moment is forgotten. */
-export const act = (deed: Story.Deed): void => {
+export const act = (action: Story.UserAction): void => {
   const wasPlaying = isPlaying.value
-  if (run !== undefined && deed._tag !== "TimeOut" && deed._tag !== "Heartbeat" && deed._tag !== "Flush") {
+  if (
+    run !== undefined &&
+    action._tag !== "TimeOut" &&
+    action._tag !== "Heartbeat" &&
+    action._tag !== "Flush"
+  ) {
     const now = Math.ceil(atMillis.value)
     if (now < run.nowMillis) {
       const { acts, ...rest } = run.run
       run = SimulatedRun.start({ ...rest, acts: acts.filter((known) => known.atMillis <= now) })
     }
     run.runUntil(now)
-    run.act(deed)
+    run.act(action)
     recording.value = run.recording
     go(now)
     // After a reload the page shows the same run.
@@ -235,7 +240,7 @@ export const act = (deed: Story.Deed): void => {
   show({
     _tag: "Story",
     name: story.value!.name,
-    commands: [...kept, ...Story.toCommands(deed)],
+    commands: [...kept, ...Story.toCommands(action)],
     atMillis: from
   })
   play()

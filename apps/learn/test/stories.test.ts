@@ -67,13 +67,13 @@ describe("the stories", () => {
 
   it("continue with what the reader does", () => {
     const story = storyOf("05-two-leaders.txt")
-    const deeds: ReadonlyArray<Story.Deed> = [
+    const actions: ReadonlyArray<Story.UserAction> = [
       { _tag: "Crash", node: NodeId.make("n1") },
       { _tag: "TimeOut", node: "n2" },
       { _tag: "Propose", node: NodeId.make("n2"), command: "x" }
     ]
     const before = Story.commandsUntil(Story.play(story, []), 1_200)
-    const { recording } = Story.play(story, [...before, ...deeds.flatMap(Story.toCommands)])
+    const { recording } = Story.play(story, [...before, ...actions.flatMap(Story.toCommands)])
     const nodes = Recording.at(recording, recording.endMillis).nodes.filter(({ isUp }) => isUp)
     assert.deepStrictEqual(
       nodes.map(({ entries }) => entries.map(({ text }) => text).join()),
@@ -84,10 +84,10 @@ describe("the stories", () => {
 
 it("a story with slow disks continues when the reader lets them finish their writes", () => {
   const story = storyOf("08-disk-first.txt")
-  const flush = (node: string): Story.Deed => ({ _tag: "Flush", node })
-  const deeds: ReadonlyArray<Story.Deed> = [{ _tag: "TimeOut", node: "n3" }, flush("n3"), flush("n2")]
+  const flush = (node: string): Story.UserAction => ({ _tag: "Flush", node })
+  const actions: ReadonlyArray<Story.UserAction> = [{ _tag: "TimeOut", node: "n3" }, flush("n3"), flush("n2")]
   const before = Story.commandsUntil(Story.play(story, []), 0)
-  const { recording } = Story.play(story, [...before, ...deeds.flatMap(Story.toCommands)])
+  const { recording } = Story.play(story, [...before, ...actions.flatMap(Story.toCommands)])
   const leaders = Recording.at(recording, recording.endMillis).nodes.filter(({ role }) => role === "Leader")
   assert.deepStrictEqual(
     leaders.map(({ nodeId }) => nodeId),

@@ -18,7 +18,7 @@ import { type CommandFailed, misuse, misuseAsNotRun } from "./ExitCode.ts"
 const withCommands = (commands: ReadonlyArray<Any>) =>
   Command.make("effect-raft").pipe(
     Command.withDescription(
-      "Run a replicated key-value store, or an application of your own. `effect-raft init` writes one; `effect-raft up` starts a cluster on this machine."
+      "Run a replicated key-value store, or an application of your own. `effect-raft init` writes one; `effect-raft up` starts a cluster on this host."
     ),
     Command.withSubcommands(commands)
   )

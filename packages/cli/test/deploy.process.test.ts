@@ -35,7 +35,7 @@ const metrics = Effect.gen(function* () {
     Object.values<Metric.Metric<number, unknown>>(all)
   ))
     yield* Metric.value(metric)
-  const [place] = yield* Serving.places(1)
+  const [place] = yield* Serving.nodeSpecs(1)
   const files = new Authority().issue(yield* temporaryDirectory, { name: place!.id })
   const { caFile, certFile, keyFile } = files
   yield* InProcess.serve(place!, [`--tls-cert=${certFile}`, `--tls-key=${keyFile}`, `--tls-ca=${caFile}`])

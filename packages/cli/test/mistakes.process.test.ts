@@ -28,7 +28,7 @@ const expectPlain = (ended: Ended, code: number, message: RegExp) => {
 }
 
 /** A cluster of one node. */
-const alone = Effect.map(Serving.places(1), ([place]) => place!)
+const alone = Effect.map(Serving.nodeSpecs(1), ([place]) => place!)
 
 /** A server that occupies a port. */
 const occupy = (port: number): Effect.Effect<Net.Server, never, Scope.Scope> =>
@@ -39,14 +39,14 @@ const occupy = (port: number): Effect.Effect<Net.Server, never, Scope.Scope> =>
     (server) => Effect.callback<void>((resume) => void server.close(() => resume(Effect.void)))
   )
 
-const put = (place: Serving.Place, key: string, body: Uint8Array<ArrayBuffer> | string) =>
+const put = (place: Serving.NodeSpec, key: string, body: Uint8Array<ArrayBuffer> | string) =>
   Http.requestKey("PUT", place.url, key, body)
 
-const textOf = (place: Serving.Place, key: string) =>
+const textOf = (place: Serving.NodeSpec, key: string) =>
   Effect.map(Http.requestKey("GET", place.url, key), ({ text }) => text)
 
 /** Runs a node, writes a key, and stops the node. */
-const leaveData = Effect.fnUntraced(function* (place: Serving.Place) {
+const leaveData = Effect.fnUntraced(function* (place: Serving.NodeSpec) {
   const node = yield* InProcess.serve(place)
   for (const key of ["first", "kept", "last"]) {
     const { status, text } = yield* put(place, key, `value of ${key}`)
@@ -145,7 +145,7 @@ describe("a directory", () => {
   scenario("in use is refused to a second process, and the first process is not affected", () =>
     Effect.gen(function* () {
       const place = yield* alone
-      const [other] = yield* Serving.places(1)
+      const [other] = yield* Serving.nodeSpecs(1)
       yield* InProcess.serve(place)
       yield* put(place, "kept", "yes")
       const second = yield* run(
@@ -263,13 +263,13 @@ scenario(
   "a new cluster that lists a member of another cluster by mistake does not disconnect that member",
   () =>
     Effect.gen(function* () {
-      const ours = yield* Serving.places(3)
+      const ours = yield* Serving.nodeSpecs(3)
       const third = ours[2]!
       const nodes = yield* Effect.forEach(ours, (place) => InProcess.serve(place), {
         concurrency: "unbounded"
       })
       expect((yield* put(third, "key", "before")).status).toBe(200)
-      const theirs = yield* Serving.places(3)
+      const theirs = yield* Serving.nodeSpecs(3)
       for (const place of theirs.slice(0, 2)) {
         const flags = place.flags.map((flag) =>
           flag === `n3=127.0.0.1:${theirs[2]!.peerPort}` ? `n3=127.0.0.1:${third.peerPort}` : flag

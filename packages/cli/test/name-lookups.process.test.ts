@@ -18,7 +18,7 @@ const hangingLookup = Effect.map(Command.temporaryDirectory, (directory) => {
 
 Command.scenario("a command reads from the next endpoint while the lookup of the first one hangs", () =>
   Effect.gen(function* () {
-    const [place] = yield* Serving.places(1)
+    const [place] = yield* Serving.nodeSpecs(1)
     yield* Serving.serve(place!)
     yield* Http.put(place!.url, "k", "v")
     const args = ["get", "k", "-e", `http://dead.test:7101,${place!.url}`]

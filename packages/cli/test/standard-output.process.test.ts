@@ -3,7 +3,7 @@ import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import * as Command from "../../../tests/support/Command.ts"
@@ -25,14 +25,14 @@ describe("a command whose output cannot be written", () => {
     "fails and reports the error, but without a message if the reader has closed the pipe",
     () =>
       Effect.gen(function* () {
-        const [place] = yield* Serving.places(1)
+        const [place] = yield* Serving.nodeSpecs(1)
         yield* InProcess.serve(place!)
         const endpoint = ["--endpoint", place!.url]
         yield* Http.requestKey("PUT", place!.url, "big", new Uint8Array(900_000))
 
         const commands = [
           ["get", "big"],
-          ["status", ...Patient.clientFlags],
+          ["status", ...LongTimeouts.clientFlags],
           ["member", "list", "--json"]
         ]
         for (const command of commands) {
@@ -74,7 +74,7 @@ describe("a command whose reader has stopped reading", () => {
 
   Command.scenario("waits for it, and loses nothing", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       yield* InProcess.serve(place!)
       for (let at = 0; at < 15; at++) yield* Http.put(place!.url, `k/${at}`, "v".repeat(valueBytes))
       const env = { REPORT: NodePath.join(yield* Command.temporaryDirectory, "report") }
@@ -129,12 +129,12 @@ describe("a process that runs until it is stopped", () => {
 
   Command.scenario("continues without standard output, and reports this once", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const node = yield* Command.start(["serve", ...place!.flags], "", onFullDisk)
       const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 1)))
       const directory = yield* Command.temporaryDirectory
       const flags = ["--nodes", "1", "--directory", directory, "--base-port", String(base)]
-      const up = yield* Command.start(["up", ...flags, ...Patient.flagsFor(1)], "", onFullDisk)
+      const up = yield* Command.start(["up", ...flags, ...LongTimeouts.flagsFor(1)], "", onFullDisk)
       const urls = [place!.url, `http://127.0.0.1:${base + 101}`]
       for (const [at, program] of [node, up].entries()) {
         yield* Command.until(Effect.sync(() => program.stderr().includes("cannot be written")))
@@ -148,7 +148,7 @@ describe("a process that runs until it is stopped", () => {
 
   Command.scenario("continues if the file for its output and its log is on a full disk", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const node = yield* Command.start(["serve", ...place!.flags], "", {
         shell: `${onFullDisk.shell} 2>&1`
       })

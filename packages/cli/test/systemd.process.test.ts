@@ -57,7 +57,7 @@ for (const [name, code, changes, reason] of [
 if (process.platform === "linux")
   Command.scenario("a reload at any moment of the start leaves the node running", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const node = yield* Command.start(["serve", ...place!.flags])
       const shell = scriptOf("ExecReload").replaceAll("${MAINPID}", `${node.pid}`)
       const reload = Effect.map(Command.run([], "", { shell }), () =>
@@ -73,7 +73,7 @@ Command.scenario("SIGHUP does not stop a node whose modules are still loading", 
     const preload = `data:text/javascript,${encodeURIComponent(
       'process.on("newListener", (name) => name === "SIGTERM" && queueMicrotask(() => process.emit("SIGHUP")))'
     )}`
-    const [place] = yield* Serving.places(1)
+    const [place] = yield* Serving.nodeSpecs(1)
     const node = yield* Command.start(["serve", ...place!.flags], "", { preload })
     yield* node.waitForOutput(/ ready: /)
   })

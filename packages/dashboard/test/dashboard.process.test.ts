@@ -9,7 +9,7 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 import * as Remote from "../src/internal/Remote.ts"
 
@@ -21,7 +21,12 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
 
 const node = Layer.provideMerge(
   NodeHttp.layer({ listen: "127.0.0.1:0" }),
-  Counter.layer({ nodeId: "n1", members: { n1: "memory:1" }, config: Patient.soleConfig, exactlyOnce: false })
+  Counter.layer({
+    nodeId: "n1",
+    members: { n1: "memory:1" },
+    config: LongTimeouts.soleConfig,
+    exactlyOnce: false
+  })
 ).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory]))
 
 const app = Layer.provideMerge(Dashboard.layer, node)

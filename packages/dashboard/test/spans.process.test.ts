@@ -6,7 +6,7 @@ import { Effect, Layer, Schema, Stream } from "effect"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 import * as Http from "../../../tests/support/Http.ts"
 import * as Spans from "../../../tests/support/Spans.ts"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 
 class Idle extends StateMachine.Service<Idle>()("test/Idle", { state: Schema.Int, initial: 0 }) {}
@@ -27,7 +27,7 @@ it.live("probes, scrapes and an open page make no spans, at the leader or at a f
     const { spans, tracer } = Spans.makeRecorder()
     for (const nodeId of ["n1", "n2", "n3"] as const) {
       const place = { nodeId, members, directory: `${directory}/${nodeId}`, http: http[nodeId] }
-      const node = NodeRaft.layer(Idle, { ...place, config: Patient.config })
+      const node = NodeRaft.layer(Idle, { ...place, config: LongTimeouts.config })
       yield* Effect.withTracer(Layer.build(Layer.provide(Layer.fresh(Dashboard.layer), node)), tracer)
     }
     for (const address of Object.values(http)) {

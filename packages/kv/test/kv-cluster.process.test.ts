@@ -16,7 +16,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { Kv } from "../src/Kv.ts"
 import * as KvHttp from "../src/KvHttp.ts"
 import { KvMachine } from "../src/KvMachine.ts"
@@ -57,7 +57,7 @@ const start = (name: string, transport: RaftTransport["Service"], config: RaftCo
     return { name, port, raft, stop: Scope.close(scope, Exit.void) } satisfies Node
   })
 
-const startAll = Effect.fnUntraced(function* (config: RaftConfig = Patient.config) {
+const startAll = Effect.fnUntraced(function* (config: RaftConfig = LongTimeouts.config) {
   const transport = yield* MemoryTransport.make
   const nodes: ReadonlyArray<Node> = yield* Effect.forEach(Object.keys(members), (name) =>
     start(name, transport, config)
@@ -102,8 +102,8 @@ describe("a cluster", () => {
     Effect.gen(function* () {
       // The calls without a majority wait for this timeout.
       const [one, two, three] = yield* startAll({
-        ...Patient.config,
-        requestTimeout: Patient.config.electionTimeout
+        ...LongTimeouts.config,
+        requestTimeout: LongTimeouts.config.electionTimeout
       })
       yield* HttpProbe.ask({ port: one!.port, method: "PUT", path: "/kv/a", body: "kept" })
       yield* HttpProbe.ask({ port: one!.port, path: "/kv/a" })

@@ -10,17 +10,17 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as TestClock from "effect/testing/TestClock"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { Kv } from "../src/Kv.ts"
 import * as KvHttp from "../src/KvHttp.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 import * as Txn from "../src/Txn.ts"
 
 const nodeOf = (machine: Pick<typeof KvMachine, "layer"> = KvMachine) =>
-  Layer.provide(machine.layer({ nodeId: "n1", members: { n1: "memory:1" }, config: Patient.soleConfig }), [
-    Layer.fresh(RaftTransport.layerMemory),
-    Layer.fresh(RaftStorage.layerMemory)
-  ])
+  Layer.provide(
+    machine.layer({ nodeId: "n1", members: { n1: "memory:1" }, config: LongTimeouts.soleConfig }),
+    [Layer.fresh(RaftTransport.layerMemory), Layer.fresh(RaftStorage.layerMemory)]
+  )
 
 const value = new Uint8Array(1)
 

@@ -11,7 +11,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { join } from "node:path"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 
 class Numbers extends StateMachine.Service<Numbers>()("test/Numbers", {
@@ -35,7 +35,7 @@ it.live("shows the answers to live queries once and in order, while each node is
     const start = Effect.fnUntraced(function* (nodeId: (typeof ids)[number]) {
       const scope = yield* Scope.fork(yield* Effect.scope)
       const options = { nodeId, members, directory: join(directory, nodeId), clients: clients[nodeId] }
-      yield* Layer.buildWithScope(NodeRaft.layer(Numbers, { ...options, config: Patient.config }), scope)
+      yield* Layer.buildWithScope(NodeRaft.layer(Numbers, { ...options, config: LongTimeouts.config }), scope)
       return scope
     })
     const running = new Map(
@@ -44,8 +44,8 @@ it.live("shows the answers to live queries once and in order, while each node is
 
     const endpoints = Object.values(clients)
     const [writer, reader] = yield* Effect.all([
-      Layer.build(NodeRaft.layerClient(Numbers, { ...Patient.client, endpoints })),
-      Layer.build(NodeRaft.layerClient(Numbers, { ...Patient.client, endpoints }))
+      Layer.build(NodeRaft.layerClient(Numbers, { ...LongTimeouts.client, endpoints })),
+      Layer.build(NodeRaft.layerClient(Numbers, { ...LongTimeouts.client, endpoints }))
     ])
     yield* Context.get(writer, Numbers).Add({ next: 0 })
     const following = yield* Context.get(reader, Numbers)

@@ -9,7 +9,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { temporaryDirectory } from "../../../tests/support/Command.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
@@ -33,7 +33,7 @@ it.live("a client that is a reader because it has no node's name can ask but not
         members: { n1: `127.0.0.1:${port}` },
         directory: `${directory}/n1`,
         clients,
-        config: Patient.soleConfig,
+        config: LongTimeouts.soleConfig,
         tls: authority.issue(directory, { name: "n1" })
       }).pipe(
         Layer.provide(
@@ -45,7 +45,7 @@ it.live("a client that is a reader because it has no node's name can ask but not
       Effect.map(
         Layer.build(
           NodeRaft.layerClient(Total, {
-            ...Patient.client,
+            ...LongTimeouts.client,
             endpoints: [clients],
             tls: authority.issue(directory, { name })
           })

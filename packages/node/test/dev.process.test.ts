@@ -11,7 +11,7 @@ import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as NodeRaft from "../src/NodeRaft.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 import { Seats, SeatsV0 } from "../../../tests/support/fixtures/SeatVersions.ts"
@@ -23,7 +23,7 @@ const named = (name: string) =>
     commands: { Increment: { apply: (total) => ({ state: total + 1 }) } }
   })
 
-const config = Patient.soleConfig
+const config = LongTimeouts.soleConfig
 
 const setUp = Effect.map(temporaryDirectory, (directory) => {
   const resets: Array<string> = []

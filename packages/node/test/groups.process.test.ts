@@ -6,7 +6,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
@@ -18,7 +18,7 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
 class Two extends Groups.Service<Two>()("test/Two", { machine: Counter, count: 2 }) {}
 class Four extends Groups.Service<Four>()("test/Four", { machine: Counter, count: 4 }) {}
 
-const config = Patient.soleConfig
+const config = LongTimeouts.soleConfig
 
 /** A cluster of one node. */
 const startGroup = Effect.fnUntraced(function* (groupId: string, directory?: string) {
@@ -38,7 +38,7 @@ it.live("a client sends each command to the group of its key", () =>
     const { endpoints, totals } = yield* start
     yield* Two.use(({ forKey }) =>
       Effect.forEach(["a", "a", "123456789"], (key) => forKey(key).Increment())
-    ).pipe(Effect.provide(NodeRaft.layerClient(Two, { ...Patient.client, endpoints })))
+    ).pipe(Effect.provide(NodeRaft.layerClient(Two, { ...LongTimeouts.client, endpoints })))
     assert.deepStrictEqual(yield* totals, [1, 2])
   })
 )
@@ -48,7 +48,7 @@ it.live("a client with another number of groups is refused without retries, and 
     const { endpoints, totals } = yield* start
     const errors = yield* Four.use(({ all }) =>
       Effect.forEach(all, (counter) => Effect.flip(counter.Increment()))
-    ).pipe(Effect.provide(NodeRaft.layerClient(Four, { ...Patient.client, endpoints })))
+    ).pipe(Effect.provide(NodeRaft.layerClient(Four, { ...LongTimeouts.client, endpoints })))
     for (const { message, outcome, reason } of errors) {
       assert.deepInclude(reason, { _tag: "Unreachable", waitedMillis: 0 })
       assert.strictEqual(outcome, "none")
@@ -68,7 +68,7 @@ it.live("a group that a raised count has added is not used, although it runs on 
     const { message, outcome } = yield* Four.use(({ all }) => Effect.flip(all[3]!.state())).pipe(
       Effect.provide(
         NodeRaft.layerClient(Four, {
-          ...Patient.client,
+          ...LongTimeouts.client,
           endpoints: (index) => (index === 3 ? [clients] : endpoints(index))
         })
       )

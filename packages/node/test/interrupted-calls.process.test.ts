@@ -17,13 +17,13 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 
 const { machine } = KvMachine.internals
 const config = {
-  electionTimeoutMillis: Patient.config.electionTimeout,
-  requestTimeoutMillis: Patient.config.requestTimeout
+  electionTimeoutMillis: LongTimeouts.config.electionTimeout,
+  requestTimeoutMillis: LongTimeouts.config.requestTimeout
 }
 const start = (options: RaftOptions.Options) => LocalNode.start([machine], options)
 const Raw = Context.Service<Effect.Success<ReturnType<typeof start>>>("test/Raw")
@@ -60,7 +60,7 @@ const startAll = Effect.gen(function* () {
   const client = yield* Layer.build(
     Layer.provide(
       Kv.layer,
-      KvMachine.layerClient({ ...Patient.client, endpoints: clients, exactlyOnce: false })
+      KvMachine.layerClient({ ...LongTimeouts.client, endpoints: clients, exactlyOnce: false })
     ).pipe(Layer.provide(TcpClientTransport.layer()))
   )
   // Its timers are shared by all calls with the same deadline, and end with the request timeout, so it keeps

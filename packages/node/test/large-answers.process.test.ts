@@ -6,7 +6,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 
 const maxAnswerBytes = 100_000
@@ -42,11 +42,11 @@ const start = Effect.gen(function* () {
       nodeId: "n1",
       members: { n1 },
       directory,
-      config: Patient.soleConfig,
+      config: LongTimeouts.soleConfig,
       clients: { listen: clients, maxAnswerBytes }
     })
   )
-  const client = NodeRaft.layerClient(Texts, { ...Patient.client, endpoints: [clients] })
+  const client = NodeRaft.layerClient(Texts, { ...LongTimeouts.client, endpoints: [clients] })
   return Context.get(yield* Layer.build(client), Texts)
 })
 

@@ -7,7 +7,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
 
@@ -45,14 +45,18 @@ const start = (config: RaftConfig, exactlyOnce: boolean) =>
             members,
             directory,
             clients: clients[nodeId],
-            config: { ...Patient.config, ...config },
+            config: { ...LongTimeouts.config, ...config },
             exactlyOnce
           })
         )
       )
     )
     const client = yield* Layer.build(
-      NodeRaft.layerClient(Length, { ...Patient.client, endpoints: [clients.n1, clients.n2], exactlyOnce })
+      NodeRaft.layerClient(Length, {
+        ...LongTimeouts.client,
+        endpoints: [clients.n1, clients.n2],
+        exactlyOnce
+      })
     )
     return [...nodes, client].map(Context.get(Length))
   })

@@ -12,7 +12,7 @@ import * as Logger from "effect/Logger"
 import * as TestClock from "effect/testing/TestClock"
 import { rmSync } from "node:fs"
 import { join } from "node:path"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 import { layerNode } from "./support/Serving.ts"
 import { Total } from "./support/Total.ts"
@@ -31,7 +31,7 @@ it.live("a process ends with the reason when its node can no longer write", () =
       })
     ).pipe(
       Layer.provideMerge(
-        NodeRaft.layer(Total, { nodeId: "n1", members: { n1 }, directory, config: Patient.soleConfig })
+        NodeRaft.layer(Total, { nodeId: "n1", members: { n1 }, directory, config: LongTimeouts.soleConfig })
       )
     )
     const { message } = yield* Effect.flip(NodeRaft.launch(app))

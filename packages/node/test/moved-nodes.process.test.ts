@@ -15,7 +15,7 @@ import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as References from "effect/References"
 import * as Scope from "effect/Scope"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 
 const ids = ["n1", "n2", "n3"].map((id) => NodeId.make(id))
@@ -30,7 +30,7 @@ const machines = Effect.gen(function* () {
     const members = Object.fromEntries(ids.map((id, i) => [id, addressOf(ports[i]!)]))
     const scope = yield* Scope.fork(yield* Effect.scope)
     scopes.set(nodeId, scope)
-    const node = KvMachine.layer({ nodeId, members, config: Patient.config }).pipe(
+    const node = KvMachine.layer({ nodeId, members, config: LongTimeouts.config }).pipe(
       Layer.provide(Layer.succeed(RaftStorage, disk.storage)),
       Layer.provide(TcpTransport.layer({ listen: members[nodeId]! }))
     )

@@ -15,7 +15,7 @@ import { join } from "node:path"
 import * as Command from "../../../tests/support/Command.ts"
 import { empty, ListEngine, toBytes } from "../../../tests/support/fixtures/ListEngine.ts"
 import * as Http from "../../../tests/support/Http.ts"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 
 Command.scenario(
   "it has probes, metrics and a status, is rebuilt by the autopilot, and can be inspected and recovered",
@@ -23,7 +23,7 @@ Command.scenario(
     Effect.gen(function* () {
       const [root, members] = [yield* Command.temporaryDirectory, yield* Command.addresses]
       const engines = { n1: new ListEngine(), n2: new ListEngine(), n3: new ListEngine() }
-      const config = { ...Patient.config, snapshotEveryEntries: 10, snapshotTrailingEntries: 1 }
+      const config = { ...LongTimeouts.config, snapshotEveryEntries: 10, snapshotTrailingEntries: 1 }
       const start = Effect.fnUntraced(function* (nodeId: keyof typeof engines) {
         const scope = yield* Scope.fork(yield* Effect.scope)
         const options = {

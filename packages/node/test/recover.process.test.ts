@@ -6,7 +6,7 @@ import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as NodeRaft from "../src/NodeRaft.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 
@@ -20,7 +20,7 @@ const bankWithFee = (fee: number) =>
 it.live("a recovered node refuses an edited handler, and then starts with the previous one", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
-    const config = Patient.soleConfig
+    const config = LongTimeouts.soleConfig
     const options = { nodeId: "n1", members: { n1: (yield* addresses).n1 }, directory, config }
     const deposit = (fee: number) => {
       const Bank = bankWithFee(fee)

@@ -12,11 +12,11 @@ import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import { assert } from "@effect/vitest"
 import { Effect, Exit, Layer, Scope } from "effect"
 import * as Command from "../../../tests/support/Command.ts"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { kinds, MiB, stateBytes } from "./support/SlowLink.ts"
 
 const members = { n1: "n1", n2: "n2", n3: "n3" }
-const config = { ...Patient.config, maxRetainedBytes: 1024 * MiB }
+const config = { ...LongTimeouts.config, maxRetainedBytes: 1024 * MiB }
 
 const layerObserved = (directory: string, onRetain: (wanted: () => Retention) => void) =>
   Layer.effect(

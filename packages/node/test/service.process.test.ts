@@ -12,12 +12,12 @@ import { rmSync } from "node:fs"
 import { join } from "node:path"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 import * as Http from "../../../tests/support/Http.ts"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 
 const sole = Effect.gen(function* () {
   const directory = join(yield* temporaryDirectory, "n1")
   const { n1 } = yield* addresses
-  return { nodeId: "n1", members: { n1 }, directory, http: "127.0.0.1:0", config: Patient.soleConfig }
+  return { nodeId: "n1", members: { n1 }, directory, http: "127.0.0.1:0", config: LongTimeouts.soleConfig }
 })
 
 const get = (path: string) => NodeHttp.Server.use(({ url }) => Http.request("GET", url + path))
@@ -60,7 +60,7 @@ it.live("with TLS, a reader gets the status, and only an operator transfers the 
       const { url } = yield* NodeHttp.Server
       yield* Raft.use((raft) => raft.readIndex)
       const as = <A, E>(role: "reader" | "operator", use: (admin: Admin.Admin) => Effect.Effect<A, E>) =>
-        Admin.make({ endpoints: [url], timeout: Patient.client.timeout }).pipe(
+        Admin.make({ endpoints: [url], timeout: LongTimeouts.client.timeout }).pipe(
           Effect.flatMap(use),
           Effect.provide(NodeHttp.layerClient(authority.issue(directory, { name: role, role })))
         )

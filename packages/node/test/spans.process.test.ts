@@ -9,7 +9,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 import * as Spans from "../../../tests/support/Spans.ts"
 
@@ -31,12 +31,12 @@ it.live("a command of a remote client or a follower is one trace with the span o
           members,
           directory: `${directory}/${nodeId}`,
           clients: clients[nodeId],
-          config: Patient.config
+          config: LongTimeouts.config
         })
       )
     ).pipe(Effect.withTracer(ofNodes.tracer))
     const client = yield* Layer.build(
-      NodeRaft.layerClient(Sum, { ...Patient.client, endpoints: Object.values(clients) })
+      NodeRaft.layerClient(Sum, { ...LongTimeouts.client, endpoints: Object.values(clients) })
     )
 
     // Without a tracer at the caller, the nodes have nothing to record.

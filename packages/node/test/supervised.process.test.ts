@@ -7,7 +7,7 @@ import { join } from "node:path"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as Command from "../../../tests/support/Command.ts"
 
 const launch = Effect.fnUntraced(function* (
@@ -17,7 +17,7 @@ const launch = Effect.fnUntraced(function* (
 ) {
   const { n1 } = yield* Command.addresses
   const directory = join(yield* Command.temporaryDirectory, "n1")
-  const options = { nodeId: "n1", members: { n1 }, directory, config: Patient.soleConfig, ...more }
+  const options = { nodeId: "n1", members: { n1 }, directory, config: LongTimeouts.soleConfig, ...more }
   const running = yield* Command.start([variant], "", {
     program: join(import.meta.dirname, "support/launched.ts"),
     env: { OPTIONS: JSON.stringify(options), NODE_COMPILE_CACHE: Command.compileCache, ...env },

@@ -3,7 +3,7 @@ import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { join } from "node:path"
 import { addresses, run, scenario, temporaryDirectory } from "../../../tests/support/Command.ts"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 
 scenario("a second worker of node:cluster gets neither the directory of a node nor any of its ports", () =>
   Effect.gen(function* () {
@@ -15,7 +15,7 @@ scenario("a second worker of node:cluster gets neither the directory of a node n
         nodeId: "n1",
         members: { n1 },
         directory: join(parent, name),
-        config: Patient.soleConfig,
+        config: LongTimeouts.soleConfig,
         ...ports
       })
     const attempts = [

@@ -8,7 +8,7 @@ import { HttpRouter, HttpServer } from "effect/http"
 import { get } from "node:http"
 import { connect, type Socket } from "node:net"
 import { WebSocket } from "ws"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 import * as PageSocket from "../../../tests/support/PageSocket.ts"
 import * as MachineWeb from "../src/MachineWeb.ts"
@@ -53,12 +53,18 @@ const start = Effect.fnUntraced(function* (via: string) {
   const { n1, n2: clients } = yield* addresses
   const directory = yield* temporaryDirectory
   const node = yield* Layer.build(
-    NodeRaft.layer(Counter, { nodeId: "n1", members: { n1 }, clients, directory, config: Patient.soleConfig })
+    NodeRaft.layer(Counter, {
+      nodeId: "n1",
+      members: { n1 },
+      clients,
+      directory,
+      config: LongTimeouts.soleConfig
+    })
   )
   const context: Context.Context<Counter> =
     via === "node"
       ? node
-      : yield* Layer.build(NodeRaft.layerClient(Counter, { ...Patient.client, endpoints: [clients] }))
+      : yield* Layer.build(NodeRaft.layerClient(Counter, { ...LongTimeouts.client, endpoints: [clients] }))
   const counter = Context.get(context, Counter)
   yield* counter.Add()
   return counter

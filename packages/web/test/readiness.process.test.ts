@@ -8,7 +8,7 @@ import { HttpRouter, HttpServer } from "effect/http"
 import { AtomRegistry } from "effect/reactivity"
 import { addresses, scenario, temporaryDirectory, until } from "../../../tests/support/Command.ts"
 import * as Http from "../../../tests/support/Http.ts"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as MachineAtoms from "../src/MachineAtoms.ts"
 import * as MachineWeb from "../src/MachineWeb.ts"
 import * as WebServer from "../src/WebServer.ts"
@@ -51,7 +51,7 @@ scenario("a member that is no longer declared is not ready, on its web server an
           directory: `${directory}/${nodeId}`,
           http: http[nodeId],
           // The test waits for ten election timeouts.
-          config: { ...Patient.config, electionTimeout: 1_000 },
+          config: { ...LongTimeouts.config, electionTimeout: 1_000 },
           autopilot: { source }
         })
       )
@@ -80,13 +80,13 @@ scenario(
             members: { n1 },
             directory,
             clients,
-            config: Patient.soleConfig
+            config: LongTimeouts.soleConfig
           })
         )
       )
       const lost = yield* Scope.fork(yield* Effect.scope)
       yield* Context.get(yield* Scope.provide(createCluster, lost), Counter).Increment()
-      const startWeb = serve(NodeRaft.layerClient(Counter, { ...Patient.client, endpoints: [clients] }))
+      const startWeb = serve(NodeRaft.layerClient(Counter, { ...LongTimeouts.client, endpoints: [clients] }))
       const url = yield* startWeb
       yield* Http.awaitReady(url)
       const registry = Context.get(yield* Layer.build(AtomRegistry.layer), AtomRegistry.AtomRegistry)

@@ -236,7 +236,7 @@ it.effect("a server that cannot listen names the option and the cause", () =>
     const start = (host: string) => Effect.flip(Layer.build(WebServer.layer({ host, port })))
     expect((yield* start("127.0.0.1")).message).toMatch(/^port: .*already in use 127.0.0.1/)
     // This address is reserved for documentation.
-    expect((yield* start("192.0.2.1")).message).toMatch(/^host: .*an address of this machine/)
+    expect((yield* start("192.0.2.1")).message).toMatch(/^host: .*an address of this host/)
   })
 )
 

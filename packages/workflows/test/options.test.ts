@@ -17,12 +17,12 @@ it.effect.each([
   [{ runner: "10.0.0.1" }, 'runner: invalid value "10.0.0.1"'],
   [{ runner: "0.0.0.0:7301" }, 'runner: invalid value "0.0.0.0:7301"'],
   [{ runner: "127.0.0.1:0" }, 'runner: invalid value "127.0.0.1:0"'],
-  [{ runner: "192.0.2.1:7301" }, "192.0.2.1 is outside this machine"],
+  [{ runner: "192.0.2.1:7301" }, "192.0.2.1 is outside this host"],
   [
     { runner: "127.0.0.1:7301", sharding: { runnerListenAddress: Option.some({ host: "::", port: 7301 }) } },
-    ":: is outside this machine"
+    ":: is outside this host"
   ],
-  [{ runner: "192.0.2.1:7301", insecure: true }, "this machine has no such address"],
+  [{ runner: "192.0.2.1:7301", insecure: true }, "this host has no such address"],
   [{ maxBytes: "much" }, 'maxBytes: invalid value "much"'],
   [{ keepFinished: "1 fortnight" }, 'keepFinished: invalid value "1 fortnight"'],
   [{ sharding: { shardLockExpiration: "6s" } }, 'sharding.shardLockExpiration: invalid value "6s"'],

@@ -8,7 +8,7 @@ import { Caller, type RaftConfig, RaftNode, RaftTransport, StateMachine } from "
 import { SqlMachine } from "@effect-raft/sqlite"
 import { FileStorage } from "@effect-raft/storage-file"
 import { Cron, Effect, Layer, Schedule, Schema } from "effect"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 
 export const modulePath = import.meta.filename
 
@@ -158,7 +158,7 @@ export const layer = (directory: string, config: RaftConfig.RaftConfig = {}, sho
   StateMachine.layer([shop, Venue], {
     nodeId: member.id,
     members: { [member.id]: member.address },
-    config: { ...Patient.soleConfig, ...config }
+    config: { ...LongTimeouts.soleConfig, ...config }
   }).pipe(Layer.provide([RaftTransport.layerMemory, FileStorage.layer({ directory, segmentBytes: 4096 })]))
 
 export const waitUntil = <A, E, R>(read: Effect.Effect<A, E, R>, isDone: (value: A) => boolean) =>

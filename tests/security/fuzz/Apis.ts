@@ -6,7 +6,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as NodeHttp from "node:http"
-import type { Place } from "../../support/Serving.ts"
+import type { NodeSpec } from "../../support/Serving.ts"
 import type { Operation } from "./Extremes.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 
@@ -86,7 +86,7 @@ const build = <E>(layer: Layer.Layer<Kv, E>) =>
   Effect.map(Layer.build(layer), (context) => Context.get(context, Kv))
 
 export const nativeClient = (
-  places: ReadonlyArray<Place>,
+  places: ReadonlyArray<NodeSpec>,
   exactlyOnce: boolean,
   queryAt: "leader" | "any" = "leader"
 ) =>
@@ -101,7 +101,7 @@ export const nativeClient = (
     ).pipe(Layer.provide(TcpClientTransport.layer()))
   )
 
-export const connect = Effect.fnUntraced(function* (places: ReadonlyArray<Place>) {
+export const connect = Effect.fnUntraced(function* (places: ReadonlyArray<NodeSpec>) {
   const clients = {
     native: yield* nativeClient(places, false),
     "native with a session": yield* nativeClient(places, true)

@@ -23,7 +23,7 @@ import * as Record from "effect/Record"
 import * as Stream from "effect/Stream"
 import * as FindMyWay from "effect/http/FindMyWay"
 import { vi } from "vitest"
-import * as Patient from "../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as KvCalls from "../../release/formats/KvCalls.ts"
 import { temporaryDirectory, until } from "../../support/Command.ts"
 import * as Serving from "../../support/Serving.ts"
@@ -39,7 +39,7 @@ const loopback = (port: number) => `127.0.0.1:${port}`
 export const startNode = Effect.gen(function* () {
   const [authority, directory] = [new Authority(), yield* temporaryDirectory]
   const issue = (name: string, role?: string) => authority.issue(directory, { name, ...(role && { role }) })
-  const place = (yield* Serving.places(1))[0]!
+  const place = (yield* Serving.nodeSpecs(1))[0]!
   const tls = issue("n1", "node")
   const node = NodeRaft.layer([KvMachine, ClusterMachine], {
     nodeId: "n1",
@@ -47,7 +47,7 @@ export const startNode = Effect.gen(function* () {
     directory: place.directory,
     http: loopback(place.httpPort),
     clients: loopback(place.clientsPort),
-    config: Patient.soleConfig,
+    config: LongTimeouts.soleConfig,
     tls
   })
   const etcd = EtcdServer.layer({ listen: loopback(place.etcdPort), tls })
@@ -88,7 +88,7 @@ const askAll = (ask: ReturnType<typeof Requests.makeHttp>, questions: ReadonlyAr
     Effect.map(ask(question), ({ status, text }) => `${status} ${text}`)
   )
 
-const httpEntries = ({ httpPort }: Serving.Place, tls: Files, routes: ReadonlyArray<string>): Entries => {
+const httpEntries = ({ httpPort }: Serving.NodeSpec, tls: Files, routes: ReadonlyArray<string>): Entries => {
   const ask = Requests.makeHttp(httpPort, tls)
   return Record.fromIterableWith(routes, (route) => {
     const question = Requests.toQuestion(route)
@@ -97,10 +97,10 @@ const httpEntries = ({ httpPort }: Serving.Place, tls: Files, routes: ReadonlyAr
   })
 }
 
-export const connectEtcd = ({ etcdPort }: Serving.Place, tls: Files) =>
-  EtcdClient.make({ endpoint: `https://${loopback(etcdPort)}`, tls, timeout: Patient.client.timeout })
+export const connectEtcd = ({ etcdPort }: Serving.NodeSpec, tls: Files) =>
+  EtcdClient.make({ endpoint: `https://${loopback(etcdPort)}`, tls, timeout: LongTimeouts.client.timeout })
 
-const etcdEntries = Effect.fnUntraced(function* (place: Serving.Place, tls: Files, lease: bigint) {
+const etcdEntries = Effect.fnUntraced(function* (place: Serving.NodeSpec, tls: Files, lease: bigint) {
   const etcd = yield* connectEtcd(place, tls)
   const ask = Requests.makeHttp(place.etcdPort, tls)
   const send = Effect.fnUntraced(function* (name: Methods.Name, request: object) {
@@ -128,14 +128,14 @@ const etcdEntries = Effect.fnUntraced(function* (place: Serving.Place, tls: File
   }
 })
 
-const etcdPages = ({ etcdPort }: Serving.Place, tls: Files): Entries => {
+const etcdPages = ({ etcdPort }: Serving.NodeSpec, tls: Files): Entries => {
   const ask = Requests.makeHttp(etcdPort, tls)
   const pages = Gateway.makePages({ metrics: Effect.succeed(""), version: "" })
   const paths = [...pages.keys(), ...Probes.make({} as Backend).keys()]
   return Record.fromIterableWith(paths, (path) => [path, askAll(ask, [{ method: "GET", path }])])
 }
 
-const nativeEntries = ({ clientsPort }: Serving.Place, tls: Files): Entries =>
+const nativeEntries = ({ clientsPort }: Serving.NodeSpec, tls: Files): Entries =>
   Record.map(ClientFrame.requestKinds, (kind) => {
     const requests = Requests.nativeRequests(kind)
     return Effect.match(Requests.sendNative(clientsPort, tls, requests), {
@@ -148,12 +148,12 @@ const nativeEntries = ({ clientsPort }: Serving.Place, tls: Files): Entries =>
     })
   })
 
-export const connectStore = ({ clientsPort }: Serving.Place, tls: Files, exactlyOnce = false) => {
-  const options = { endpoints: [loopback(clientsPort)], tls, exactlyOnce, ...Patient.client }
+export const connectStore = ({ clientsPort }: Serving.NodeSpec, tls: Files, exactlyOnce = false) => {
+  const options = { endpoints: [loopback(clientsPort)], tls, exactlyOnce, ...LongTimeouts.client }
   return Effect.map(Layer.build(NodeRaft.layerClient(KvMachine, options)), Context.get(KvMachine))
 }
 
-const storeEntries = Effect.fnUntraced(function* (place: Serving.Place, tls: Files, lease: bigint) {
+const storeEntries = Effect.fnUntraced(function* (place: Serving.NodeSpec, tls: Files, lease: bigint) {
   const store = yield* connectStore(place, tls)
   const everything = { range: { from: "", to: null }, after: 0, entries: "First", previous: true } as const
   const methods = {

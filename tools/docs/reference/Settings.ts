@@ -93,7 +93,7 @@ const machines: ReadonlyArray<Group> = [
     ["sqlite/src/SqlMachine.ts", "definition: {"]
   ],
   [
-    "Machine in memory",
+    "In-memory state machine",
     "The definition that `StateMachine.Service` takes",
     [definition, ": {"],
     ["core/src/StateMachine.ts", "definition: {"],

@@ -9,7 +9,7 @@ import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
 import { expect, it } from "@effect/vitest"
 import { Context, Deferred, Effect, Exit, Fiber, FileSystem, Layer, Schedule, Scope, Stream } from "effect"
 import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import * as Archive from "../../src/Archive.ts"
 import { makeOn } from "../../src/internal/archiver/Layer.ts"
 import * as Restorer from "../../src/internal/creation/Restorer.ts"
@@ -43,7 +43,9 @@ const setUp = Effect.gen(function* () {
     const archive = makeOn(through, { restore, interval: 10 }, 0)
     const node = Archived.layer(Chain, { archive, directory, members, nodeId }, (wrap) =>
       Layer.provide(
-        wrap(StateMachine.layer(Chain, { nodeId, members, config: { ...Patient.soleConfig, ...config } })),
+        wrap(
+          StateMachine.layer(Chain, { nodeId, members, config: { ...LongTimeouts.soleConfig, ...config } })
+        ),
         [transport, FileStorage.layer({ directory })]
       )
     )

@@ -13,7 +13,7 @@ import type { ClusterPlan, NodePlan } from "./ClusterPlan.ts"
 import * as NodeProcess from "./NodeProcess.ts"
 
 /** The state of a node's process. */
-export type Life =
+export type ProcessState =
   | { readonly _tag: "NotStarted" }
   | { readonly _tag: "Starting" }
   | { readonly _tag: "Running"; readonly process: NodeProcess.NodeProcess }
@@ -22,7 +22,7 @@ export type Life =
 /** A node of the cluster. */
 export interface Member {
   readonly plan: NodePlan
-  readonly life: SubscriptionRef.SubscriptionRef<Life>
+  readonly processState: SubscriptionRef.SubscriptionRef<ProcessState>
   /** Starts the process, unless it is starting or running, and returns at once. */
   readonly start: Effect.Effect<void>
   /**
@@ -34,7 +34,7 @@ export interface Member {
   readonly ended: Effect.Effect<NodeProcess.Ending>
   /** Sends a signal to the process, if it is running, and waits for its end. */
   readonly kill: (signal: "SIGTERM" | "SIGKILL") => Effect.Effect<void>
-  /** Stops the process where it is, with SIGSTOP, if it is running. Its `life` stays the same. */
+  /** Stops the process where it is, with SIGSTOP, if it is running. Its `processState` stays the same. */
   readonly pause: Effect.Effect<void>
   /** Continues a paused process. */
   readonly resume: Effect.Effect<void>
@@ -92,9 +92,9 @@ const startMillis = 180_000
 const makeMember = Effect.fnUntraced(function* (options: Omit<NodeProcess.StartOptions, "cut">) {
   const scope = yield* Effect.scope
   const context = yield* Effect.context<ChildProcessSpawner | FileSystem.FileSystem>()
-  const life = yield* SubscriptionRef.make<Life>({ _tag: "NotStarted" })
+  const processState = yield* SubscriptionRef.make<ProcessState>({ _tag: "NotStarted" })
   const cut = yield* SubscriptionRef.make<ReadonlyArray<string>>([])
-  const enter = (to: Life) => SubscriptionRef.set(life, to)
+  const enter = (to: ProcessState) => SubscriptionRef.set(processState, to)
 
   const live = Effect.gen(function* () {
     const process = yield* NodeProcess.start({ ...options, cut: SubscriptionRef.changes(cut) })
@@ -105,29 +105,31 @@ const makeMember = Effect.fnUntraced(function* (options: Omit<NodeProcess.StartO
     Effect.catch((error) => Effect.succeed({ by: `the system: ${error.message}`, lastOutput: "" })),
     Effect.flatMap((ending) => enter({ _tag: "Ended", ending })),
     Effect.provideContext(context),
-    Effect.annotateLogs({ fiber: `life of ${options.node.id}` })
+    Effect.annotateLogs({ fiber: `process of ${options.node.id}` })
   )
 
   const whileRunning = <E>(act: (process: NodeProcess.NodeProcess) => Effect.Effect<void, E>) =>
-    Effect.flatMap(SubscriptionRef.get(life), (now) =>
+    Effect.flatMap(SubscriptionRef.get(processState), (now) =>
       now._tag === "Running" ? act(now.process) : Effect.void
     )
   /** Only one of several callers starts it. */
-  const claim = SubscriptionRef.modify(life, (now): readonly [boolean, Life] =>
+  const claim = SubscriptionRef.modify(processState, (now): readonly [boolean, ProcessState] =>
     now._tag === "NotStarted" || now._tag === "Ended" ? [true, { _tag: "Starting" }] : [false, now]
   )
   let paused: NodeProcess.NodeProcess | undefined
-  const ended = firstOf(life, (now) => (now._tag === "Ended" ? Effect.succeed(now.ending) : undefined))
+  const ended = firstOf(processState, (now) =>
+    now._tag === "Ended" ? Effect.succeed(now.ending) : undefined
+  )
   return {
     plan: options.node,
-    life,
+    processState,
     cut,
     start: Effect.uninterruptible(
       Effect.flatMap(claim, (isClaimed) =>
         isClaimed ? Effect.asVoid(Effect.forkIn(live, scope)) : Effect.void
       )
     ),
-    ready: firstOf(life, (now) => readiness(options.node, now)).pipe(
+    ready: firstOf(processState, (now) => readiness(options.node, now)).pipe(
       Effect.timeoutOrElse({
         duration: startMillis,
         orElse: () =>
@@ -149,25 +151,28 @@ const makeMember = Effect.fnUntraced(function* (options: Omit<NodeProcess.StartO
       return resume
     }),
     isPaused: () => {
-      const now = SubscriptionRef.getUnsafe(life)
+      const now = SubscriptionRef.getUnsafe(processState)
       return now._tag === "Running" && now.process === paused
     }
   } satisfies Member
 })
 
-const readiness = (node: NodePlan, life: Life): Effect.Effect<void, CommandFailed> | undefined => {
-  if (life._tag === "Running") return Effect.void
-  if (life._tag === "Ended")
-    return Effect.fail(fail(`Node ${node.id} did not start: ${NodeProcess.describe(life.ending)}`))
+const readiness = (
+  node: NodePlan,
+  processState: ProcessState
+): Effect.Effect<void, CommandFailed> | undefined => {
+  if (processState._tag === "Running") return Effect.void
+  if (processState._tag === "Ended")
+    return Effect.fail(fail(`Node ${node.id} did not start: ${NodeProcess.describe(processState.ending)}`))
   return undefined
 }
 
 /** Waits for the first state, the current one included, that has an answer. */
 const firstOf = <A, E>(
-  life: SubscriptionRef.SubscriptionRef<Life>,
-  answer: (life: Life) => Effect.Effect<A, E> | undefined
+  processState: SubscriptionRef.SubscriptionRef<ProcessState>,
+  answer: (processState: ProcessState) => Effect.Effect<A, E> | undefined
 ): Effect.Effect<A, E> =>
-  SubscriptionRef.changes(life).pipe(
+  SubscriptionRef.changes(processState).pipe(
     Stream.map(answer),
     Stream.filter((found) => found !== undefined),
     Stream.runHead,

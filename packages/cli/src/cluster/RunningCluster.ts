@@ -77,7 +77,8 @@ const introduce = ({ hasProgram, plan }: Cluster.Cluster) =>
 /** Nodes that were killed on the dashboard can be started there again. */
 const allEnded = Effect.fnUntraced(function* (cluster: Cluster.Cluster, hasKilled: () => boolean) {
   // Each may have ended at another time, and have been started again since.
-  const isAnyUp = () => cluster.members.some(({ life }) => SubscriptionRef.getUnsafe(life)._tag !== "Ended")
+  const isAnyUp = () =>
+    cluster.members.some(({ processState }) => SubscriptionRef.getUnsafe(processState)._tag !== "Ended")
   do {
     yield* Effect.forEach(cluster.members, (member) => member.ended, { concurrency: "unbounded" })
     // Until the end of the last node is shown.

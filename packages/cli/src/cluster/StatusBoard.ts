@@ -11,14 +11,14 @@ import type * as Colours from "../output/Colours.ts"
 import { fail } from "../ExitCode.ts"
 import * as Operator from "../client/Operator.ts"
 import * as Table from "../output/Table.ts"
-import type { Life, Member } from "./Cluster.ts"
+import type { ProcessState, Member } from "./Cluster.ts"
 import type { NodePlan } from "./ClusterPlan.ts"
 import * as NodeProcess from "./NodeProcess.ts"
 
 /** The state of a node. */
 export interface NodeView {
   readonly plan: NodePlan
-  readonly life: Life
+  readonly processState: ProcessState
   /** `undefined` while it does not answer. */
   readonly status: Admin.Status | undefined
 }
@@ -33,11 +33,11 @@ export const refreshMillis = 250
 export const observe = Effect.fnUntraced(function* (members: ReadonlyArray<Member>) {
   const views = new Map<Member, NodeView>()
   const poll = Effect.fnUntraced(function* (member: Member) {
-    const life = yield* SubscriptionRef.get(member.life)
-    const status = life._tag === "Running" ? yield* Operator.statusAt(member.plan.url) : undefined
-    views.set(member, { plan: member.plan, life, status })
+    const processState = yield* SubscriptionRef.get(member.processState)
+    const status = processState._tag === "Running" ? yield* Operator.statusAt(member.plan.url) : undefined
+    views.set(member, { plan: member.plan, processState, status })
   })
-  // By id: the hash of a member changes with its life, and its fiber would never be removed.
+  // By id: the hash of a member changes with its process state, and its fiber would never be removed.
   const looking = yield* FiberMap.make<string>()
   const lookAtAll = Effect.suspend(() =>
     Effect.forEach(
@@ -53,10 +53,10 @@ export const observe = Effect.fnUntraced(function* (members: ReadonlyArray<Membe
   // That a process has exited is known at once, also while its last status request still waits for an answer.
   const viewOf = (member: Member): NodeView | undefined => {
     const seen = views.get(member)
-    const life = SubscriptionRef.getUnsafe(member.life)
-    return seen === undefined || life._tag === "Running"
+    const processState = SubscriptionRef.getUnsafe(member.processState)
+    return seen === undefined || processState._tag === "Running"
       ? seen
-      : { plan: member.plan, life, status: undefined }
+      : { plan: member.plan, processState, status: undefined }
   }
   return Effect.sync((): ReadonlyArray<NodeView> => members.flatMap((member) => viewOf(member) ?? []))
 })
@@ -95,15 +95,15 @@ export const headlineOf = (views: ReadonlyArray<NodeView>): string => {
   return `${leader.nodeId} leads. ${rest} may fail.`
 }
 
-const rowOf = ({ life, plan, status }: NodeView, colours: Colours.Colours): ReadonlyArray<string> => {
-  switch (life._tag) {
+const rowOf = ({ processState, plan, status }: NodeView, colours: Colours.Colours): ReadonlyArray<string> => {
+  switch (processState._tag) {
     case "NotStarted":
     case "Starting":
       return [plan.id, "starting", "", "", "", plan.url]
     case "Ended":
-      return [plan.id, colours.down("down"), "", "", "", plan.url, NodeProcess.describe(life.ending)]
+      return [plan.id, colours.down("down"), "", "", "", plan.url, NodeProcess.describe(processState.ending)]
     case "Running": {
-      const pid = `pid ${life.process.pid}`
+      const pid = `pid ${processState.process.pid}`
       if (status === undefined) return [plan.id, colours.down("no answer"), "", "", pid, plan.url]
       const { commitIndex, role, term } = status
       return [
@@ -123,19 +123,19 @@ const rowOf = ({ life, plan, status }: NodeView, colours: Colours.Colours): Read
 /**
  * The node's line. It has no numbers that change all the time, so it changes only if there is something new.
  */
-export const newsOf = ({ plan, life, status }: NodeView): string =>
-  `${plan.id}  ${plan.url}  ${describe(life, status)}`
+export const newsOf = ({ plan, processState, status }: NodeView): string =>
+  `${plan.id}  ${plan.url}  ${describe(processState, status)}`
 
-const describe = (life: Life, status: Admin.Status | undefined): string => {
-  switch (life._tag) {
+const describe = (processState: ProcessState, status: Admin.Status | undefined): string => {
+  switch (processState._tag) {
     case "NotStarted":
       return "not started"
     case "Starting":
       return "starting"
     case "Ended":
-      return `ended: ${NodeProcess.describe(life.ending)}`
+      return `ended: ${NodeProcess.describe(processState.ending)}`
     case "Running":
-      return `${status === undefined ? "no answer" : describeStatus(status)}  pid ${life.process.pid}`
+      return `${status === undefined ? "no answer" : describeStatus(status)}  pid ${processState.process.pid}`
   }
 }
 
@@ -155,7 +155,10 @@ export const awaitLeader = (members: ReadonlyArray<Member>) =>
     Effect.timeoutOrElse({
       duration: leaderTimeoutMillis,
       orElse: () => {
-        const nodes = members.map(({ life, plan }) => ({ life: SubscriptionRef.getUnsafe(life), plan }))
+        const nodes = members.map(({ processState, plan }) => ({
+          processState: SubscriptionRef.getUnsafe(processState),
+          plan
+        }))
         return Effect.fail(fail(noLeaderMessage(nodes)))
       }
     })
@@ -173,11 +176,13 @@ const pollLeader = Effect.fnUntraced(function* (members: ReadonlyArray<Member>) 
 })
 
 /** Names the nodes that have ended, because another process may have killed one. */
-export const noLeaderMessage = (nodes: ReadonlyArray<Pick<NodeView, "life" | "plan">>): string =>
+export const noLeaderMessage = (nodes: ReadonlyArray<Pick<NodeView, "processState" | "plan">>): string =>
   [
     `${nodes.map(({ plan }) => plan.id).join(", ")} have not agreed on a leader after ${leaderTimeoutMillis / 1000} s`,
-    ...nodes.flatMap(({ life, plan }) =>
-      life._tag === "Ended" ? [`${plan.id} has ended: ${NodeProcess.describe(life.ending)}`] : []
+    ...nodes.flatMap(({ processState, plan }) =>
+      processState._tag === "Ended"
+        ? [`${plan.id} has ended: ${NodeProcess.describe(processState.ending)}`]
+        : []
     )
   ].join("; ")
 

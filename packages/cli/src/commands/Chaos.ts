@@ -86,7 +86,7 @@ export const chaos = Command.make(
   }, Effect.scoped)
 ).pipe(
   Command.withDescription(
-    "Start a cluster on this machine, kill, pause and stop its nodes while clients read and write, and check that the results are " +
+    "Start a cluster on this host, kill, pause and stop its nodes while clients read and write, and check that the results are " +
       "linearizable. It uses free ports and a temporary directory, and touches no other cluster. Exit codes: 0 linearizable; 1 not " +
       "linearizable, or the cluster did not recover; 2 wrong usage."
   ),

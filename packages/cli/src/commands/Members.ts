@@ -91,7 +91,7 @@ const addLearner = Effect.fnUntraced(function* (nodes: Nodes, place: Place, auto
   return false
 })
 
-type Place = ReturnType<typeof Flags.memberPlace>
+type Place = ReturnType<typeof Flags.parseMember>
 
 const print = (members: ReadonlyArray<Admin.Member>, leader: string | null) =>
   Console.log(
@@ -137,7 +137,7 @@ const list = Command.make(
   Command.withShortDescription("Show the members")
 )
 
-const place = Flags.argument("name=host:port", Flags.memberPlace).pipe(
+const place = Flags.argument("name=host:port", Flags.parseMember).pipe(
   Argument.withDescription("The node and its peer address, such as n4=127.0.0.1:7004")
 )
 
@@ -280,7 +280,7 @@ const replace = Command.make(
     places: Argument.String("name=host:port").pipe(
       Argument.withDescription("All voters after the change; each as in `effect-raft member add`"),
       Argument.variadic({ min: 1 }),
-      Argument.mapTryCatch((texts) => texts.map(Flags.memberPlace), ErrorText.messageOf)
+      Argument.mapTryCatch((texts) => texts.map(Flags.parseMember), ErrorText.messageOf)
     ),
     named: RemoveFlag.flag
   },

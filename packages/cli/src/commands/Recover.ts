@@ -19,7 +19,7 @@ const flags = {
   directory: Flags.directory.pipe(
     Flag.withDescription("The directory of the surviving node with the longest log; the node must be stopped")
   ),
-  address: Flags.place("address").pipe(
+  address: Flags.advertisedAddress("address").pipe(
     Flag.withDescription("The node's peer address; required if it is not in the log"),
     Flag.map((address) => Host.formatHostPort(address)),
     Flag.optional

@@ -1,5 +1,5 @@
 /**
- * `effect-raft up`: runs a cluster of processes on this machine until Ctrl-C.
+ * `effect-raft up`: runs a cluster of processes on this host until Ctrl-C.
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -114,10 +114,10 @@ const program = Flag.File("program", { mustExist: true }).pipe(
 export const up = Command.make("up", { ...flags, program }, upHandler).pipe(
   Command.validate((input) => validateTiming(input)),
   Command.withDescription(
-    "Start a cluster of processes on this machine, and show the URL and the state of each node. Ctrl-C stops all of them. " +
+    "Start a cluster of processes on this host, and show the URL and the state of each node. Ctrl-C stops all of them. " +
       "A dashboard on port P+100, 7100 by default, shows the cluster in a browser, with buttons that break it and a switch for sample load. " +
-      "Everything listens on 127.0.0.1 only, without TLS, so any user on this machine can connect. Exit codes: 0 stopped by Ctrl-C or SIGTERM; " +
+      "Everything listens on 127.0.0.1 only, without TLS, so any user on this host can connect. Exit codes: 0 stopped by Ctrl-C or SIGTERM; " +
       "1 a port is in use, the directory cannot be used, or all nodes have exited; 2 wrong usage."
   ),
-  Command.withShortDescription("Start a cluster on this machine")
+  Command.withShortDescription("Start a cluster on this host")
 )

@@ -39,8 +39,8 @@ export const make = (cluster: Cluster) => {
       : Effect.succeed(found)
   }
 
-  const stateOf = ({ isPaused, life }: Member): "running" | "paused" | "starting" | "ended" => {
-    const now = SubscriptionRef.getUnsafe(life)
+  const stateOf = ({ isPaused, processState }: Member): "running" | "paused" | "starting" | "ended" => {
+    const now = SubscriptionRef.getUnsafe(processState)
     if (now._tag === "Running") return isPaused() ? "paused" : "running"
     return now._tag === "Starting" ? "starting" : "ended"
   }

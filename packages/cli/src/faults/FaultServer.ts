@@ -46,7 +46,7 @@ const stateOf = ({ members }: Cluster, id: string): "starting" | "paused" | "dow
   const member = members.find(({ plan }) => plan.id === id)
   if (member === undefined) return undefined
   if (member.isPaused()) return "paused"
-  const { _tag } = SubscriptionRef.getUnsafe(member.life)
+  const { _tag } = SubscriptionRef.getUnsafe(member.processState)
   if (_tag === "NotStarted" || _tag === "Starting") return "starting"
   return _tag === "Ended" ? "down" : undefined
 }

@@ -36,7 +36,7 @@ const parsePlace = (text: string): Host.HostPort => {
 }
 
 /** A flag with the `HOST:PORT` at which others reach this node. */
-export const place = (name: string) =>
+export const advertisedAddress = (name: string) =>
   Flag.String(name).pipe(Flag.withMetavar("HOST:PORT"), Flag.mapTryCatch(parsePlace, ErrorText.messageOf))
 
 /** A flag that takes `HOST:PORT`. */
@@ -201,7 +201,7 @@ const splitMember = (text: string): readonly [name: string, address: string] => 
 }
 
 /** Reads NAME=HOST:PORT. */
-export const memberPlace = (text: string): { readonly nodeId: NodeId; readonly address: string } => {
+export const parseMember = (text: string): { readonly nodeId: NodeId; readonly address: string } => {
   const [name, address] = splitMember(text)
   return { nodeId: name, address }
 }

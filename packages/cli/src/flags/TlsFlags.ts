@@ -43,7 +43,7 @@ export interface Flags {
 export const none: Flags = { certificate: Option.none(), key: Option.none(), authority: Option.none() }
 
 /** Why the flags do not fit together; `undefined` if they do. */
-export const mistake = (input: Flags): string | undefined => {
+export const findProblem = (input: Flags): string | undefined => {
   const missing = names.filter((_, at) => Option.isNone(inOrder(input)[at]!))
   return missing.length === 0 || missing.length === names.length
     ? undefined
@@ -56,7 +56,7 @@ export const filesOf = ({ authority, certificate, key }: Flags): TlsFiles | unde
 
 /** As {@link filesOf}, for commands that check their flags when they run. */
 export const requireFiles = (input: Flags): Effect.Effect<TlsFiles | undefined, CommandFailed> => {
-  const wrong = mistake(input)
+  const wrong = findProblem(input)
   return wrong === undefined ? Effect.succeed(filesOf(input)) : Effect.fail(misuse(wrong))
 }
 

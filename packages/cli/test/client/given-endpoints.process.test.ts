@@ -5,7 +5,7 @@
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
@@ -160,7 +160,7 @@ const throughProxy =
 
 scenario("behind a proxy, every command uses the path and the password of its endpoint", () =>
   Effect.gen(function* () {
-    const [place] = yield* Serving.places(1)
+    const [place] = yield* Serving.nodeSpecs(1)
     yield* InProcess.serve(place!)
     const commands = [
       [["put", "key", "value"], /^revision \d+$/],
@@ -172,7 +172,7 @@ scenario("behind a proxy, every command uses the path and the password of its en
       [["backup", `${yield* temporaryDirectory}/backup`], /all checksums correct/]
     ] as const
     for (const [command, answer, exitCode = 0] of commands) {
-      const endpoint = ["-e", "http://me:secret@proxy.example/raft", ...Patient.clientFlags]
+      const endpoint = ["-e", "http://me:secret@proxy.example/raft", ...LongTimeouts.clientFlags]
       const { code, errorLines, outputLines } = yield* Effect.provideService(
         InProcess.run([...command, ...endpoint]),
         FetchHttpClient.Fetch,

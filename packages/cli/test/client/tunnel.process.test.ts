@@ -9,8 +9,8 @@ import { statusAt } from "../../src/client/Operator.ts"
 
 scenario("commands work through a tunnel to any node, or say that they need the leader", () =>
   Effect.gen(function* () {
-    const places = yield* Serving.places(2)
-    const serve = (place: Serving.Place) =>
+    const places = yield* Serving.nodeSpecs(2)
+    const serve = (place: Serving.NodeSpec) =>
       InProcess.serve(place, [
         ...Serving.clientsFlag(place),
         ...[

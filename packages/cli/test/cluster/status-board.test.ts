@@ -6,7 +6,7 @@ import { TerminalCapabilities } from "effect/cli/TerminalCapabilities"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as TestClock from "effect/testing/TestClock"
-import type { Life, Member } from "../../src/cluster/Cluster.ts"
+import type { ProcessState, Member } from "../../src/cluster/Cluster.ts"
 import * as Colours from "../../src/output/Colours.ts"
 import type { NodeProcess } from "../../src/cluster/NodeProcess.ts"
 import * as Ports from "../../src/cluster/Ports.ts"
@@ -45,7 +45,7 @@ const members = ["n1", "n2", "n3"].map((id) => ({
 /** A node that follows n1 in term 3, or is n1. */
 const running = (id: string, commit = 7): StatusBoard.NodeView => ({
   plan: { ...plan, id },
-  life: { _tag: "Running", process },
+  processState: { _tag: "Running", process },
   status: {
     clusterId: null,
     bootstrapBlockedReason: null,
@@ -74,7 +74,7 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
 
 const ended = (id: string, by: number | string, lastOutput = ""): StatusBoard.NodeView => ({
   plan: { ...plan, id },
-  life: { _tag: "Ended", ending: { by, lastOutput } },
+  processState: { _tag: "Ended", ending: { by, lastOutput } },
   status: undefined
 })
 
@@ -144,13 +144,13 @@ it("a cluster without a leader says which of its nodes were killed", () => {
 if (includesSlow)
   it.effect("a node that restarts while its status is requested is polled again", () =>
     Effect.gen(function* () {
-      const life = yield* SubscriptionRef.make<Life>({ _tag: "Running", process })
+      const processState = yield* SubscriptionRef.make<ProcessState>({ _tag: "Running", process })
       // A real member has cycles too, so Effect computes its hash anew each time.
-      const member = { plan, life }
+      const member = { plan, processState }
       Object.assign(member, { cycle: member })
       const views = yield* StatusBoard.observe([member as unknown as Member])
-      yield* SubscriptionRef.set(life, { _tag: "Running", process: { ...process, pid: 43 } })
+      yield* SubscriptionRef.set(processState, { _tag: "Running", process: { ...process, pid: 43 } })
       yield* TestClock.adjust("1 minute")
-      expect(yield* views).toMatchObject([{ life: { process: { pid: 43 } } }])
+      expect(yield* views).toMatchObject([{ processState: { process: { pid: 43 } } }])
     }).pipe(Effect.provideService(FetchHttpClient.Fetch, () => new Promise(() => {})))
   )

@@ -21,7 +21,7 @@ const expectRefused = ({ code, errorLines }: InProcess.Ended, expectedCode: numb
 
 /** A backup of one node with one key, and its path. */
 const smallBackup = Effect.gen(function* () {
-  const [place] = yield* Serving.places(1)
+  const [place] = yield* Serving.nodeSpecs(1)
   const file = NodePath.join(yield* temporaryDirectory, "small.backup")
   const node = yield* InProcess.serve(place!)
   yield* Http.put(place!.url, "key", "value of key")
@@ -98,7 +98,7 @@ describe("a killed backup", () => {
 })
 
 describe("a restore", () => {
-  const restoreArgs = (file: string, place: Serving.Place) => [
+  const restoreArgs = (file: string, place: Serving.NodeSpec) => [
     ...["restore", file, "--directory", place.directory, "--node-id", place.id],
     ...["--member", `${place.id}=127.0.0.1:${place.peerPort}`]
   ]
@@ -109,7 +109,7 @@ describe("a restore", () => {
       Effect.gen(function* () {
         const { file, place } = yield* smallBackup
         expectRefused(yield* run(restoreArgs(file, place)), 1, /is not empty: it holds .*nothing was changed/)
-        const [other] = yield* Serving.places(1)
+        const [other] = yield* Serving.nodeSpecs(1)
         const bytes = NodeFs.readFileSync(file)
         NodeFs.writeFileSync(file, bytes.subarray(0, -1))
         expectRefused(yield* run(restoreArgs(file, other!)), 1, /it is incomplete/)
@@ -123,7 +123,7 @@ describe("a restore", () => {
   scenario("refuses a backup with correct checksums that no node could load, and creates nothing", () =>
     Effect.gen(function* () {
       const { file } = yield* smallBackup
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const backup = yield* Backup.open(Stream.succeed(NodeFs.readFileSync(file)))
       const { header } = backup
       const sound = Buffer.concat(yield* Stream.runCollect(backup.contents))
@@ -168,7 +168,7 @@ describe("a restore", () => {
       Effect.gen(function* () {
         const { file } = yield* smallBackup
         const restoreAndWrite = Effect.gen(function* () {
-          const [place] = yield* Serving.places(1)
+          const [place] = yield* Serving.nodeSpecs(1)
           const { code, errorLines } = yield* run(restoreArgs(file, place!))
           expect(code, errorLines.join()).toBe(0)
           yield* InProcess.serve(place!)
@@ -180,7 +180,7 @@ describe("a restore", () => {
         const second = yield* restoreAndWrite
         expect(second.revision).toBeGreaterThan(first.revision)
         expect(second.term).toBeGreaterThan(first.term)
-        const [place] = yield* Serving.places(1)
+        const [place] = yield* Serving.nodeSpecs(1)
         const args = restoreArgs(file, place!)
         expectRefused(yield* run([...args, "--continue-after", "0"]), 2, /is not the current time/)
         expectRefused(yield* run([...args, "--member", "n2=127.0.0.1:1"]), 2, /all members need the same/)
@@ -191,7 +191,7 @@ describe("a restore", () => {
     Effect.gen(function* () {
       const { file } = yield* smallBackup
       const now = Math.ceil((yield* Clock.currentTimeMillis) / 1000)
-      const places = yield* Serving.places(2)
+      const places = yield* Serving.nodeSpecs(2)
       const members = places.flatMap(({ id, peerPort }) => ["--member", `${id}=127.0.0.1:${peerPort}`])
       for (const [at, { directory, id }] of places.entries())
         yield* run([
@@ -217,7 +217,7 @@ describe("a restore", () => {
   scenario("uses the given cluster name, and a node with the old cluster name is refused", () =>
     Effect.gen(function* () {
       const { file } = yield* smallBackup
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const wrong = [...restoreArgs(file, place!), "--node-id", "n9"].toSpliced(4, 2)
       expectRefused(yield* run(wrong), 2, /--member does not list this node: --node-id is n9/)
       const named = yield* run([...restoreArgs(file, place!), "--cluster-name", "second", "--json"])

@@ -13,13 +13,13 @@ import { DatabaseSync } from "node:sqlite"
 import { scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { run } from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { addressOf, expectDone, nodeAt, Notes, schema } from "../support/Notes.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
 
 scenario("the backup of a state in SQLite becomes a plain SQLite file, and is restored", () =>
   Effect.gen(function* () {
-    const [[first], [second]] = [yield* Serving.places(1), yield* Serving.places(1)]
+    const [[first], [second]] = [yield* Serving.nodeSpecs(1), yield* Serving.nodeSpecs(1)]
     const backup = NodePath.join(yield* temporaryDirectory, "notes.backup")
     yield* Effect.gen(function* () {
       yield* (yield* Notes).Add({ text: "before" })
@@ -55,7 +55,7 @@ scenario("the backup of a state in SQLite becomes a plain SQLite file, and is re
 
 scenario("status tells an operator why a migration has failed, until the operator asks for a retry", () =>
   Effect.gen(function* () {
-    const [place] = yield* Serving.places(1)
+    const [place] = yield* Serving.nodeSpecs(1)
     const add = Notes.use(({ Add }) => Add({ text: "same" }))
     yield* Effect.provide(Effect.andThen(add, add), nodeAt(place!))
     const unique = { name: "unique", sql: "CREATE UNIQUE INDEX by_text ON notes (text)" }
@@ -66,7 +66,9 @@ scenario("status tells an operator why a migration has failed, until the operato
     )
     yield* Effect.gen(function* () {
       yield* add
-      expect((yield* run(["status", "-e", place!.url, ...Patient.clientFlags])).outputLines.join()).toMatch(
+      expect(
+        (yield* run(["status", "-e", place!.url, ...LongTimeouts.clientFlags])).outputLines.join()
+      ).toMatch(
         /migrations applied: 1\n.*migration 2 \(unique\) failed.*UNIQUE constraint failed: notes.text/
       )
       // Everyone may ask for this, and an error may contain data.
@@ -84,7 +86,7 @@ scenario("status tells an operator why a migration has failed, until the operato
 
 scenario("a node whose database cannot grow stops, and has every acknowledged command after a restart", () =>
   Effect.gen(function* () {
-    const running = Effect.provide(nodeAt((yield* Serving.places(1))[0]!))
+    const running = Effect.provide(nodeAt((yield* Serving.nodeSpecs(1))[0]!))
     const large = "x".repeat(50_000)
     yield* Effect.gen(function* () {
       const [{ Add }, node] = [yield* Notes, yield* Notes.Node]

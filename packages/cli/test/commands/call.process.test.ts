@@ -14,7 +14,7 @@ import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as TestConsole from "effect/testing/TestConsole"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import * as Cli from "../../src/Cli.ts"
 import { scenario, until } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
@@ -54,11 +54,11 @@ class Vault extends StateMachine.Service<Vault>()("test/Vault", {
 }) {}
 
 const start = Effect.gen(function* () {
-  const { directory, httpPort, url } = (yield* Serving.places(1))[0]!
+  const { directory, httpPort, url } = (yield* Serving.nodeSpecs(1))[0]!
   const boot = Layer.build(
     NodeRaft.layerDev([Counter, Vault], {
       directory,
-      config: Patient.soleConfig,
+      config: LongTimeouts.soleConfig,
       http: `127.0.0.1:${httpPort}`
     })
   ).pipe(Effect.provide(Logger.layer([])))

@@ -12,7 +12,7 @@ import { addressOf, expectDone, nodeAt, Notes } from "../support/Notes.ts"
 
 scenario("an existing database is imported, and its first start names what the machine's schema lacks", () =>
   Effect.gen(function* () {
-    const [place] = yield* Serving.places(1)
+    const [place] = yield* Serving.nodeSpecs(1)
     const directory = yield* temporaryDirectory
     const [file, backup] = [NodePath.join(directory, "app.db"), NodePath.join(directory, "app.backup")]
     using db = new DatabaseSync(file)

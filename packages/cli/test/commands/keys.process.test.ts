@@ -3,7 +3,7 @@ import * as Lease from "@effect-raft/kv/Lease"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Net from "node:net"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { scenario, until } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
@@ -15,7 +15,7 @@ const awaitReady = (url: string) => until(Effect.promise(async () => (await fetc
 describe("the commands of a client", () => {
   scenario("read and write keys, and have an exit code for each outcome", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       yield* InProcess.serve(place!)
       const client = (args: ReadonlyArray<string>, stdin?: Uint8Array) =>
         InProcess.run([...args, "--endpoint", place!.url], stdin)
@@ -54,7 +54,7 @@ describe("the commands of a client", () => {
 
   scenario("list the keys with a prefix, as lines or as JSON", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       yield* InProcess.serve(place!)
       const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", place!.url])
       yield* client("put", "a/2", "two\nlines")
@@ -71,7 +71,7 @@ describe("the commands of a client", () => {
 
   scenario("write a key with a lease", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       yield* InProcess.serve(place!, Serving.clientsFlag(place!))
       const { leases } = yield* Serving.connect(place!)
       const id = yield* leases.grant("1 minute")
@@ -82,7 +82,7 @@ describe("the commands of a client", () => {
 
   scenario("find the cluster's name and its leader from the HTTP URL of any node", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
+      const places = yield* Serving.nodeSpecs(3)
       const flags = ["--cluster-name", "shop"]
       yield* Effect.forEach(places, (place) => InProcess.serve(place, flags), { concurrency: 3 })
       for (const { id, url } of places) {
@@ -94,7 +94,7 @@ describe("the commands of a client", () => {
 
   scenario("reach a node that listens at all addresses, and has no --clients", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const { httpPort, url } = place!
       const flags = place!.flags.map((flag) =>
         flag === `127.0.0.1:${httpPort}` ? `0.0.0.0:${httpPort}` : flag
@@ -108,9 +108,9 @@ describe("the commands of a client", () => {
     "write nothing if the node's address for clients leads to another cluster, as through a tunnel",
     () =>
       Effect.gen(function* () {
-        const [local] = yield* Serving.places(1)
+        const [local] = yield* Serving.nodeSpecs(1)
         yield* InProcess.serve(local!, Serving.clientsFlag(local!))
-        const [remote] = yield* Serving.places(1)
+        const [remote] = yield* Serving.nodeSpecs(1)
         const advertised = ["--clients-at", `127.0.0.1:${local!.clientsPort}`]
         yield* InProcess.serve(remote!, [...Serving.clientsFlag(remote!), ...advertised])
         for (const { url } of [local!, remote!]) yield* awaitReady(url)
@@ -124,7 +124,7 @@ describe("the commands of a client", () => {
 
   scenario("name the address for clients if only HTTP answers, as behind a firewall", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       let dials = 0
       const silent = yield* Effect.acquireRelease(
         Effect.sync(() => Net.createServer((socket) => socket.on("error", () => {}).resume())),
@@ -146,7 +146,7 @@ describe("the commands of a client", () => {
 
   scenario("read the stale state of a node without a majority", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(2)
+      const places = yield* Serving.nodeSpecs(2)
       const [, other] = yield* Effect.forEach(places, (place) => InProcess.serve(place), { concurrency: 2 })
       const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "-e", places[0]!.url])
       yield* client("put", "k", "v")
@@ -159,15 +159,17 @@ describe("the commands of a client", () => {
 
   scenario("ask the next endpoint if one does not answer, and report if no endpoint answers", () =>
     Effect.gen(function* () {
-      const [place, gone] = yield* Serving.places(2).pipe(
+      const [place, gone] = yield* Serving.nodeSpecs(2).pipe(
         Effect.map(([, absent]) => absent!),
-        Effect.flatMap((absent) => Effect.map(Serving.places(1), ([present]) => [present!, absent] as const))
+        Effect.flatMap((absent) =>
+          Effect.map(Serving.nodeSpecs(1), ([present]) => [present!, absent] as const)
+        )
       )
       yield* InProcess.serve(place)
       const both = ["--endpoint", `${gone.url},${place.url}`]
       expect((yield* InProcess.run(["put", "k", "v", ...both])).code).toBe(0)
 
-      const status = yield* InProcess.run(["status", ...both, ...Patient.clientFlags])
+      const status = yield* InProcess.run(["status", ...both, ...LongTimeouts.clientFlags])
       expect(status.code).toBe(0)
       expect(String(status.outputLines[0]).split("\n")).toEqual([
         expect.stringMatching(
@@ -182,7 +184,9 @@ describe("the commands of a client", () => {
         expect.stringMatching(/^effect-raft\/kv\/KvMachine +Active +0 +0 +0 +-$/)
       ])
       const json = JSON.parse(
-        String((yield* InProcess.run(["status", "--json", ...both, ...Patient.clientFlags])).outputLines[0])
+        String(
+          (yield* InProcess.run(["status", "--json", ...both, ...LongTimeouts.clientFlags])).outputLines[0]
+        )
       ) as unknown
       expect(json).toMatchObject([
         { endpoint: gone.url, status: null },
@@ -206,7 +210,7 @@ describe("the commands of a client", () => {
 
   scenario("show all members, also those without an endpoint and those that do not answer", () =>
     Effect.gen(function* () {
-      const [first, second, third] = yield* Serving.places(3)
+      const [first, second, third] = yield* Serving.nodeSpecs(3)
       const nodes = yield* Effect.forEach([first!, second!, third!], (place) => InProcess.serve(place), {
         concurrency: 3
       })

@@ -9,7 +9,7 @@ import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
 const start = Effect.gen(function* () {
-  const [place] = yield* Serving.places(1)
+  const [place] = yield* Serving.nodeSpecs(1)
   yield* InProcess.serve(place!, Serving.clientsFlag(place!))
   const cli = (command: string, ...args: ReadonlyArray<string>) =>
     InProcess.run([...command.split(" "), "--endpoint", place!.url, ...args])

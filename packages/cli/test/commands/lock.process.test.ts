@@ -8,7 +8,7 @@ import * as Serving from "../../../../tests/support/Serving.ts"
 
 /** A node, and ways to run a shell script with the lock `deploy`. */
 const start = Effect.gen(function* () {
-  const [place] = yield* Serving.places(1)
+  const [place] = yield* Serving.nodeSpecs(1)
   const node = yield* Serving.serve(place!)
   const lock = (script: string, options?: Command.StartOptions) =>
     Command.start(["lock", "deploy", "--endpoint", place!.url, "--", "sh", "-c", script], "", options)

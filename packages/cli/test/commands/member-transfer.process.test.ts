@@ -10,7 +10,7 @@ describe("effect-raft transfer", () => {
     "transfers the leadership to the named voter, also if that is the leader, or to any other voter if none is named, and refuses nodes that are not members",
     () =>
       Effect.gen(function* () {
-        const places = yield* Serving.places(3)
+        const places = yield* Serving.nodeSpecs(3)
         const nodes = yield* Effect.forEach(places, (place) => InProcess.serve(place), {
           concurrency: "unbounded"
         })

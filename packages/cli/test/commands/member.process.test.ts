@@ -9,7 +9,7 @@ import * as Serving from "../../../../tests/support/Serving.ts"
 import { atTerminal } from "../support/AtTerminal.ts"
 
 /** The flags of a node that joins a cluster: those of its place, without `--member`. */
-const joining = ({ flags }: Serving.Place) => {
+const joining = ({ flags }: Serving.NodeSpec) => {
   const members = flags.indexOf("--member")
   return [...flags.slice(0, members), "--join"]
 }
@@ -27,7 +27,7 @@ describe("effect-raft member", () => {
     "grows a cluster from one to three members, replaces two members in one change, and removes members",
     () =>
       Effect.gen(function* () {
-        const places = yield* Serving.places(4)
+        const places = yield* Serving.nodeSpecs(4)
         const [first, ...others] = places
         const alone = first!.flags.slice(0, first!.flags.indexOf("--member") + 2)
         yield* InProcess.serve({ ...first!, flags: alone })
@@ -96,7 +96,7 @@ describe("effect-raft member", () => {
     "at a terminal removes only the voters that were confirmed, even if another is added meanwhile",
     () =>
       Effect.gen(function* () {
-        const places = yield* Serving.places(3)
+        const places = yield* Serving.nodeSpecs(3)
         yield* Effect.forEach(places, (place) => InProcess.serve(place), { concurrency: 3 })
         const endpoint = ["--endpoint", places.map(({ url }) => url).join(",")]
         const member = (...args: ReadonlyArray<string>) => InProcess.run(["member", ...args, ...endpoint])
@@ -125,7 +125,7 @@ describe("effect-raft member", () => {
 
   scenario("a removed node and the status say so, and only an edited list of members is warned of", () =>
     Effect.gen(function* () {
-      const [first, second] = (yield* Serving.places(2)) as [Serving.Place, Serving.Place]
+      const [first, second] = (yield* Serving.nodeSpecs(2)) as [Serving.NodeSpec, Serving.NodeSpec]
       const [kept, removed] = yield* Effect.forEach([first, second], (place) => InProcess.serve(place))
       yield* Http.awaitReady(second.url)
       yield* InProcess.run(["member", "remove", "n2", "--endpoint", first.url])
@@ -152,8 +152,8 @@ describe("effect-raft member", () => {
 
   scenario("adds a voter again after its directory was lost", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
-      const [first, second, victim] = places as [Serving.Place, Serving.Place, Serving.Place]
+      const places = yield* Serving.nodeSpecs(3)
+      const [first, second, victim] = places as [Serving.NodeSpec, Serving.NodeSpec, Serving.NodeSpec]
       yield* Effect.forEach([first, second], (place) => InProcess.serve(place), { concurrency: 2 })
       const node = yield* InProcess.serve(victim)
       const cli = (...args: ReadonlyArray<string>) =>
@@ -177,7 +177,7 @@ describe("effect-raft member", () => {
 
   scenario("with a node of another cluster names that cause, and does not advise to wait", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(2)
+      const places = yield* Serving.nodeSpecs(2)
       const [ours, theirs] = places.map(({ id, peerPort }) => `${id}=127.0.0.1:${peerPort}`) as [
         string,
         string
@@ -203,7 +203,7 @@ describe("effect-raft member", () => {
 
   scenario("removes the leader, also if only its own address is given", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
+      const places = yield* Serving.nodeSpecs(3)
       yield* Effect.forEach(places, (place) => InProcess.serve(place))
       const endpoints = places.map(({ url }) => url).join(",")
       const listed = yield* InProcess.run(["member", "list", "--json", "--endpoint", endpoints])
@@ -224,7 +224,7 @@ describe("effect-raft member", () => {
 
   scenario("reports that there is no leader and that nothing was changed if no node runs", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const ended = yield* InProcess.run([
         "member",
         "remove",

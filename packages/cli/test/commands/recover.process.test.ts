@@ -11,7 +11,7 @@ const others = ["--remove", "n2", "--remove", "n3"]
 describe("effect-raft recover", () => {
   scenario("makes the survivor a cluster of one node with every entry of its log", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.places(3)
+      const places = yield* Serving.nodeSpecs(3)
       const [survivor] = places
       const nodes = yield* Effect.forEach(places, (place) => InProcess.serve(place), {
         concurrency: "unbounded"
@@ -59,10 +59,10 @@ describe("effect-raft recover", () => {
     "continues above the revisions and the term that only the lost nodes had, also after a restart",
     () =>
       Effect.gen(function* () {
-        const places = yield* Serving.places(3)
+        const places = yield* Serving.nodeSpecs(3)
         const [survivor, other] = [places[0]!, places[1]!]
         const nodes = yield* Effect.forEach(places, (place) => InProcess.serve(place), { concurrency: 3 })
-        const statusAt = ({ url }: Serving.Place) =>
+        const statusAt = ({ url }: Serving.NodeSpec) =>
           Effect.map(Http.request("GET", `${url}/status`), ({ text }) => JSON.parse(text) as { term: number })
         const kept = yield* Http.put(survivor.url, "kept", "v")
         expect((yield* InProcess.run(["get", "kept", "-e", survivor.url])).code).toBe(0)

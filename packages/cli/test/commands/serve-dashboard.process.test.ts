@@ -35,7 +35,7 @@ const postByName = (url: string, host: string, body: unknown) =>
 
 /** Three nodes with a leader, and the events of the page of the first one. */
 const start = Effect.gen(function* () {
-  const places = yield* Serving.places(3)
+  const places = yield* Serving.nodeSpecs(3)
   const flags = ["--allowed-host", "kv.example"]
   yield* Effect.forEach(places, (place) => InProcess.serve(place, flags), { concurrency: "unbounded" })
   const page = yield* Pages.open(places[0]!.url)
@@ -103,7 +103,7 @@ layer(NodeServices.layer, { excludeTestServices: true })("the page of a node", (
 
   it.effect("still reports to other nodes when it shows as many pages as it can", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       yield* InProcess.serve(place!)
       const closed = new AbortController()
       yield* Effect.addFinalizer(() => Effect.sync(() => closed.abort()))

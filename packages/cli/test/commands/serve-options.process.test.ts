@@ -7,7 +7,7 @@ import * as Http from "../../../../tests/support/Http.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
-const withOptions = ({ directory, httpPort, id, peerPort }: Serving.Place, more: object) => {
+const withOptions = ({ directory, httpPort, id, peerPort }: Serving.NodeSpec, more: object) => {
   const options = {
     nodeId: id,
     directory,
@@ -23,7 +23,7 @@ const withOptions = ({ directory, httpPort, id, peerPort }: Serving.Place, more:
 
 scenario("a node runs without flags, and answers lease reads", () =>
   Effect.gen(function* () {
-    const place = (yield* Serving.places(1))[0]!
+    const place = (yield* Serving.nodeSpecs(1))[0]!
     const config = { leaseReads: true, requestTimeout: "1 minute" }
     yield* InProcess.serve({ ...place, flags: [] }).pipe(withOptions(place, { config }))
     yield* Http.put(place.url, "key", "value")
@@ -33,16 +33,12 @@ scenario("a node runs without flags, and answers lease reads", () =>
 
 scenario("only given flags override the variable, and a mistake is one line with exit code 2", () =>
   Effect.gen(function* () {
-    const place = (yield* Serving.places(1))[0]!
+    const place = (yield* Serving.nodeSpecs(1))[0]!
     const config = { electionTimeout: 70, heartbeatInterval: 60 }
     for (const [more, flags, message] of [
       [{ config }, [], /\(60 ms\).*\(70 ms\)/],
       [{ config }, ["--heartbeat=50"], /\(50 ms\).*\(70 ms\)/],
-      [
-        { insecure: true },
-        ["--no-insecure", "--member=n1=db:1"],
-        /n1=db:1 is not an address of this machine/
-      ],
+      [{ insecure: true }, ["--no-insecure", "--member=n1=db:1"], /n1=db:1 is not an address of this host/],
       [{ clients: { adress: "a:1" } }, [], /^effect-raft: RAFT_OPTIONS: clients.adress: .*mean address/],
       [{ http: undefined }, [], /http.listen: missing/],
       [{ listen: "nowhere" }, [], /RAFT_OPTIONS: listen: /],

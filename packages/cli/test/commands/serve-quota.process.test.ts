@@ -10,7 +10,7 @@ import * as Serving from "../../../../tests/support/Serving.ts"
 
 scenario("a node refuses writes above --quota, and has gauges for its size, leases and watches", () =>
   Effect.gen(function* () {
-    const [place] = yield* Serving.places(1)
+    const [place] = yield* Serving.nodeSpecs(1)
     const { url } = place!
     yield* InProcess.serve(place!, ["--quota", "1", ...Serving.clientsFlag(place!)])
     const gauge = (name: string) =>
@@ -37,7 +37,7 @@ scenario("a node refuses writes above --quota, and has gauges for its size, leas
 
 scenario("status names a store at 80 % and a full one, and is silent once there is space", () =>
   Effect.gen(function* () {
-    const [place] = yield* Serving.places(1)
+    const [place] = yield* Serving.nodeSpecs(1)
     const { url } = place!
     yield* Serving.serveWith(place!, ["--quota", "1"])
     const metrics = Effect.map(Http.request("GET", `${url}/metrics`), ({ text }) => text)
@@ -59,7 +59,7 @@ scenario("status names a store at 80 % and a full one, and is silent once there 
 
 scenario("status names the limit on leases, and is silent once some have ended", () =>
   Effect.gen(function* () {
-    const [place] = yield* Serving.places(1)
+    const [place] = yield* Serving.nodeSpecs(1)
     yield* Serving.serveWith(place!, Serving.clientsFlag(place!))
     const status = Effect.map(InProcess.run(["status", "--endpoint", place!.url]), ({ outputLines }) =>
       outputLines.join("\n")

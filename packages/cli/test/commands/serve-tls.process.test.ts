@@ -7,7 +7,7 @@ import * as ConfigProvider from "effect/ConfigProvider"
 import * as Effect from "effect/Effect"
 import * as HttpClient from "effect/http/HttpClient"
 import * as NodeFs from "node:fs"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
@@ -21,7 +21,7 @@ const flagsOf = ({ caFile, certFile, keyFile }: Files) => [
 ]
 
 /** Runs a node with these certificates. */
-const serve = (place: Serving.Place, files: Files) =>
+const serve = (place: Serving.NodeSpec, files: Files) =>
   Effect.map(InProcess.serve(place, flagsOf(files)), (node) => ({
     ...node,
     url: `https://127.0.0.1:${place.httpPort}`
@@ -33,7 +33,7 @@ describe("a cluster with certificates", () => {
   scenario("a node and a client take their files from variables, unless a flag names another", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const own = authority.issue(directory, { name: "n1" })
       const env = {
         EFFECT_RAFT_ENDPOINT: `https://127.0.0.1:${place!.httpPort}`,
@@ -55,7 +55,7 @@ describe("a cluster with certificates", () => {
   scenario("serves a client with a certificate through any node", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const places = yield* Serving.places(2)
+      const places = yield* Serving.nodeSpecs(2)
       const nodes = yield* Effect.forEach(places, (place) =>
         serve(place, authority.issue(directory, { name: place.id }))
       )
@@ -65,7 +65,7 @@ describe("a cluster with certificates", () => {
         InProcess.run([...args, "--endpoint", url, ...own])
       expect((yield* client(["put", "k", "v"], urls[0]!)).code).toBe(0)
       expect((yield* client(["get", "k"], urls[1]!)).bytes.toString()).toBe("v")
-      const status = yield* client(["status", ...Patient.clientFlags], urls.join(","))
+      const status = yield* client(["status", ...LongTimeouts.clientFlags], urls.join(","))
       expect(status.outputLines.join("\n")).toMatch(/n1 .*\n.*n2 /)
     })
   )
@@ -75,7 +75,7 @@ describe("a cluster with certificates", () => {
     () =>
       Effect.gen(function* () {
         const directory = yield* temporaryDirectory
-        const [place] = yield* Serving.places(1)
+        const [place] = yield* Serving.nodeSpecs(1)
         const node = yield* serve(place!, authority.issue(directory, { name: "n1" }))
 
         const plain = yield* InProcess.run(["get", "k", "--endpoint", place!.url, "--timeout", "1000"])
@@ -111,7 +111,7 @@ describe("a cluster with certificates", () => {
   scenario("answers the probes of Kubernetes, which have no certificate, and nothing else without one", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const { url } = yield* serve(place!, authority.issue(directory, { name: "n1", role: "node" }))
       const without = (path: string) =>
         Effect.map(HttpClient.get(`${url}${path}`), ({ status }) => [path, status])
@@ -126,7 +126,7 @@ describe("a cluster with certificates", () => {
   scenario("does not start a node with a wrong or missing certificate file, and names the file", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const start = (files: Files) => InProcess.run(["serve", ...place!.flags, ...flagsOf(files)])
       const good = authority.issue(directory, { name: "n1" })
       const foreign = yield* start(authority.issue(directory, { name: "n2" }))

@@ -10,7 +10,7 @@ import * as Queue from "effect/Queue"
 import { scenario, temporaryDirectory, until } from "../../../../tests/support/Command.ts"
 import * as Http from "../../../../tests/support/Http.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import * as Ports from "../../src/cluster/Ports.ts"
 
 const readLog = Raft.use((raft) => Effect.forever(Queue.take(raft.applyCh)))
@@ -29,14 +29,14 @@ const makeCluster = Effect.fnUntraced(function* (size: number) {
       ...(n <= size ? { members } : { join: true, address: address(n) }),
       directory: join(directory, `n${n}`),
       http: address(100 + n),
-      config: Patient.configFor(size)
+      config: LongTimeouts.configFor(size)
     })
     return Effect.tap(Effect.forkScoped(NodeRaft.launch(node, readLog)), Http.awaitListening(url(n)))
   }
   const nodes = yield* Effect.forEach(first, start)
   yield* Effect.forEach(first, (n) => Http.awaitReady(url(n)))
   const run = (n: number, ...args: ReadonlyArray<string>) =>
-    InProcess.run([...args, "-e", url(n), ...Patient.clientFlags])
+    InProcess.run([...args, "-e", url(n), ...LongTimeouts.clientFlags])
   const print = (n: number, ...args: ReadonlyArray<string>) =>
     Effect.map(run(n, ...args), ({ outputLines }) => outputLines.join("\n"))
   return { address, directory, nodes, print, run, start, url }

@@ -6,7 +6,7 @@ import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { run, scenario } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
@@ -24,10 +24,10 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
 }) {}
 
 const start = Effect.gen(function* () {
-  const { directory, httpPort, url } = (yield* Serving.places(1))[0]!
+  const { directory, httpPort, url } = (yield* Serving.nodeSpecs(1))[0]!
   const log: Array<string> = []
   yield* Layer.build(
-    NodeRaft.layerDev(Notes, { directory, config: Patient.soleConfig, http: `127.0.0.1:${httpPort}` })
+    NodeRaft.layerDev(Notes, { directory, config: LongTimeouts.soleConfig, http: `127.0.0.1:${httpPort}` })
   ).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => log.push(String(message)))])))
   const sql = (...args: ReadonlyArray<string>) =>
     Effect.map(InProcess.run(["sql", ...args, "-e", url]), ({ code, errorLines, outputLines }) => [

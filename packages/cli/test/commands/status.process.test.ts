@@ -11,7 +11,7 @@ import * as Serving from "../../../../tests/support/Serving.ts"
 
 scenario("status waits for a silent node as long as --timeout says", () =>
   Effect.gen(function* () {
-    const [place] = yield* Serving.places(1)
+    const [place] = yield* Serving.nodeSpecs(1)
     yield* Effect.acquireRelease(
       Effect.callback<NodeNet.Server>((resume) => {
         const server = NodeNet.createServer((socket) => socket.resume())
@@ -26,7 +26,7 @@ scenario("status waits for a silent node as long as --timeout says", () =>
 
 scenario("status does not advise against restarts because of a dead learner", () =>
   Effect.gen(function* () {
-    const [voter, learner] = yield* Serving.places(2)
+    const [voter, learner] = yield* Serving.nodeSpecs(2)
     const alone = voter!.flags.slice(0, voter!.flags.indexOf("--member") + 2)
     // With the autopilot, a sole member would wait for ten seconds before it creates the cluster.
     yield* Effect.scoped(
@@ -49,7 +49,7 @@ scenario("status does not advise against restarts because of a dead learner", ()
 
 scenario("status shows the nodes' problems and differing election timeouts, and still exits with 0", () =>
   Effect.gen(function* () {
-    const [first, second, third] = yield* Serving.places(3, [])
+    const [first, second, third] = yield* Serving.nodeSpecs(3, [])
     const serve = (place: typeof first, millis: number) =>
       InProcess.serve({
         ...place!,

@@ -3,7 +3,7 @@
  */
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import * as ClusterPlan from "../../src/cluster/ClusterPlan.ts"
 import * as Ports from "../../src/cluster/Ports.ts"
 import {
@@ -42,8 +42,8 @@ const nodes = ["n1", "n2", "n3"]
 /** Makes a process take its standard output for a terminal. */
 const terminal = "data:text/javascript,Object.assign(process.stdout, { isTTY: true, columns: 80, rows: 24 })"
 
-const three = Patient.flagsFor(3)
-const alone = ["--nodes", "1", ...Patient.flagsFor(1)]
+const three = LongTimeouts.flagsFor(3)
+const alone = ["--nodes", "1", ...LongTimeouts.flagsFor(1)]
 
 describe("up", () => {
   scenario(

@@ -5,13 +5,13 @@ import { scenario, start } from "../../../../tests/support/Command.ts"
 import * as Http from "../../../../tests/support/Http.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 
 scenario("watch prints the earlier and the new changes below its prefix, and Ctrl-C ends it with 0", () =>
   Effect.gen(function* () {
-    const place = (yield* Serving.places(1))[0]!
+    const place = (yield* Serving.nodeSpecs(1))[0]!
     yield* InProcess.serve(place)
-    const endpoint = ["-e", place.url, ...Patient.clientFlags]
+    const endpoint = ["-e", place.url, ...LongTimeouts.clientFlags]
     const seen = yield* Http.put(place.url, "k/seen", "0")
     const missed = yield* Http.put(place.url, "k/a", "1")
     const watch = yield* start(["watch", "--prefix", "k/", "--after", `${seen}`, ...endpoint])

@@ -8,7 +8,7 @@ import { describe, expect } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Orders from "../../../../tests/support/fixtures/Orders.ts"
@@ -23,14 +23,14 @@ const command = (endpoint: string, line: string) =>
 describe("effect-raft workflows", () => {
   scenario("lists, shows and changes workflows, and says why it cannot", () =>
     Effect.gen(function* () {
-      const [first, second] = yield* Serving.places(2)
+      const [first, second] = yield* Serving.nodeSpecs(2)
       const clients = `127.0.0.1:${first!.clientsPort}`
       const members = { n1: `127.0.0.1:${second!.clientsPort}` }
       const node = NodeRaft.layer(ClusterMachine, {
         nodeId: "n1",
         members,
         clients,
-        config: Patient.soleConfig,
+        config: LongTimeouts.soleConfig,
         directory: yield* temporaryDirectory
       })
       yield* Orders.save(Context.get(yield* Layer.build(node), ClusterMachine))
@@ -57,7 +57,7 @@ describe("effect-raft workflows", () => {
 
   scenario("names the state machine of a node that runs another one", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.places(1)
+      const [place] = yield* Serving.nodeSpecs(1)
       const clients = `127.0.0.1:${place!.clientsPort}`
       yield* InProcess.serve(place!, ["--clients", clients])
       for (const line of ["list", "delete 7"])

@@ -7,7 +7,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { fail } from "../../src/ExitCode.ts"
-import type { Life, Member } from "../../src/cluster/Cluster.ts"
+import type { ProcessState, Member } from "../../src/cluster/Cluster.ts"
 import * as ClusterPlan from "../../src/cluster/ClusterPlan.ts"
 import * as Ports from "../../src/cluster/Ports.ts"
 import * as FaultActions from "../../src/faults/FaultActions.ts"
@@ -17,7 +17,7 @@ import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 const failing = Effect.fnUntraced(function* (plan: ClusterPlan.NodePlan) {
   return {
     plan,
-    life: yield* SubscriptionRef.make<Life>({ _tag: "NotStarted" }),
+    processState: yield* SubscriptionRef.make<ProcessState>({ _tag: "NotStarted" }),
     cut: yield* SubscriptionRef.make<ReadonlyArray<string>>([]),
     start: Effect.void,
     ready: Effect.fail(fail(`${plan.id} is not ready`)),

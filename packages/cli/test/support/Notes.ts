@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { run } from "../../../../tests/support/InProcess.ts"
 import type * as Serving from "../../../../tests/support/Serving.ts"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 
 export const schema = "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL)"
 
@@ -27,14 +27,14 @@ export class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   }
 }) {}
 
-export const addressOf = ({ peerPort }: Serving.Place) => `127.0.0.1:${peerPort}`
+export const addressOf = ({ peerPort }: Serving.NodeSpec) => `127.0.0.1:${peerPort}`
 
-export const nodeAt = (place: Serving.Place, machine = Notes) =>
+export const nodeAt = (place: Serving.NodeSpec, machine = Notes) =>
   NodeRaft.layer(machine, {
     nodeId: "n1",
     members: { n1: addressOf(place) },
     directory: place.directory,
-    config: Patient.soleConfig,
+    config: LongTimeouts.soleConfig,
     http: `127.0.0.1:${place.httpPort}`
   })
 

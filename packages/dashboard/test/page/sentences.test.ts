@@ -278,8 +278,8 @@ it("the duration of writes is short enough for the axis of a plot", () => {
 
 it("a page says which role its certificate lacks, and nothing if it may do everything", () => {
   const blockers = (role: Hello["role"]) =>
-    (["change keys", "change the members and the leader"] as const).map((deed) =>
-      Sentences.findBlocker(deed, { ...moments.hello, role })
+    (["change keys", "change the members and the leader"] as const).map((action) =>
+      Sentences.findBlocker(action, { ...moments.hello, role })
     )
   assert.deepStrictEqual(blockers("reader"), [
     "To change keys, your certificate needs the role writer. It has the role reader.",

@@ -14,7 +14,7 @@ import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import { join } from "node:path"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { addresses, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as EtcdClient from "../../src/EtcdClient.ts"
 import * as EtcdServer from "../../src/EtcdServer.ts"
@@ -47,7 +47,7 @@ export const start = Effect.fnUntraced(
           members,
           directory: join(directory, nodeId),
           attributes: { etcd: url },
-          config: { ...Patient.configFor(size), maxCommandBytes: "1536 KiB" },
+          config: { ...LongTimeouts.configFor(size), maxCommandBytes: "1536 KiB" },
           exactlyOnce: false,
           tls
         })

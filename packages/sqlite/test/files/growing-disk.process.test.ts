@@ -6,7 +6,7 @@ import * as Schedule from "effect/Schedule"
 import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
 import { FileSystem } from "effect/FileSystem"
 import * as SqlMachine from "../../src/SqlMachine.ts"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 
 class Files extends SqlMachine.Service<Files>()("test/Files", {
   migrations: ["CREATE TABLE files (bytes BLOB)"],
@@ -27,7 +27,12 @@ it.live("a database at its default quota takes writes again when its disk has gr
     const stats = Object.assign(NodeFs.statfsSync(directory), { bsize: 4096, blocks: 250 })
     const statfs = vi.spyOn(NodeFs.promises, "statfs").mockResolvedValue(stats)
     yield* Effect.addFinalizer(() => Effect.sync(() => statfs.mockRestore()))
-    const options = { nodeId: "n1", members: { n1: "127.0.0.1:0" }, directory, config: Patient.soleConfig }
+    const options = {
+      nodeId: "n1",
+      members: { n1: "127.0.0.1:0" },
+      directory,
+      config: LongTimeouts.soleConfig
+    }
     yield* Effect.gen(function* () {
       const files = yield* Files
       const error = yield* Effect.flip(Effect.repeat(files.Add(), polling))

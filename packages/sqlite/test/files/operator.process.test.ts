@@ -8,12 +8,12 @@ import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 import { namesIn, temporaryDirectory } from "../support/Files.ts"
 
 const nodeIn = (directory: string) => Layer.merge(RaftTransport.layerMemory, FileStorage.layer({ directory }))
-const alone = { nodeId: "n1", members: { n1: "n1" }, config: Patient.soleConfig }
+const alone = { nodeId: "n1", members: { n1: "n1" }, config: LongTimeouts.soleConfig }
 
 const notesWith = (schema: string) => {
   const counts = { applied: 0 }

@@ -9,7 +9,7 @@ import * as Metric from "effect/Metric"
 import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import * as NodePath from "node:path"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { temporaryDirectory } from "./Files.ts"
 
 export const waitUntil = <A, E, R>(read: Effect.Effect<A, E, R>, until: (value: A) => boolean) =>
@@ -75,7 +75,7 @@ export const make = Effect.fnUntraced(function* (
       const layer = StateMachine.layer(machines, {
         nodeId,
         ...(nodeId in members ? { members } : { join: true, address: nodeId }),
-        config: { ...Patient.configFor(nodeIds.length), ...config }
+        config: { ...LongTimeouts.configFor(nodeIds.length), ...config }
       }).pipe(Layer.provide([transport, storageOf(nodeId)]))
       const registry = new Map()
       const context = yield* Layer.buildWithScope(Layer.fresh(layer), scope).pipe(

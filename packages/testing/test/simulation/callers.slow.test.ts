@@ -80,7 +80,7 @@ for (const [name, machine] of machines)
     `a machine ${name} sees each caller of a load spike (at: %s, sessions: %s)`,
     (at, hasSessions) => {
       const plan = DrawPlan.faultFreePlan("1", { size: 3, durationMillis: 3_000, operationsPerSecond: 5 })
-      const fault = { _tag: "Rush", at, hasSessions, perSecond: 50, timeoutMillis: 1_000 } as const
+      const fault = { _tag: "LoadSpike", at, hasSessions, perSecond: 50, timeoutMillis: 1_000 } as const
       const { failure, history } = Simulation.run(machine, calls, {
         ...plan,
         faults: [{ atMillis: 1_500, forMillis: 1_000, fault }]

@@ -6,7 +6,7 @@ import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
 import * as MemoryTransport from "@effect-raft/core/internal/raft/memory/MemoryTransport"
 import { ClusterName, defaultGroup } from "@effect-raft/core/internal/raft/model/NodeId"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as Feed from "../../../../tests/support/fixtures/Feed.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -60,8 +60,8 @@ const startNode = Effect.fnUntraced(function* (
     nodeId,
     members,
     config: {
-      electionTimeoutMillis: Patient.config.electionTimeout,
-      requestTimeoutMillis: Patient.config.requestTimeout
+      electionTimeoutMillis: LongTimeouts.config.electionTimeout,
+      requestTimeoutMillis: LongTimeouts.config.requestTimeout
     }
   }).pipe(Effect.provide(services), Scope.provide(scope))
   const accept: RaftClientService["Service"]["accept"] = (options) => {

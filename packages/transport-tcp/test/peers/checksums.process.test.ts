@@ -26,17 +26,17 @@ const faultyProxy = (target: string) =>
         .on("data", (bytes) => to.write(bytes.toString("latin1").replace("pays 100", "pays 900"), "latin1"))
   })
 
-it.live.each(["dialler", "listener"])("a damaged message of the %s is discarded with a warning", (role) =>
+it.live.each(["dialer", "listener"])("a damaged message of the %s is discarded with a warning", (role) =>
   Effect.flatMap(Peers.captureLog, ({ layer, lines }) =>
     Effect.gen(function* () {
       const port = yield* TcpTransport.make(Peers.anyPort)
       const listener = { id: b, ...(yield* Peers.openNode(port, b, {})) }
       const peers = { b: yield* faultyProxy(port.address) }
-      const dialler = { id: a, ...(yield* Peers.openNode(yield* TcpTransport.make(Peers.anyPort), a, peers)) }
-      dialler.send(b, note("first"))
+      const dialer = { id: a, ...(yield* Peers.openNode(yield* TcpTransport.make(Peers.anyPort), a, peers)) }
+      dialer.send(b, note("first"))
       yield* Queue.take(listener.received)
 
-      const [from, to] = role === "dialler" ? [dialler, listener] : [listener, dialler]
+      const [from, to] = role === "dialer" ? [dialer, listener] : [listener, dialer]
       from.send(to.id, note("pays 100"))
       yield* Peers.logged(
         lines,
@@ -44,9 +44,9 @@ it.live.each(["dialler", "listener"])("a damaged message of the %s is discarded 
       )
       assert.isEmpty(yield* Queue.clear(to.received))
 
-      yield* Queue.take(dialler.lost)
+      yield* Queue.take(dialer.lost)
       const again = Effect.delay(
-        Effect.sync(() => dialler.send(b, note("last"))),
+        Effect.sync(() => dialer.send(b, note("last"))),
         20
       )
       yield* Effect.forkChild(Effect.forever(again))
@@ -55,21 +55,16 @@ it.live.each(["dialler", "listener"])("a damaged message of the %s is discarded 
   )
 )
 
-it.live.each(["dialler", "listener"])("a damaged handshake of the %s is refused with a warning", (role) =>
+it.live.each(["dialer", "listener"])("a damaged handshake of the %s is refused with a warning", (role) =>
   Effect.flatMap(Peers.captureLog, ({ layer, lines }) =>
     Effect.gen(function* () {
       const about = (own: string) => ({ attributes: { text: own === role ? "pays 100" : "" } })
       const port = yield* TcpTransport.make(Peers.anyPort)
       const listener = yield* Peers.openNode(port, b, {}, about("listener"))
       const peers = { b: yield* faultyProxy(port.address) }
-      const dialler = yield* Peers.openNode(
-        yield* TcpTransport.make(Peers.anyPort),
-        a,
-        peers,
-        about("dialler")
-      )
+      const dialer = yield* Peers.openNode(yield* TcpTransport.make(Peers.anyPort), a, peers, about("dialer"))
       yield* Peers.logged(lines, /^Warn: .*a bad checksum/)
-      assert.isEmpty(role === "dialler" ? listener.attributesOf(a) : dialler.attributesOf(b))
+      assert.isEmpty(role === "dialer" ? listener.attributesOf(a) : dialer.attributesOf(b))
     }).pipe(Effect.provide(layer))
   )
 )

@@ -182,8 +182,8 @@ describe("a node's introduction", () => {
         return received
       })
       const listener = yield* open(other, b, {})
-      const dialler = yield* open(one, a, { b: other.address })
-      for (const received of [listener, dialler])
+      const dialer = yield* open(one, a, { b: other.address })
+      for (const received of [listener, dialer])
         assert.deepStrictEqual(
           [yield* Queue.take(received), yield* Queue.take(received)],
           ["before", "after"]

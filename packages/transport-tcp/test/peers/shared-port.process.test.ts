@@ -11,7 +11,7 @@ import * as Metric from "effect/Metric"
 import * as References from "effect/References"
 import { until } from "../../../../tests/support/Command.ts"
 import { ListEngine, toBytes } from "../../../../tests/support/fixtures/ListEngine.ts"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { ReconnectDelays } from "../../src/internal/peers/TcpSettings.ts"
 import { a, anyPort, b, captureLog, logged, openNode } from "../support/Peers.ts"
 
@@ -24,7 +24,7 @@ it.live("groups keep their commands apart, and one that is closed leaves neither
     const open = Effect.fnUntraced(function* (groupId: string) {
       const engines = ports.map(() => new ListEngine())
       const nodes = yield* Effect.forEach(ports, ({ transport }, at) =>
-        OnDiskRaft.layer({ nodeId: `n${at}`, groupId, members, config: Patient.config }).pipe(
+        OnDiskRaft.layer({ nodeId: `n${at}`, groupId, members, config: LongTimeouts.config }).pipe(
           Layer.provide([
             Layer.succeed(RaftTransport, transport),
             Layer.succeed(OnDiskRaft.OnDiskStateMachine, engines[at]!.machine),

@@ -119,10 +119,7 @@ describe("clients with certificates", () => {
   )
 
   it("unencrypted connections to other machines must be allowed explicitly", () => {
-    assert.match(
-      Effect.runSync(makePlainTransport()).validateAddress("db-1:7201") ?? "",
-      /outside this machine/
-    )
+    assert.match(Effect.runSync(makePlainTransport()).validateAddress("db-1:7201") ?? "", /outside this host/)
     assert.isUndefined(Effect.runSync(makePlainTransport({ insecure: true })).validateAddress("db-1:7201"))
     assert.isUndefined(Effect.runSync(makePlainTransport()).validateAddress("127.0.0.1:7201"))
   })

@@ -280,7 +280,7 @@ describe("one end with TLS and one without", () => {
       yield* openNode(site, a, { b: "db-1.example:7001" }).pipe(Effect.provide(layer))
       yield* logged(
         lines,
-        /^Warn: No connection with b at db-1\.example:7001: db-1\.example is outside this machine/
+        /^Warn: No connection with b at db-1\.example:7001: db-1\.example is outside this host/
       )
     })
   )

@@ -6,7 +6,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as Context from "effect/Context"
-import * as Patient from "../../../../tools/vitest/Patient.ts"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftWorkflowsHttp from "../../src/RaftWorkflowsHttp.ts"
 import * as StoredWorkflows from "../support/StoredWorkflows.ts"
@@ -24,7 +24,7 @@ const node = Layer.merge(RaftWorkflowsHttp.layer, Layer.effectDiscard(stored)).p
     ClusterMachine.layer({
       nodeId: "n1",
       members: { n1: "memory:1" },
-      config: Patient.soleConfig
+      config: LongTimeouts.soleConfig
     })
   ),
   Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory]),

@@ -1,7 +1,7 @@
 /**
- * The two kinds of callers. Patient ones wait for each answer before they call again, so they never send more
- * than the servers take. Impatient ones arrive at a fixed rate whatever the servers do (an open loop), and
- * give up.
+ * The two kinds of callers. LongTimeouts ones wait for each answer before they call again, so they never send
+ * more than the servers take. Impatient ones arrive at a fixed rate whatever the servers do (an open loop),
+ * and give up.
  */
 import type { RaftError } from "@effect-raft/core/RaftError"
 import type { ConstraintViolated } from "@effect-raft/sqlite/SqlMachine"
@@ -25,7 +25,7 @@ export interface Failure {
 export type Call = (number: number, isPatient: boolean) => Effect.Effect<unknown, Failure>
 
 export type Load =
-  | { readonly _tag: "Patient"; readonly callers: number; readonly seconds: number }
+  | { readonly _tag: "LongTimeouts"; readonly callers: number; readonly seconds: number }
   /** `rates` has the number of calls for each second. So many patient `callers` run beside them. */
   | { readonly _tag: "Impatient"; readonly rates: ReadonlyArray<number>; readonly callers: number }
 
@@ -95,14 +95,14 @@ export const run = Effect.fnUntraced(function* (call: Call, load: Load) {
     results.push({ dueMillis, beganMillis, endedMillis, ...(isLate ? abandoned : ending) })
   })
 
-  const seconds = load._tag === "Patient" ? load.seconds : load.rates.length
+  const seconds = load._tag === "LongTimeouts" ? load.seconds : load.rates.length
   const patient = yield* Effect.forkChild(
     Effect.replicateEffect(callPatiently(seconds), load.callers, { concurrency: "unbounded" })
   )
   // A Set of the running fibers would keep those that have ended for several garbage collections.
   let running = 0
   const allEnded = Latch.makeUnsafe(true)
-  for (const [second, rate] of (load._tag === "Patient" ? [] : load.rates).entries()) {
+  for (const [second, rate] of (load._tag === "LongTimeouts" ? [] : load.rates).entries()) {
     for (let at = 0; at < rate; at++) {
       const dueMillis = 1000 * (second + at / rate)
       while (nowMillis() < dueMillis) yield* Effect.sleep(tickMillis)

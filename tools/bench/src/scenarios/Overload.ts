@@ -12,7 +12,7 @@ import * as ProcessUsage from "../cluster/ProcessUsage.ts"
 import { describe } from "../Measurement.ts"
 import type * as Callers from "../overload/Callers.ts"
 import * as CpuLimit from "../overload/CpuLimit.ts"
-import * as Doors from "../overload/Doors.ts"
+import * as Apis from "../overload/Apis.ts"
 import * as Figures from "../overload/Figures.ts"
 import * as Waiting from "../postgres/Waiting.ts"
 import { type Bench, BenchFailed, inTurns, type Scenario } from "../Scenario.ts"
@@ -33,7 +33,7 @@ const [calmLoad, calmSeconds, maxRecoverySeconds] = [0.3, 5, 60]
 
 const repeatRate = (rate: number, seconds: number) => Array.from({ length: seconds }, () => Math.ceil(rate))
 
-const readTerm = ({ terms }: Doors.Servers) => Effect.map(terms, (all) => Math.max(...all))
+const readTerm = ({ terms }: Apis.Servers) => Effect.map(terms, (all) => Math.max(...all))
 
 const countPatientErrors = (results: ReadonlyArray<Callers.Result>) =>
   results.filter(({ isPatient, outcome }) => isPatient === true && outcome !== "answered").length
@@ -53,9 +53,9 @@ const printWarnings = Effect.fnUntraced(function* ({ id, logFile }: Member) {
 })
 
 /** Cold code is several times slower, and a capacity that is measured too low makes the spike too easy. */
-const warmUp = Effect.fnUntraced(function* (servers: Doors.Servers, answers: number) {
+const warmUp = Effect.fnUntraced(function* (servers: Apis.Servers, answers: number) {
   for (let answered = 0; answered < answers;) {
-    const turn = servers.run({ _tag: "Patient", callers: patientCallers, seconds: 2 })
+    const turn = servers.run({ _tag: "LongTimeouts", callers: patientCallers, seconds: 2 })
     const results = yield* Waiting.limit("the warm-up", turn)
     const count = results.filter(({ outcome }) => outcome === "answered").length
     if (count === 0) return yield* new BenchFailed({ message: "No call of the warm-up was answered" })
@@ -68,7 +68,7 @@ const warmUp = Effect.fnUntraced(function* (servers: Doors.Servers, answers: num
  * understates the capacity, and would make the spike too easy. So it is followed by another one, and the best
  * period counts.
  */
-const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door, servers: Doors.Servers) {
+const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Apis.Door, servers: Apis.Servers) {
   yield* warmUp(servers, bench.isQuick ? 8000 : WarmUp.minOperations.first)
   yield* CpuLimit.start(
     servers.members.map(({ pid }) => pid()),
@@ -78,7 +78,7 @@ const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.D
   const figures = { capacity: 0, patientElections: 0, patientErrors: 0 }
   for (let period = 1; period <= maxCapacityPeriods; period++) {
     const termBefore = yield* readTerm(servers)
-    const results = yield* servers.run({ _tag: "Patient", callers: patientCallers, seconds })
+    const results = yield* servers.run({ _tag: "LongTimeouts", callers: patientCallers, seconds })
     yield* printDetails(`door ${door.name}, patient callers`, results)
     const elections = (yield* readTerm(servers)) - termBefore
     figures.capacity = Math.max(figures.capacity, Figures.computeGoodput(results, seconds))
@@ -92,7 +92,7 @@ const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Doors.D
 })
 
 const measureSpike = Effect.fnUntraced(function* (
-  servers: Doors.Servers,
+  servers: Apis.Servers,
   options: {
     readonly name: string
     readonly capacity: number
@@ -135,7 +135,7 @@ const measureSpike = Effect.fnUntraced(function* (
   }
 }, Effect.scoped)
 
-const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Doors.Door) {
+const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Apis.Door) {
   const cases = [
     ...Figures.loads.map((load) => ({ door: door.name, load })),
     { door: door.name, load: 3, patient: mixedCallers }
@@ -172,7 +172,7 @@ const caption =
 
 export const overload: Scenario = {
   name: "overload",
-  summary: `0.5 to 3 times the capacity at the doors ${Doors.all.map(({ name }) => name).join(", ")} (--only "http, load 3")`,
+  summary: `0.5 to 3 times the capacity at the doors ${Apis.all.map(({ name }) => name).join(", ")} (--only "http, load 3")`,
   defaults: { rounds: 1, seconds: 8 },
   layout: {
     columns: [
@@ -194,7 +194,7 @@ export const overload: Scenario = {
   },
   run: (bench) =>
     Effect.as(
-      Effect.forEach(Doors.all, (door) => measureDoor(bench, door)),
+      Effect.forEach(Apis.all, (door) => measureDoor(bench, door)),
       caption
     )
 }

@@ -16,7 +16,7 @@ const invalid = (problem: string) =>
 const parseDirectory = (text: string) =>
   Effect.try({
     try: () => (text.startsWith("file://") ? fileURLToPath(text) : text.slice("file:".length)),
-    catch: () => invalid("is not a path on this machine")
+    catch: () => invalid("is not a path on this host")
   })
 
 export const open = Effect.fnUntraced(function* (text: string) {

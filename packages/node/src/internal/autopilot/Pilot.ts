@@ -14,7 +14,7 @@ import * as DelayedStop from "./DelayedStop.ts"
 import * as Metrics from "./Metrics.ts"
 import * as Reconciler from "./Reconciler.ts"
 import { Autopilot, MemberSource, type Options, optionsSchema } from "./AutopilotServices.ts"
-import * as Source from "./Source.ts"
+import * as DeclaredMembers from "./DeclaredMembers.ts"
 import * as Steps from "./Steps.ts"
 
 const defectCure = "Restart the node. If the defect recurs, report it, and change the members by hand"
@@ -40,8 +40,8 @@ export const start = Effect.fnUntraced(function* (node: Administration, options:
   const timeoutMillis = Duration.toMillis(node.config.electionTimeout)
   const reader =
     options.source === undefined
-      ? Source.none
-      : yield* Source.make(yield* buildSource(options.source), timeoutMillis, metrics)
+      ? DeclaredMembers.none
+      : yield* DeclaredMembers.make(yield* buildSource(options.source), timeoutMillis, metrics)
   let defect: string | undefined
   // After a defect the answer may be stale, and the veto must not keep an operator from doing the autopilot's
   // work.
@@ -70,7 +70,7 @@ export const start = Effect.fnUntraced(function* (node: Administration, options:
     yield* Effect.logError(`A defect has stopped part of the autopilot. ${defectCure}`, cause)
   })
   const readSource = Effect.forever(Effect.andThen(source.refresh, Effect.sleep(2 * timeoutMillis)))
-  for (const run of [...(reader === Source.none ? [] : [readSource]), reconciler.run, stop.run])
+  for (const run of [...(reader === DeclaredMembers.none ? [] : [readSource]), reconciler.run, stop.run])
     yield* run.pipe(
       Effect.tapDefect(reportDefect),
       Effect.annotateLogs({ fiber: "autopilot", nodeId: node.nodeId }),

@@ -1,5 +1,5 @@
 /** Loads `node:sqlite` on first use, so that a remote client can import a state machine in any runtime. */
-import type { Engine } from "@effect-raft/core/unstable"
+import type { EngineVersion } from "@effect-raft/core/unstable"
 import type * as NodeSqlite from "node:sqlite"
 
 /**
@@ -13,7 +13,7 @@ let loaded: typeof NodeSqlite | undefined
 /** Throws if this runtime is unsuitable. Import only types from `node:sqlite`. */
 export const load = (): typeof NodeSqlite => (loaded ??= suitable(globalThis.process))
 
-export const describeEngine = (): Engine => ({
+export const describeEngine = (): EngineVersion => ({
   name: `SQLite ${process.versions["sqlite"]}`,
   runtime: `Node.js ${process.versions.node}`
 })

@@ -25,7 +25,7 @@ import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import * as NodeLives from "../cluster/NodeLives.ts"
+import * as NodeLifecycle from "../cluster/NodeLifecycle.ts"
 import type { Nodes } from "../cluster/Nodes.ts"
 import type { FaultyDisk } from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
@@ -81,7 +81,7 @@ export const restore = Effect.fnUntraced(function* (backup: Backup, number: numb
     if (entry.index > expected.clock.index) expected.routeEntry(entry)
   }
 
-  const lives = NodeLives.make({
+  const lifecycle = NodeLifecycle.make({
     startNode: () =>
       LocalNode.start(states === undefined ? machines : SimulatedDatabases.machines(machines, states), {
         ...owner,
@@ -98,17 +98,20 @@ export const restore = Effect.fnUntraced(function* (backup: Backup, number: numb
     seed: plan.seed,
     clockOf: () => clock
   })
-  const kill = Effect.andThen(disk.crash(owner, "Lost"), lives.close(nodeId, Exit.die("the power was lost")))
+  const kill = Effect.andThen(
+    disk.crash(owner, "Lost"),
+    lifecycle.close(nodeId, Exit.die("the power was lost"))
+  )
   yield* Effect.addFinalizer(() => kill)
-  yield* lives.start(nodeId)
+  yield* lifecycle.start(nodeId)
   // During the installation of the files, or after some of the timers that were pending.
   yield* Effect.sleep(makeRng(`${plan.seed}/${nodeId}`).within([0, 2_500]))
   yield* kill
   yield* disk.repair(owner)
-  yield* lives.start(nodeId)
+  yield* lifecycle.start(nodeId)
   yield* Effect.sleep(3_000)
 
-  const { running } = lives.handleOf(nodeId)!
+  const { running } = lifecycle.handleOf(nodeId)!
   const from = `after a restore of the backup at index ${backup.meta.lastIndex}`
   if (running.stopped() !== undefined) return `the node stops ${from}: ${running.stopped()!.message}`
   if (running.appliedIndex() <= lastIndex) return `the node applies no entry ${from}`

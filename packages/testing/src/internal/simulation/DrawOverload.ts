@@ -104,7 +104,7 @@ const drawCallers = (
   }
   if (handlerMillis > 0 && rng.happens(0.7)) {
     const perSecond = (rng.oneOf([2, 3]) * 1_000) / handlerMillis
-    load.push({ _tag: "Rush", ...from(), perSecond, timeoutMillis: rng.oneOf([1_000, 2_000]) })
+    load.push({ _tag: "LoadSpike", ...from(), perSecond, timeoutMillis: rng.oneOf([1_000, 2_000]) })
   }
   const count = rng.oneOf(isFast ? [30, 30, 200] : [20])
   const holders = during(holdMillis, endMillis, { _tag: "Holders", at: from().at, count, ttlMillis: 10_000 })
@@ -161,7 +161,7 @@ export const amongFaults = (plan: Plan): Plan => {
   for (let at = rng.within([500, 2_000]); at < plan.durationMillis; at += rng.within([2_000, 6_000])) {
     add(at, 6_000, { _tag: "SlowHandler", node: node(), handlerMillis: rng.oneOf([20, 50, 200]) })
     add(at, 3_000, {
-      _tag: "Rush",
+      _tag: "LoadSpike",
       at: rng.oneOf(["leader", "followers", "client"] as const),
       hasSessions: rng.happens(0.5),
       perSecond: rng.oneOf([30, 100]),

@@ -265,7 +265,7 @@ const inject = (
         () => nodes.forEach((nodeId) => (processOf(nodeId).handlerMillis = fault.handlerMillis)),
         () => nodes.forEach((nodeId) => (processOf(nodeId).handlerMillis = 0))
       )
-    case "Rush":
+    case "LoadSpike":
     case "Workers":
     case "Holders":
       return target.call?.(fault, forMillis)

@@ -77,7 +77,7 @@ export const Fault = Schema.TaggedUnion({
    * Further callers arrive at a fixed rate, in the processes of nodes or of a remote client, and give up
    * after a while.
    */
-  Rush: {
+  LoadSpike: {
     at: Processes,
     hasSessions: Schema.Boolean,
     perSecond: Schema.Finite,
@@ -115,7 +115,7 @@ export const Fault = Schema.TaggedUnion({
 })
 export type Fault = typeof Fault.Type
 export type FaultOf<Tag extends Fault["_tag"]> = Extract<Fault, { readonly _tag: Tag }>
-export type Callers = FaultOf<"Holders" | "Rush" | "Workers">
+export type Callers = FaultOf<"Holders" | "LoadSpike" | "Workers">
 
 export const ScheduledFault = Schema.Struct({
   atMillis: Schema.Int,

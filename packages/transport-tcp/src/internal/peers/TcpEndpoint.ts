@@ -83,7 +83,7 @@ export const make: (
         const link = linkTo(peer)
         if (Equal.equals(link.address, address)) continue
         link.address = address
-        yield* FiberMap.run(dialling, peer, link.dialler.run(address))
+        yield* FiberMap.run(dialling, peer, link.dialer.run(address))
       }
     })
 

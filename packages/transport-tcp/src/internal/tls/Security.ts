@@ -9,13 +9,13 @@ import * as Credentials from "./Credentials.ts"
 
 /**
  * How connections are protected: by certificates on both ends, or not at all. Unencrypted connections beyond
- * this machine must be requested explicitly.
+ * this host must be requested explicitly.
  */
 export type Security =
   | { readonly _tag: "Tls"; readonly credentials: Credentials.Credentials }
   | {
       readonly _tag: "Plain"
-      /** Whether connections may leave this machine. */
+      /** Whether connections may leave this host. */
       readonly anywhere: boolean
     }
 
@@ -54,11 +54,11 @@ export const makeSecurity = ({
 export const checkPlainText = (security: Security, host: Host.Host): string | undefined =>
   security._tag === "Tls" || security.anywhere || isLoopback(host)
     ? undefined
-    : `${Host.formatHost(host)} is outside this machine, and without encryption others could read and change the messages; ` +
+    : `${Host.formatHost(host)} is outside this host, and without encryption others could read and change the messages; ` +
       "give this layer the option tls, or insecure: true on a trusted network (for the effect-raft command: --tls-cert or --insecure)"
 
 /**
- * Whether a host is guaranteed to be this machine. A name other than `localhost` may resolve to any address.
+ * Whether a host is guaranteed to be this host. A name other than `localhost` may resolve to any address.
  */
 export const isLoopback = (host: Host.Host): boolean =>
   NetAddress.isIpAddress(host) ? NetAddress.isLoopback(host) : host === "localhost"

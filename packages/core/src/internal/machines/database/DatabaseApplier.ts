@@ -12,7 +12,7 @@ import { maxBatchEntries } from "../../raft/node/Applier.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
 import * as MachineMetrics from "../model/MachineMetrics.ts"
 import * as TimeSlice from "../../util/TimeSlice.ts"
-import type { Host } from "../host/Host.ts"
+import type { MachineHost } from "../host/MachineHost.ts"
 import type { Machines } from "../host/Machines.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import * as DatabaseReplica from "./DatabaseReplica.ts"
@@ -24,7 +24,7 @@ import * as MigrationReport from "./MigrationReport.ts"
 import { Kind } from "../model/EntryKinds.ts"
 
 export const wrap = (
-  node: Host,
+  node: MachineHost,
   { applier: inner, checks: { consistencyCheck, startCheck } }: Machines,
   snapshots: DatabaseSnapshots | undefined,
   expireWrites: MigrationReport.ExpireWrites

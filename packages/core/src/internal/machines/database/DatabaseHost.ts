@@ -10,7 +10,7 @@ import { constVoid } from "effect/Function"
 import * as Queue from "effect/Queue"
 import * as PendingCalls from "../../raft/calls/PendingCalls.ts"
 import type { CheckedEntry } from "../../raft/calls/Proposals.ts"
-import type { Host } from "../host/Host.ts"
+import type { MachineHost } from "../host/MachineHost.ts"
 import * as MachineCalls from "../host/MachineCalls.ts"
 import * as Machines from "../host/Machines.ts"
 import * as Quotas from "../replica/Quotas.ts"
@@ -20,7 +20,7 @@ import * as DatabaseReplica from "./DatabaseReplica.ts"
 import { snapshotWithoutFiles } from "./DatabaseReplicas.ts"
 import * as DatabaseSnapshots from "./DatabaseSnapshots.ts"
 import type { DatabaseFiles } from "./DatabaseFiles.ts"
-import * as EngineCheck from "./EngineCheck.ts"
+import * as EngineVersionCheck from "./EngineVersionCheck.ts"
 import { fireEvaluated } from "./EvaluatedTimers.ts"
 import * as Evaluator from "./Evaluator.ts"
 import * as ReleaseTransfer from "./ReleaseTransfer.ts"
@@ -30,7 +30,7 @@ import * as SlowQueries from "./SlowQueries.ts"
 import { Kind } from "../model/EntryKinds.ts"
 import * as PeerMessage from "../model/PeerMessage.ts"
 
-export const make = Effect.fnUntraced(function* (node: Host, disk: DatabaseFiles | undefined) {
+export const make = Effect.fnUntraced(function* (node: MachineHost, disk: DatabaseFiles | undefined) {
   if (disk !== undefined) disk.storeId = node.state().storeId
   const replica = DatabaseReplica.find(node.replicas)
   const evaluation = replica && (yield* startEvaluation(node, replica, disk))
@@ -53,7 +53,7 @@ export const make = Effect.fnUntraced(function* (node: Host, disk: DatabaseFiles
  */
 const defaultShareOfDisk = 1 / 4
 
-const makeQuota = (node: Host, disk: DatabaseFiles | undefined, calls: MachineCalls.MachineCalls) => {
+const makeQuota = (node: MachineHost, disk: DatabaseFiles | undefined, calls: MachineCalls.MachineCalls) => {
   const replica = node.replicas.all.find(({ machine }) => machine.usedBytes !== undefined)
   if (replica === undefined) return []
   const { keys, machine, view } = replica
@@ -69,7 +69,7 @@ const makeQuota = (node: Host, disk: DatabaseFiles | undefined, calls: MachineCa
 
 /** The files take the place of the machine's snapshots, and finish its slow queries. */
 const withFiles = (
-  node: Host,
+  node: MachineHost,
   inner: Machines.Machines,
   snapshots: DatabaseSnapshots.DatabaseSnapshots
 ): Machines.Machines => {
@@ -103,7 +103,7 @@ const withFiles = (
  * handlers have done.
  */
 const startEvaluation = Effect.fnUntraced(function* (
-  node: Host,
+  node: MachineHost,
   replica: DatabaseReplica.DatabaseReplica,
   disk: DatabaseFiles | undefined
 ) {
@@ -150,14 +150,14 @@ const startEvaluation = Effect.fnUntraced(function* (
  * Adds the messages and fibers of migrations and engines, and tells the evaluator what happens to the node.
  */
 const withEvaluation = Effect.fnUntraced(function* (
-  node: Host,
+  node: MachineHost,
   inner: Machines.Machines,
   { evaluator, gate, transfer, replica }: Effect.Success<ReturnType<typeof startEvaluation>>
 ): Effect.fn.Return<Machines.Machines> {
   const { application, archive, calls } = inner
   const { fork, runFork } = node.supervisor
   const requests = yield* Migrator.makeRequests
-  const checkEngines = EngineCheck.make(replica.replayCheck.ownEngine, node.peers)
+  const checkEngines = EngineVersionCheck.make(replica.replayCheck.ownEngine, node.peers)
   return {
     ...inner,
     application: {

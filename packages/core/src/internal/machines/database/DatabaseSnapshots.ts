@@ -15,7 +15,7 @@ import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import type { NotYet } from "../../raft/Application.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import * as MigrationPlan from "./MigrationPlan.ts"
-import type { Host } from "../host/Host.ts"
+import type { MachineHost } from "../host/MachineHost.ts"
 import { describeSnapshot } from "../host/Machines.ts"
 import * as DatabaseReplicas from "./DatabaseReplicas.ts"
 
@@ -40,7 +40,7 @@ const tableBytesPerCommit = 256 * 1024
 
 export type DatabaseSnapshots = ReturnType<typeof make>
 
-export const make = (node: Host, disk: DatabaseFiles) => {
+export const make = (node: MachineHost, disk: DatabaseFiles) => {
   const { applier, replicas } = node
   const replica = DatabaseReplicas.findInFiles(replicas)!
   const describe: DatabaseReplicas.Describe = (taken) => describeSnapshot(node, taken)

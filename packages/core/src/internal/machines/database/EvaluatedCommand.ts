@@ -54,7 +54,7 @@ const toUtf8 = (text: string) => (text === "" ? noBytes : encoder.encode(text))
 
 /**
  * A copy of `payload`, with `evaluated` in the place of the `body` that ends it. Without `evaluated`, the
- * entry only asks for the verdict of its session, of its idempotency key or of the schedule.
+ * entry only asks for the decision of its session, of its idempotency key or of the schedule.
  */
 export const encode = (payload: Uint8Array, body: Uint8Array, evaluated?: EvaluatedCommand): Uint8Array => {
   const headBytes = payload.byteLength - body.byteLength

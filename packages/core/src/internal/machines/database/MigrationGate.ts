@@ -14,7 +14,7 @@ import {
 } from "../../../RaftError.ts"
 import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { Replica } from "../replica/Replica.ts"
-import type { Host } from "../host/Host.ts"
+import type { MachineHost } from "../host/MachineHost.ts"
 import type { Gate } from "../host/Machines.ts"
 import { withMigration } from "../errors/Migrations.ts"
 
@@ -25,7 +25,7 @@ export interface MigrationGate extends Gate {
   readonly failAll: (reason: SpecificReason) => void
 }
 
-export const make = (node: Host, replica: Replica): MigrationGate => {
+export const make = (node: MachineHost, replica: Replica): MigrationGate => {
   const { rollout, replicas } = node
   const { maxQueuedRequests, requestTimeoutMillis } = node.config
   const opened = Deferred.makeUnsafe<void, SpecificReason>()

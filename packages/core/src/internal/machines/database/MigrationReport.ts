@@ -10,7 +10,7 @@ import * as ErrorText from "../../util/ErrorText.ts"
 import type { PlannedMigration } from "./DatabaseFiles.ts"
 import { hashList } from "./MigrationHistory.ts"
 import { describeMigration } from "../definition/MigrationList.ts"
-import type { Host } from "../host/Host.ts"
+import type { MachineHost } from "../host/MachineHost.ts"
 import * as DatabaseReplica from "./DatabaseReplica.ts"
 
 const warningIntervalMillis = 10_000
@@ -28,7 +28,7 @@ export type ExpireWrites = (sinceMillis: number) => void
 
 /** Wraps `migrateThen`, which runs the migration and then the batch that begins with its entry. */
 export const wrap = (
-  node: Host,
+  node: MachineHost,
   expireWrites: ExpireWrites,
   { name, position }: PlannedMigration,
   migrateThen: NotYet["withBatch"]

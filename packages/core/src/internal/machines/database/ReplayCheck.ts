@@ -13,7 +13,7 @@
  * engine that the log named last.
  */
 import * as Struct from "effect/Struct"
-import type { Difference, Engine } from "../model/DatabasePort.ts"
+import type { Difference, EngineVersion } from "../model/DatabasePort.ts"
 import { EngineMismatch } from "../../../RaftError.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
@@ -24,7 +24,7 @@ type Saved = Pick<Section, "differences" | "engine" | "engineChangeIndex">
 
 export class ReplayCheck {
   private readonly machine: string
-  readonly ownEngine: Engine
+  readonly ownEngine: EngineVersion
   /** Replicated state, which snapshots contain. */
   saved: Saved = {}
   /** Set for an export, because the engine of an old archive may no longer be available. */
@@ -34,7 +34,7 @@ export class ReplayCheck {
   /** The last entry which suggests that this state differs from the leader's, or 0. */
   suspectIndex = 0
 
-  constructor(machine: string, ownEngine: Engine) {
+  constructor(machine: string, ownEngine: EngineVersion) {
     this.machine = machine
     this.ownEngine = ownEngine
   }
@@ -44,16 +44,16 @@ export class ReplayCheck {
   }
 
   /** Whether the log has last named a different engine than this one. */
-  differsFrom({ name }: Engine = this.ownEngine): boolean {
+  differsFrom({ name }: EngineVersion = this.ownEngine): boolean {
     return this.saved.engine !== undefined && this.saved.engine.name !== name
   }
 
   /** The entry at `index` names the leader's engine. */
-  setEngine(engine: Engine, index: LogIndex): void {
+  setEngine(engine: EngineVersion, index: LogIndex): void {
     this.saved = this.withEngine(engine, index)
   }
 
-  withEngine(engine: Engine, index: LogIndex): Saved {
+  withEngine(engine: EngineVersion, index: LogIndex): Saved {
     return { ...this.saved, engine, ...(this.differsFrom(engine) && { engineChangeIndex: index }) }
   }
 

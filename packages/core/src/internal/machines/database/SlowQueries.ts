@@ -6,13 +6,13 @@ import { AppliedState } from "../model/AppliedState.ts"
 import type { FinishSlowQuery, ReadApplied } from "../host/Machines.ts"
 import { toQueryFailure } from "../sessions/Channel.ts"
 import type { DatabaseSnapshots } from "./DatabaseSnapshots.ts"
-import type { Host } from "../host/Host.ts"
+import type { MachineHost } from "../host/MachineHost.ts"
 
 /** How long a query waits for a commit that it can do without. */
 const optionalCommitMillis = 500
 
 export const make = (
-  node: Host,
+  node: MachineHost,
   { commitAgain, disk, replica }: DatabaseSnapshots,
   readApplied: ReadApplied
 ): FinishSlowQuery => {

@@ -3,7 +3,7 @@ import * as Schema from "effect/Schema"
 import { Stop } from "../../raft/errors/Reason.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
 import { NodeId } from "../../raft/model/NodeId.ts"
-import { Engine } from "../model/SnapshotMeta.ts"
+import { EngineVersion } from "../model/SnapshotMeta.ts"
 import { withSteps } from "../../util/ErrorText.ts"
 
 /**
@@ -131,9 +131,9 @@ export class MigrationChanged extends Stop<MigrationChanged>()("MigrationChanged
 export class EngineMismatch extends Stop<EngineMismatch>()("EngineMismatch", {
   machine: Schema.String,
   /** The versions of SQLite (`name`) and of Node.js (`runtime`) in this process. */
-  own: Engine,
+  own: EngineVersion,
   /** The versions on the leader that wrote the entry, or on `voter`. */
-  needed: Engine,
+  needed: EngineVersion,
   /** The statement or the migration. */
   detail: Schema.String,
   /** Present if the node did not request its migration, because this voter could not run it. */

@@ -8,12 +8,12 @@ import { constVoid } from "effect/Function"
 import * as Metric from "effect/Metric"
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
 import * as MachineMetrics from "../model/MachineMetrics.ts"
-import type { ArchiveObserver, Host } from "./Host.ts"
+import type { ArchiveObserver, MachineHost } from "./MachineHost.ts"
 
 export type ArchiveSource = ReturnType<typeof make>
 
 /** `context` has the registry and the attributes of the node's metrics. */
-export const make = (node: Host, context: Context.Context<never>) => ({
+export const make = (node: MachineHost, context: Context.Context<never>) => ({
   /**
    * Calls the observer until the Scope closes, first with what is already applied. A node has at most one.
    */

@@ -22,7 +22,7 @@ import type { AppliedState } from "../model/AppliedState.ts"
 import type { QueryMeta } from "../model/ApplyMeta.ts"
 import type { Tagged } from "../model/Handler.ts"
 import type { Replica } from "../replica/Replica.ts"
-import type { Host } from "./Host.ts"
+import type { MachineHost } from "./MachineHost.ts"
 import type { FinishSlowQuery, Machines, ReadApplied } from "./Machines.ts"
 
 /** Calls `query` with a replica's state. The read is linearizable by default. */
@@ -57,7 +57,7 @@ export interface MachineReads {
 }
 
 /** `forkFibers` starts the fibers that hand out the time slices. */
-export const make = Effect.fnUntraced(function* (node: Host, { gate, makeSlowQueries }: Machines) {
+export const make = Effect.fnUntraced(function* (node: MachineHost, { gate, makeSlowQueries }: Machines) {
   const { calls, config, nextStatus, nowMillis, slowSteps, state, supervisor } = node
   const raft = { state, nowMillis, nextStatus, stopped: supervisor.stopped, confirmRead: calls.confirmRead }
 

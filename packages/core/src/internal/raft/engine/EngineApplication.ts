@@ -20,7 +20,7 @@ import type { CommandEntry } from "../ports/OnDiskStateMachine.ts"
 import type { Raft } from "../Raft.ts"
 import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
 import type { Turn } from "../trace/RaftTrace.ts"
-import * as Copies from "./Copies.ts"
+import * as EngineSnapshots from "./EngineSnapshots.ts"
 import type { Batch, Engine } from "./Engine.ts"
 
 /**
@@ -48,7 +48,7 @@ export class EngineCost extends CommandCost {
 
 export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<Uint8Array | undefined> => {
   const { applier, node } = raft
-  const copies = Copies.make(raft, engine)
+  const snapshots = EngineSnapshots.make(raft, engine)
   const turned = Latch.makeUnsafe(false)
   const transferIfStalled = makeTransfer(raft, engine)
   /** The results of the engine's last batch that the applier has not handed out yet, in reverse order. */
@@ -84,21 +84,21 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
       onRestored({ index: engine.index(), sizeBytes: 0 })
       // A crash may have left a copy that is no longer needed.
       const reader = yield* node.store.snapshots.reader
-      if (reader !== undefined && reader.meta.lastIndex <= engine.index()) yield* copies.install(reader)
+      if (reader !== undefined && reader.meta.lastIndex <= engine.index()) yield* snapshots.install(reader)
     }, Effect.scoped),
     restore: () => ({
       neededBytes: () => 0,
       add: constVoid,
       finish: constVoid,
       install: (reader, finish) =>
-        Effect.map(copies.install(reader), () => {
+        Effect.map(snapshots.install(reader), () => {
           results = []
           finish(0)
         })
     }),
-    snapshot: copies.mark,
-    snapshotHints: copies.hints,
-    copyForPeer: copies.copyForPeer,
+    snapshot: snapshots.mark,
+    snapshotHints: snapshots.hints,
+    copyForPeer: snapshots.copyForPeer,
     onTurn: (turn) => {
       turned.openUnsafe()
       if (turn.after.role._tag === "Leader") transferIfStalled(turn)

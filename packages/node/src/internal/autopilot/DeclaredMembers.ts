@@ -14,7 +14,7 @@ import type * as Metrics from "./Metrics.ts"
 import { type MemberSource, SourceUnavailable } from "./AutopilotServices.ts"
 import type { Declared } from "./Steps.ts"
 
-export interface Source {
+export interface DeclaredMembers {
   readonly declared: () => Declared
   /** Why the last read has failed, if it has. */
   readonly problem: () => string | undefined
@@ -24,7 +24,7 @@ export interface Source {
 }
 
 /** For a fixed list of members. */
-export const none: Source = {
+export const none: DeclaredMembers = {
   declared: () => undefined,
   problem: () => undefined,
   refresh: Effect.void,
@@ -49,7 +49,7 @@ export const make = Effect.fnUntraced(function* (
   { read }: MemberSource["Service"],
   timeoutMillis: number,
   metrics: Metrics.Metrics
-): Effect.fn.Return<Source> {
+): Effect.fn.Return<DeclaredMembers> {
   const clock = yield* Clock.Clock
   /** When each member has last announced its stop. */
   const announcements = new Map<string, number>()

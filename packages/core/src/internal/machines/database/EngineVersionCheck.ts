@@ -1,9 +1,10 @@
 /**
- * Compares the engine of this node's database with those of its peers (see `DatabasePort.Engine`). A peer
- * with a different one is not refused, because engines must differ for a while during a rolling upgrade.
+ * Compares the engine of this node's database with those of its peers (see `DatabasePort.EngineVersion`). A
+ * peer with a different one is not refused, because engines must differ for a while during a rolling
+ * upgrade.
  */
 import * as Effect from "effect/Effect"
-import type { Engine } from "../model/DatabasePort.ts"
+import type { EngineVersion } from "../model/DatabasePort.ts"
 import { EngineMismatch } from "../../../RaftError.ts"
 import type { NodeState } from "../../raft/consensus/NodeState.ts"
 import type { Machine } from "../definition/Machine.ts"
@@ -13,10 +14,13 @@ import type { Endpoint } from "../../raft/ports/RaftTransport.ts"
 import type { Turn } from "../../raft/trace/RaftTrace.ts"
 
 /** The transport attributes by which a node announces its engine. */
-export const attributesOf = (engine: Engine | undefined): Record<string, string> =>
+export const attributesOf = (engine: EngineVersion | undefined): Record<string, string> =>
   engine === undefined ? {} : { engine: engine.name, runtime: engine.runtime }
 
-const fromAttributes = ({ engine, runtime = "" }: Readonly<Record<string, string>>): Engine | undefined =>
+const fromAttributes = ({
+  engine,
+  runtime = ""
+}: Readonly<Record<string, string>>): EngineVersion | undefined =>
   engine === undefined ? undefined : { name: engine.slice(0, 100), runtime: runtime.slice(0, 100) }
 
 /** Why this node must not ask for a migration: a voter had a different engine when it last connected. */
@@ -36,7 +40,7 @@ export const checkVoters = (
 }
 
 /** Returns what to log after a turn: one warning for each peer, until that peer changes its engine again. */
-export const make = (engine: Engine, endpoint: Pick<Endpoint, "attributesOf">) => {
+export const make = (engine: EngineVersion, endpoint: Pick<Endpoint, "attributesOf">) => {
   const known = new Map<NodeId, string>()
   const check = (peer: NodeId): Effect.Effect<void> => {
     const other = fromAttributes(endpoint.attributesOf(peer))?.name

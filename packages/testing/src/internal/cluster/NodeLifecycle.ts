@@ -36,7 +36,7 @@ export interface Options<Handle> {
   readonly onClosed?: (nodeId: NodeId, app: NodeApp.NodeApp | undefined) => void
 }
 
-export interface NodeLives<Handle> {
+export interface NodeLifecycle<Handle> {
   /** Does nothing if the node is running. Does not wait until the application is built. */
   readonly start: (nodeId: NodeId) => Effect.Effect<void, StartError>
   /** Does nothing if the node is not running. A failure as `exit` kills the application. */
@@ -49,7 +49,7 @@ export interface NodeLives<Handle> {
   readonly runningApp: (nodeId: NodeId) => NodeApp.NodeApp | undefined
 }
 
-export const make = <Handle>(options: Options<Handle>): NodeLives<Handle> => {
+export const make = <Handle>(options: Options<Handle>): NodeLifecycle<Handle> => {
   const { appOf, clockOf, environment, nodeIds, seed, startNode } = options
   const running = new Map<NodeId, Scope.Closeable>()
   const starting = new Set<NodeId>()
@@ -60,7 +60,7 @@ export const make = <Handle>(options: Options<Handle>): NodeLives<Handle> => {
   const kills = new Map<NodeId, Exit.Exit<void>>()
   const locks = new Map(nodeIds.map((nodeId) => [nodeId, Semaphore.makeUnsafe(1)]))
 
-  const Started = Context.Service<Handle>("@effect-raft/testing/NodeLives/Handle")
+  const Started = Context.Service<Handle>("@effect-raft/testing/NodeLifecycle/Handle")
 
   const withLock = <A, E>(nodeId: NodeId, change: Effect.Effect<A, E>) =>
     locks.get(nodeId)!.withPermit(change)

@@ -1,6 +1,6 @@
 /**
- * Decides whether a command runs. Every replica asks when it applies the command's entry, and that verdict
- * counts. The leader of a SQL machine also asks before it evaluates the command, to predict that verdict.
+ * Decides whether a command runs. Every replica asks when it applies the command's entry, and that decision
+ * counts. The leader of a SQL machine also asks before it evaluates the command, to predict that decision.
  *
  * The `allow` rules and the quotas are checked later, as part of running the command, and their refusal is
  * its reply.
@@ -18,7 +18,7 @@ export interface Candidate extends Envelope {
   readonly timerId?: string
 }
 
-/** What a verdict depends on. */
+/** What a decision depends on. */
 export interface Tables {
   readonly schedule: {
     readonly get: (id: string) => { readonly state: string; readonly dueMillis: number } | undefined
@@ -32,12 +32,12 @@ export interface Tables {
 const run = { _tag: "Run" } as const
 
 /** "Run", or the result that the entry has instead. */
-type Verdict =
+type RunDecision =
   | typeof run
   | Extract<EntryResult.EntryResult, { readonly _tag: "Ignored" | "SessionAnswer" | "KeyReply" | "Stale" }>
 
 /** Changes no table. */
-export const decideWhetherToRun = (tables: Tables, command: Candidate, at: ApplyMeta): Verdict => {
+export const decideWhetherToRun = (tables: Tables, command: Candidate, at: ApplyMeta): RunDecision => {
   const { caller, key, session, timerId } = command
   if (timerId !== undefined) {
     const item = tables.schedule.get(timerId)

@@ -77,7 +77,7 @@ const startMethod = Effect.fnUntraced(function* (directory: string) {
   const runAt = (load: Callers.Load, member: Member.Member, at: number) => {
     const third = (count: number) => Math.floor((count + at) / 3)
     return member.ask<ReadonlyArray<Callers.Result>>(
-      load._tag === "Patient"
+      load._tag === "LongTimeouts"
         ? { ...load, callers: third(load.callers) }
         : { ...load, callers: third(load.callers), rates: load.rates.map(third) }
     )
@@ -138,18 +138,21 @@ const connectEtcd = Effect.fnUntraced(function* (cluster: Cluster.Cluster) {
       Array.from({ length: 3 * etcdConnectionsPerNode }, (_, at) => addressOf(pick(members, at))),
       (address) => EtcdCalls.connect({ endpoints: [address], deadlineMillis })
     )
-  const clients = { Patient: yield* connectAll(60_000), Impatient: yield* connectAll(Callers.timeoutMillis) }
+  const clients = {
+    LongTimeouts: yield* connectAll(60_000),
+    Impatient: yield* connectAll(Callers.timeoutMillis)
+  }
   const value = new Uint8Array(256)
   const run = (load: Callers.Load) =>
     Callers.run(
       (number, isPatient) =>
-        pick(isPatient ? clients.Patient : clients.Impatient, number)("Put", {
+        pick(isPatient ? clients.LongTimeouts : clients.Impatient, number)("Put", {
           key: Buffer.from(`key-${number % 1000}`),
           value
         }).pipe(Effect.mapError(toEtcdFailure)),
       load
     )
-  const terms = Effect.forEach(clients.Patient.slice(0, 3), (call) =>
+  const terms = Effect.forEach(clients.LongTimeouts.slice(0, 3), (call) =>
     Effect.map(call("Status", {}), (bytes) => methods.Status.response().decode(bytes).raftTerm)
   )
   return { members, run, terms: Effect.mapError(terms, toBenchFailed) }

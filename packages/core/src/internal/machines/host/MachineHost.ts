@@ -34,7 +34,7 @@ export interface ArchiveObserver {
   readonly status: () => ArchiveStatus
 }
 
-export interface Host
+export interface MachineHost
   extends
     Omit<RaftHandle<Reply, SpecificReason>, "identity" | keyof MachineHealth.WithHealth>,
     MachineHealth.WithHealth,
