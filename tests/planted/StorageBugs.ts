@@ -223,8 +223,8 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     test: "storage-file/test/snapshots/snapshot-readers.slow",
     claim: "a reader has the previous snapshot or the new one, whole (docs/decisions/log-on-disk.md)",
     file: "snapshots/Snapshots.ts",
-    find: "    }).pipe((open) => store.names.withPermit(open))",
-    replace: "    })",
+    find: "store.namesLock.withPermit(openNewest)",
+    replace: "openNewest",
     unseen: "files in memory are opened and renamed at once; the tests of readers on real files see it"
   }
 ])

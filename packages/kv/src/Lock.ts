@@ -1,10 +1,10 @@
 /**
  * Distributed locks: mutual exclusion between processes.
  *
- * Each process that wants the lock writes a key with a lease of its own, `deploy/LEASE`. The lock is held by
- * the process whose key was created first; each of the others waits until the key before its own is deleted
- * or overwritten. This is etcd's recipe with etcd's keys, so `etcdctl lock` and etcd's clients share these
- * locks.
+ * Each process that wants a lock writes a key with a lease of its own. For a lock named `deploy`, that key is
+ * `deploy/LEASE`, where `LEASE` is the id of the lease. The lock is held by the process whose key was created
+ * first; each of the others waits until the key before its own is deleted or overwritten. This is etcd's
+ * recipe with etcd's keys, so `etcdctl lock` and etcd's clients share these locks.
  *
  * A process that was suspended may briefly believe that it still holds a lock that another process has since
  * acquired. So write to this store in transactions with `held.condition`, and give `held.fencingToken` to
@@ -83,11 +83,12 @@ const schema = OptionSchema.struct<Options>()({
 
 /**
  * Waits for the lock, runs `use`, and releases the lock. `use` is an effect, as in
- * `effect.pipe(Lock.withLock("deploy"))`, or a function that gets the fencing token. If the lock is lost, for
- * example because another process has deleted or overwritten its key, `use` is interrupted, and the call
- * fails with `LeaseLost`. It waits for as long as others hold the lock, up to `wait`, and also fails with
- * `LeaseLost` if the store becomes unreachable. If the store is unreachable from the start, the call fails
- * with the error of `kv.lease`.
+ * `effect.pipe(Lock.withLock("deploy"))`, or a function that gets the held lock with its fencing token.
+ *
+ * The call waits for as long as others hold the lock, or fails with `LockBusy` after `wait`. If the lock is
+ * lost, for example because another process has deleted or overwritten its key, `use` is interrupted, and the
+ * call fails with `LeaseLost`. It also fails with `LeaseLost` if the store becomes unreachable. If the store
+ * is unreachable from the start, the call fails with the error of `kv.lease`.
  *
  * @since 0.1.0
  * @category functions
@@ -103,16 +104,18 @@ export const withLock =
         const { onWait } = options
         const kv = yield* Kv
         const lease = yield* kv.lease(ttlMillis)
+        // Completed with the key of the current holder, if this call has to wait.
         const holderKey = Deferred.makeUnsafe<string>()
-        const acquired = acquire(kv, name, lease.id, ttlMillis, value, holderKey)
+        const acquisition = acquire(kv, name, lease.id, ttlMillis, value, holderKey)
         const held = yield* Lease.whileHeld(
           lease,
           waitMillis === Infinity && onWait === undefined
-            ? acquired
-            : Effect.raceFirst(acquired, giveUp(kv, name, holderKey, waitMillis, onWait))
+            ? acquisition
+            : Effect.raceFirst(acquisition, reportAndLimitWait(kv, name, holderKey, waitMillis, onWait))
         )
-        // Without its key, the next process gets the lock, although the lease continues.
-        const lost = Effect.raceFirst(lease.lost, changeOf(kv, held, lease.id))
+        // Watching the lease is not enough. If somebody deletes the holder's key, the next process gets the
+        // lock although the lease is still alive.
+        const lost = Effect.raceFirst(lease.lost, failWhenKeyChanges(kv, held, lease.id))
         return yield* Lease.whileHeld({ lost }, Effect.isEffect(use) ? use : use(held))
       })
     )
@@ -120,22 +123,31 @@ export const withLock =
 const encoder = new TextEncoder()
 const decoder = new TextDecoder()
 
-/** Reports that another process holds the lock, and fails after `wait`. */
-const giveUp = Effect.fnUntraced(function* (
+/**
+ * Runs alongside `acquire`. Once that has found another holder, this calls `onWait`, and fails with
+ * `LockBusy` after `waitMillis`. With a `waitMillis` of 0 it fails without calling `onWait`.
+ */
+const reportAndLimitWait = Effect.fnUntraced(function* (
   kv: Kv["Service"],
   lock: string,
   holderKey: Deferred.Deferred<string>,
-  waitedMillis: number,
+  waitMillis: number,
   onWait: Options["onWait"]
 ) {
-  // The value is only for messages, so neither a failed read nor a holder that has just left ends the wait.
-  const found = yield* Effect.orElseSucceed(kv.get(yield* Deferred.await(holderKey)), Option.none)
+  const key = yield* Deferred.await(holderKey)
+  // The holder's value is only used to describe the holder. So if the read fails, or the holder has just
+  // left, the wait goes on with an empty description.
+  const found = yield* Effect.orElseSucceed(kv.get(key), Option.none)
   const holder = Option.match(found, { onNone: () => "", onSome: ({ value }) => decoder.decode(value) })
-  if (waitedMillis > 0) yield* Effect.andThen(onWait?.(holder) ?? Effect.void, Effect.sleep(waitedMillis))
-  return yield* Errors.because(new KvError.LockBusy({ lock, holder, waitedMillis }))
+  if (waitMillis > 0) yield* Effect.andThen(onWait?.(holder) ?? Effect.void, Effect.sleep(waitMillis))
+  return yield* Errors.because(new KvError.LockBusy({ lock, holder, waitedMillis: waitMillis }))
 })
 
-/** Waits until the key of this lease is the oldest one. Completes `holderKey` if it has to wait. */
+/**
+ * Joins the lock's _queue_, which is the list of its keys in the order of their creation, and waits until the
+ * key of this lease is the first. If it has to wait, it completes `holderKey` with the key of the current
+ * holder.
+ */
 const acquire = (
   kv: Kv["Service"],
   name: string,
@@ -145,35 +157,40 @@ const acquire = (
   holderKey: Deferred.Deferred<string>
 ): Effect.Effect<Held, KvError.KvError<KvError.LockReason>> => {
   const key = keyOf(name, lease)
-  // A node that lags behind still forwards renewals. A waiter there would not notice that it has the lock,
-  // and would block all after it.
-  const readQueue = keysBelow(kv, name).pipe(
-    Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
+  // Give up if the queue cannot be read for a whole TTL. A node that lags behind cannot answer reads, but it
+  // still forwards the renewals of the lease. A waiter on that node would keep its place without noticing
+  // that it has the lock, and would block everybody behind it.
+  const readQueue = readEntriesUnder(kv, name).pipe(
+    Effect.retry({ while: (error) => error.isRetryable, schedule: backoff }),
     Effect.timeoutOrElse({
       duration: ttl,
-      orElse: () => lost(lease, `the wait queue of ${name} could not be read for a whole TTL`)
+      orElse: () => failLeaseLost(lease, `the wait queue of ${name} could not be read for a whole TTL`)
     })
   )
   return Effect.gen(function* () {
-    // After an error the key may be there already. It is written only once, so any later write of it takes
-    // the lock away.
+    // On a retry, the key may exist already. `ifAbsent` makes sure that this process writes it only once, so
+    // that any later write must come from somebody else, and counts as the loss of the lock.
     yield* kv
       .put(key, encoder.encode(value), { lease, ifAbsent: true })
       .pipe(Effect.catchReason("KvError", "ConditionFailed", () => Effect.void))
     while (true) {
       const queue = queueOf(name, yield* readQueue)
-      const at = queue.findIndex((entry) => entry.key === key)
-      const own = queue[at]
-      if (own === undefined || own.revision !== own.createRevision) return yield* keyLost(lease, key)
-      if (at === 0) return heldBy(own)
+      const position = queue.findIndex((entry) => entry.key === key)
+      const own = queue[position]
+      if (own === undefined || own.revision !== own.createRevision) return yield* failKeyLost(lease, key)
+      if (position === 0) return heldBy(own)
       yield* Deferred.succeed(holderKey, queue[0]!.key)
-      const { key: before, revision } = queue[at - 1]!
-      yield* awaitChange(kv, before, revision)
+      // The predecessor may leave the queue without ever having held the lock, so read the queue again
+      // afterwards.
+      const predecessor = queue[position - 1]!
+      yield* awaitChange(kv, predecessor.key, predecessor.revision)
     }
   }).pipe(
-    Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
-    Effect.catchReason("KvError", "LeaseNotFound", () => lost(lease, "it expired or was revoked")),
-    Effect.catchReason("KvError", "LeaseFull", () => lost(lease, "another process has filled it with keys")),
+    Effect.retry({ while: (error) => error.isRetryable, schedule: backoff }),
+    Effect.catchReason("KvError", "LeaseNotFound", () => failLeaseLost(lease, "it expired or was revoked")),
+    Effect.catchReason("KvError", "LeaseFull", () =>
+      failLeaseLost(lease, "another process has filled it with keys")
+    ),
     Errors.ruleOut(
       "ConditionFailed",
       "LeaseNotFound",
@@ -187,11 +204,13 @@ const acquire = (
 }
 
 /**
- * The entries under a name without their values, page by page. `kv.entries` needs a stream, of which a client
- * can have only so many, and the holder of a lock must not wait for one. The result includes every key older
- * than the caller's, unless it is deleted in the meantime.
+ * Reads the entries under `name/` without their values, page by page. It avoids `kv.entries`, which opens a
+ * stream: a client can have only a limited number of streams, and a process that already has the lock must
+ * not wait for a free one.
+ *
+ * The result includes every key that is older than the caller's, unless that key is deleted in the meantime.
  */
-const keysBelow = (kv: Kv["Service"], name: string) =>
+const readEntriesUnder = (kv: Kv["Service"], name: string) =>
   Stream.runCollect(
     Stream.paginate(KeyRange.from({ prefix: `${name}/` }), (range) =>
       Effect.map(
@@ -201,17 +220,17 @@ const keysBelow = (kv: Kv["Service"], name: string) =>
     )
   )
 
-const lost = (lease: Lease.Id, detail: string) =>
+const failLeaseLost = (lease: Lease.Id, detail: string) =>
   Effect.fail(Errors.because(new KvError.LeaseLost({ lease, detail })))
 
-const keyLost = (lease: Lease.Id, key: string) =>
-  lost(lease, `${key} was deleted or overwritten by another process`)
+const failKeyLost = (lease: Lease.Id, key: string) =>
+  failLeaseLost(lease, `${key} was deleted or overwritten by another process`)
 
 /** Fails when the holder's key is deleted or overwritten. */
-const changeOf = (kv: Kv["Service"], held: Held, lease: Lease.Id) =>
+const failWhenKeyChanges = (kv: Kv["Service"], held: Held, lease: Lease.Id) =>
   awaitChange(kv, held.key, held.fencingToken).pipe(
-    Effect.retry({ while: (error) => error.isRetryable, schedule: pauses }),
-    Effect.andThen(keyLost(lease, held.key))
+    Effect.retry({ while: (error) => error.isRetryable, schedule: backoff }),
+    Effect.andThen(failKeyLost(lease, held.key))
   )
 
 /** Waits until the key no longer has this revision. */
@@ -221,7 +240,10 @@ const awaitChange = (kv: Kv["Service"], key: string, revision: Revision) =>
     Stream.runDrain
   )
 
-/** The backoff after errors. Retries stop when the lease ends. */
-const pauses = Schedule.jittered(
+/**
+ * The pauses between retries. Their number needs no limit, because the retries are interrupted when the lease
+ * is lost.
+ */
+const backoff = Schedule.jittered(
   Schedule.min([Schedule.exponential("10 millis"), Schedule.spaced("500 millis")])
 )

@@ -1,4 +1,11 @@
-/** What the client of a call may do. Every service reaches the store through it. */
+/**
+ * Authentication and authorization for the etcd API. Its services use this module to run each call with the
+ * permissions of its client.
+ *
+ * Each function identifies the client of a call, by its token or its certificate, and then asks the store's
+ * `Auth` what that _caller_ may do. A refusal, like any other error of the store, becomes the `EtcdError`
+ * that etcd's clients expect.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import type { Auth } from "@effect-raft/kv/Auth"
 import type { Bounds, Kv } from "@effect-raft/kv/Kv"
@@ -10,14 +17,15 @@ import type { Call } from "../server/Handlers.ts"
 import { ofKv } from "./Backend.ts"
 
 export interface Access {
-  /** Runs `use` with the store as this client may use it. */
+  /** Runs `use` with a view of the store that has the permissions of this client. */
   readonly withKv: <A>(
     call: Call,
     use: (kv: Kv["Service"]) => Effect.Effect<A, KvError | EtcdError>
   ) => Effect.Effect<A, EtcdError>
   /**
-   * `withKv` for the requests of a stream, whose token must be valid only when it opens. They still fail once
-   * the user is deleted or has another password.
+   * Identifies the client of a stream, and returns a `withKv` for the requests on that stream. The token has
+   * to be valid only when the stream opens, so the requests keep working after it has expired. They do fail
+   * once the user is deleted or has another password.
    */
   readonly openStream: (
     call: Call
@@ -25,13 +33,23 @@ export interface Access {
     <A>(use: (kv: Kv["Service"]) => Effect.Effect<A, KvError>) => Effect.Effect<A, EtcdError>,
     EtcdError
   >
-  /** Runs methods of `Auth` on behalf of this client. */
+  /**
+   * Runs `effect` with this client as the current caller. That is how the methods of `Auth` know whose
+   * permissions to check.
+   */
   readonly asCaller: <A>(call: Call, effect: Effect.Effect<A, EtcdError>) => Effect.Effect<A, EtcdError>
-  /** For calls that show the cluster, but no keys. */
+  /**
+   * Fails unless the client is a user, or authentication is disabled. It guards the calls that show the
+   * cluster, but no keys.
+   */
   readonly requireUser: (call: Call) => Effect.Effect<void, EtcdError>
-  /** For calls that change the cluster. */
+  /** Fails unless the client may do everything. It guards the calls that change the cluster. */
   readonly requireRoot: (call: Call) => Effect.Effect<void, EtcdError>
-  /** For watches, which ask before each response: why the client may not read a range in this state. */
+  /**
+   * For code that reads the state directly: watches, which check before each response, and reads of a single
+   * key. It returns a function that tells why the client may not read a range in a given state, or
+   * `undefined` if it may.
+   */
   readonly readCheck: (
     call: Call
   ) => Effect.Effect<(state: KvState, range: Bounds) => EtcdError | undefined, EtcdError>
@@ -45,6 +63,8 @@ export const make = (auth: Auth["Service"]): Access => {
       certificateName: owner?.id ?? undefined,
       role: owner?.role
     })
+
+  /** Identifies the client, runs `use` for it, and converts the store's errors to etcd's. */
   const withCaller = <A>(call: Call, use: (caller: Caller.Caller) => Effect.Effect<A, KvError | EtcdError>) =>
     Effect.mapError(Effect.flatMap(identify(call), use), (error) =>
       error._tag === "KvError" ? ofKv(error) : error
@@ -53,15 +73,16 @@ export const make = (auth: Auth["Service"]): Access => {
   return {
     withKv: (call, use) => withCaller(call, (caller) => use(auth.kvFor(caller))),
     openStream: (call) =>
-      withCaller(call, (opener) => {
-        // Each request identifies the client again, because that extends its token.
-        const caller = Effect.orElseSucceed(identify(call), () => opener)
-        return Effect.succeed(<A>(use: (kv: Kv["Service"]) => Effect.Effect<A, KvError>) =>
+      withCaller(call, (callerAtOpen) => {
+        // Each request identifies the client again, because using a token extends its life. If that fails,
+        // for example because the token has expired, the identity from the opening of the stream applies.
+        const currentCaller = Effect.orElseSucceed(identify(call), () => callerAtOpen)
+        const withStreamKv = <A>(use: (kv: Kv["Service"]) => Effect.Effect<A, KvError>) =>
           Effect.mapError(
-            Effect.flatMap(caller, (current) => use(auth.kvFor(current))),
+            Effect.flatMap(currentCaller, (caller) => use(auth.kvFor(caller))),
             ofKv
           )
-        )
+        return Effect.succeed(withStreamKv)
       }),
     asCaller: (call, effect) =>
       withCaller(call, (caller) => Effect.provideService(effect, Caller.Current, caller)),
@@ -74,7 +95,9 @@ export const make = (auth: Auth["Service"]): Access => {
             const error = auth.checkRead(state, caller, range)
             return error && ofKv(error)
           }),
-        // As in etcd, each watch is canceled. Then the client gets a new token, and opens another stream.
+        // If the client is denied, for example because its token has expired, the call itself does not fail.
+        // Instead the check denies every range, so each watch is canceled, as in etcd. The client then gets a
+        // new token, and opens another stream.
         onFailure: (error) =>
           error.reason._tag === "Denied" ? Effect.succeed(() => ofKv(error)) : Effect.fail(ofKv(error))
       })

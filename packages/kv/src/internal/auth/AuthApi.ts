@@ -1,4 +1,11 @@
-/** The interface of the service `Auth`. */
+/**
+ * The interface of the service `Auth`, which `AuthService.ts` implements. As in etcd, a user has roles, and a
+ * role has permissions for ranges of keys. A server turns a client's credentials into a `Caller` with
+ * `identify`, and then serves that client from `kvFor(caller)`.
+ *
+ * An operation fails with an `AuthError` if the request itself is wrong, for example if it names a user that
+ * does not exist. It fails with a `KvError` if access is denied or the cluster cannot serve it.
+ */
 import type { Denied } from "@effect-raft/core/RaftError"
 import type { Caller } from "@effect-raft/core/Caller"
 import type * as Effect from "effect/Effect"
@@ -40,58 +47,69 @@ export interface Credentials {
   readonly user?: { readonly name: string; readonly password: Password } | undefined
   /** The name in a verified certificate, as extracted by the node's servers. */
   readonly certificateName?: string | undefined
-  /** The role that this certificate names. */
+  /** The role that this certificate names, such as `node`. It is unrelated to the roles of a user. */
   readonly role?: Caller["role"]
-  /** The client's IP address. Passwords are checked one at a time, and addresses take turns. */
+  /**
+   * The client's IP address. A node checks passwords one at a time, and lets the addresses take turns, so
+   * that a client with many attempts delays mostly itself.
+   */
   readonly address?: string | undefined
 }
 
+/** An operation that only reads. */
 type Answer<A> = Effect.Effect<A, AuthError | KvError<ReadReason>>
+/** An operation that changes users or roles, or turns authentication on or off. */
 type Result = Effect.Effect<void, AuthError | KvError<ReadReason | WriteReason>>
 
 /** The operations on users and roles, and the authentication of clients. */
 export interface AuthApi {
-  /** `revision` is 1 in a new store, and increases by one with each change to users or roles. */
+  /**
+   * Whether authentication is enabled. `revision` is 1 in a new store, and increases by one with each change
+   * to users or roles.
+   */
   readonly status: Effect.Effect<
     { readonly enabled: boolean; readonly revision: number },
     KvError<ReadReason>
   >
-  /** Needs the user root with the role root. */
+  /** Turns authentication on. Fails unless a user named `root` exists and has the role `root`. */
   readonly enable: Result
-  /** Also invalidates all tokens. */
+  /** Turns authentication off, and invalidates all tokens. */
   readonly disable: Result
 
   /** A name has 1 to 255 bytes of UTF-8. All users, roles and permissions together are limited to 512 KiB. */
   readonly users: {
     readonly list: Effect.Effect<ReadonlyArray<string>, KvError<ReadReason>>
-    /** A user may read their own record. */
+    /** Returns the roles of a user. Users may read their own record without the role `root`. */
     readonly get: (name: string) => Answer<{ readonly roles: ReadonlyArray<string> }>
-    /** With `null` or an empty password, only a certificate with this common name identifies the user. */
+    /**
+     * Adds a user. If the password is `null` or empty, the user can be identified only by a certificate whose
+     * common name is `name`.
+     */
     readonly add: (name: string, password: Password | null) => Result
     /** Invalidates the user's tokens, and closes the watches that were opened with the previous password. */
     readonly changePassword: (name: string, password: Password | null) => Result
     readonly delete: (name: string) => Result
-    /** The role root allows everything, and need not be added first. */
+    /** Gives a user a role. The role `root` allows everything, and can be granted without `roles.add`. */
     readonly grantRole: (name: string, role: string) => Result
     readonly revokeRole: (name: string, role: string) => Result
   }
 
   readonly roles: {
     readonly list: Effect.Effect<ReadonlyArray<string>, KvError<ReadReason>>
-    /** A user may read their own roles. */
+    /** Returns the permissions of a role. Users may read the roles that they have without the role `root`. */
     readonly get: (name: string) => Answer<{ readonly permissions: ReadonlyArray<Permission> }>
     readonly add: (name: string) => Result
-    /** Also revokes it from all users. */
+    /** Deletes a role, and revokes it from all users. */
     readonly delete: (name: string) => Result
-    /** Replaces a permission for the same range. */
+    /** Gives a role a permission. If the role already has one for the same range, that one is replaced. */
     readonly grantPermission: (name: string, access: Permission["access"], range: KeyRange) => Result
-    /** The range must be the one that was granted. */
+    /** Takes a permission from a role. `range` must be exactly the range that was granted. */
     readonly revokePermission: (name: string, range: KeyRange) => Result
   }
 
   /**
-   * Checks a password, and returns a token. A node accepts it for an hour after it was issued, or last used
-   * there.
+   * Checks a password, and returns a token. A node accepts the token for an hour after it was issued, or
+   * after it was last used at that node.
    */
   readonly authenticate: (
     name: string,
@@ -99,21 +117,26 @@ export interface AuthApi {
     options?: Pick<Credentials, "address">
   ) => Answer<string>
   /**
-   * Identifies a client. Fails if a token or password is wrong; while authentication is disabled they are
-   * ignored.
+   * Finds out who a client is. Fails if its token or password is wrong. While authentication is disabled,
+   * tokens and passwords are ignored.
    */
   readonly identify: (credentials: Credentials) => Effect.Effect<Caller, KvError<ReadReason>>
   /**
-   * The store on behalf of a caller. Each call fails unless the caller's roles allow it when it takes effect.
+   * Returns a store whose calls are made on behalf of `caller`. Each call fails unless the caller's roles
+   * allow it at the moment at which it takes effect.
    */
   readonly kvFor: (caller: Caller) => Store
-  /** Fails unless the caller may do everything. Linearizable. */
+  /** Fails unless the caller may do everything. The check is linearizable. */
   readonly requireRoot: (caller: Caller) => Effect.Effect<void, KvError<ReadReason>>
-  /** Fails unless the caller is a user, or authentication is disabled, as far as this node knows. */
+  /**
+   * Succeeds if the caller is a user, or if authentication is disabled. This node's own state, which may be
+   * stale, is enough to accept a caller. A refusal is first confirmed with a linearizable read.
+   */
   readonly requireUser: (caller: Caller) => Effect.Effect<void, KvError<ReadReason>>
   /**
-   * Why the caller may not read the range in this state; call it inside `RaftNode.read`. A cursor of
-   * `LocalWatch.open` becomes ready when permissions change.
+   * Returns the reason why the caller may not read the range in this state, or `undefined` if it may. Call it
+   * inside `RaftNode.read`. A cursor of `LocalWatch.open` becomes ready when permissions change, so that its
+   * reader can repeat this check.
    */
   readonly checkRead: (state: KvState, caller: Caller, range: KeyRange) => KvError<Denied> | undefined
 }

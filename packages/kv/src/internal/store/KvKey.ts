@@ -1,4 +1,10 @@
-/** Keys: 1 to `maxKeyBytes` bytes, as the strings of `KeyText`. */
+/**
+ * Validates, encodes and hashes the keys of the store, for the codecs of commands and for lookups.
+ *
+ * A key is any sequence of 1 to `maxKeyBytes` bytes. The API represents it as a string: valid UTF-8 is
+ * ordinary text, and every other byte is escaped as a lone surrogate (see `KeyText`). This code runs for each
+ * read and write, so it reuses its buffers instead of allocating.
+ */
 import { reject } from "./Invalid.ts"
 import * as KeyText from "./KeyText.ts"
 
@@ -6,40 +12,46 @@ import * as KeyText from "./KeyText.ts"
 export const maxKeyBytes = 4096
 
 /**
- * The size of the buffer for `encode`. It is larger than a key, because Node can omit a last character that
- * fits exactly (https://github.com/nodejs/node/issues/65994).
+ * The size of a buffer for `encode`. It is larger than the longest key, because Node's `encodeInto` can omit
+ * a last character that fits exactly (https://github.com/nodejs/node/issues/65994).
  */
 const capacityBytes = maxKeyBytes + 4
 
 const encoder = new TextEncoder()
+/** Holds the key that `encode` was last called with, if that call passed no buffer. */
 const scratch = new Uint8Array(capacityBytes)
 
 /**
- * Encodes a valid key, and returns its size in bytes. Without `bytes`, the key is stored until `place` copies
- * it, because the caller needs the size to allocate a buffer.
+ * Encodes a valid key into `bytes`, and returns its size in bytes.
+ *
+ * A caller that needs the size before it can allocate its buffer omits `bytes`, and then calls `place` to
+ * copy the key. The next such call overwrites the key, so there must be none in between.
  */
 export const encode = (key: string, bytes: Uint8Array = scratch): number => {
-  if (writePlain(key, bytes)) return key.length
+  if (writeShortAscii(key, bytes)) return key.length
   if (key.isWellFormed()) return encoder.encodeInto(key, bytes).written
   const escaped = KeyText.viewBytes(key)
   bytes.set(escaped)
   return escaped.byteLength
 }
 
-/** Copies the key that was last encoded without a buffer, and has `size` bytes, to `bytes` at `start`. */
+/**
+ * Copies the key that was last encoded without a buffer to `bytes` at `start`. `size` is what `encode`
+ * returned.
+ */
 export const place = (bytes: Uint8Array, start: number, size: number): void => {
-  // For a short key, a loop is faster than a view.
-  if (size > maxPlainLength) bytes.set(scratch.subarray(0, size), start)
+  // For a short key, a loop is faster than creating the view that `set` needs.
+  if (size > maxShortLength) bytes.set(scratch.subarray(0, size), start)
   else for (let at = 0; at < size; at++) bytes[start + at] = scratch[at]!
 }
 
-/** Most keys are short ASCII texts, for which a loop is faster than the encoder. */
-const maxPlainLength = 64
+/** Most keys are ASCII texts of at most this length, for which a loop is faster than `TextEncoder`. */
+const maxShortLength = 64
 const lastAscii = 0x7f
 
-/** Writes a short ASCII key to `bytes`. Returns `false` for other keys. */
-const writePlain = (key: string, bytes: Uint8Array): boolean => {
-  if (key.length > maxPlainLength) return false
+/** Writes a short ASCII key to `bytes`. For any other key it returns `false`, and may have written a part. */
+const writeShortAscii = (key: string, bytes: Uint8Array): boolean => {
+  if (key.length > maxShortLength) return false
   for (let at = 0; at < key.length; at++) {
     const character = key.charCodeAt(at)
     if (character > lastAscii) return false
@@ -51,9 +63,10 @@ const writePlain = (key: string, bytes: Uint8Array): boolean => {
 /** The largest size of a UTF-16 code unit in UTF-8. */
 const maxBytesPerCharacter = 3
 
-/** Why `key` is invalid; `undefined` if it is valid. */
+/** Returns the reason why `key` is invalid, or `undefined` if it is valid. */
 export const validate = (key: string): string | undefined => {
   if (key.length === 0) return "a key must not be empty"
+  // Measuring a key means encoding it, so skip that if the key is too short to exceed the limit.
   if (key.length * maxBytesPerCharacter > maxKeyBytes) {
     const { byteLength } = KeyText.viewBytes(key)
     if (byteLength > maxKeyBytes) return tooLong(byteLength)
@@ -64,43 +77,50 @@ export const validate = (key: string): string | undefined => {
 /** Reads the key from `start` to `end`. Throws a `SchemaError` if it is invalid. */
 export const fromBytes = (bytes: Uint8Array, start: number, end: number): string => {
   if (end - start > maxKeyBytes) return reject(tooLong(end - start))
-  return end === start ? reject(validate("")!) : KeyText.fromBytes(bytes.subarray(start, end))
+  if (end === start) return reject(validate("")!)
+  return KeyText.fromBytes(bytes.subarray(start, end))
 }
 
 /**
- * How many keys this one counts as in the limits of a request and of a lease: one for each 512 characters or
- * part of them. The work for a key grows with its length, most of all if it is not UTF-8.
+ * Returns how many keys this key counts as, in the limits on the number of keys of a request and of a lease:
+ * one for each 512 characters, rounded up. A long key counts as several because the work for a key grows with
+ * its length, most of all if it is not UTF-8.
  */
 export const weigh = (key: string): number => Math.ceil(key.length / 512)
 
-/** Why a key of this size is invalid. */
+/** The message for a key that is longer than `maxKeyBytes`. */
 export const tooLong = (bytes: number): string =>
   `a key can be at most ${maxKeyBytes} bytes; this one is ${bytes}`
 
-/** V8 stores integers of this size without an object. */
+/** The size of a key's hash. V8 stores integers of this size without allocating an object. */
 export const hashBits = 31
 
-/** A key for a lookup: its bytes and their hash. It is reused, so that a lookup creates no object. */
+/**
+ * The key that a lookup searches for: its bytes and their hash. The owner of a probe loads each key into it
+ * with `ofText` or `in`, which replaces the previous key, so that a lookup creates no object.
+ */
 export class KeyProbe {
-  /** 0 for an invalid key, which is never found. */
+  /** The size of the key in bytes. It is 0 for an invalid key, which is not found because no key is empty. */
   length = 0
   hash = 0
+  /** The buffer that contains the key, from `start` on: `textBuffer`, or the one that was passed to `in`. */
   private bytes: Uint8Array
   private start = 0
-  /** The buffer for keys that are given as text. */
-  private readonly own = new Uint8Array(capacityBytes)
+  /** The buffer into which `ofText` encodes. */
+  private readonly textBuffer = new Uint8Array(capacityBytes)
 
   constructor() {
-    this.bytes = this.own
+    this.bytes = this.textBuffer
   }
 
+  /** Loads a key that is given as text, and that may be invalid. */
   ofText(key: string): this {
-    if (writePlain(key, this.own)) return this.in(this.own, 0, key.length)
-    if (validate(key) !== undefined) return this.in(this.own, 0, 0)
-    return this.in(this.own, 0, encode(key, this.own))
+    if (writeShortAscii(key, this.textBuffer)) return this.in(this.textBuffer, 0, key.length)
+    if (validate(key) !== undefined) return this.in(this.textBuffer, 0, 0)
+    return this.in(this.textBuffer, 0, encode(key, this.textBuffer))
   }
 
-  /** Uses the `length` bytes from `start` as the key. They must not change during the lookup. */
+  /** Loads the `length` bytes from `start` on. They are not copied, and must not change during the lookup. */
   in(bytes: Uint8Array, start: number, length: number): this {
     this.bytes = bytes
     this.start = start
@@ -109,7 +129,9 @@ export class KeyProbe {
     return this
   }
 
-  /** Compares this key with another one: negative if this one is first, 0 if they are equal. */
+  /**
+   * Compares the bytes of two keys. The result is negative if this key sorts first, and 0 if they are equal.
+   */
   compareTo(bytes: Uint8Array, start: number, length: number): number {
     const common = Math.min(length, this.length)
     for (let at = 0; at < common; at++) {
@@ -124,7 +146,10 @@ export class KeyProbe {
   }
 }
 
-/** FNV-1a, with the last steps of MurmurHash3, so that the first bits depend on all bytes. */
+/**
+ * FNV-1a, followed by mixing steps from the end of MurmurHash3. `HashIndex` goes by the highest bits of a
+ * hash, and the mixing makes those depend on all bytes of the key.
+ */
 const hashOf = (bytes: Uint8Array, start: number, end: number): number => {
   let hash = 0x811c9dc5
   for (let at = start; at < end; at++) hash = Math.imul(hash ^ bytes[at]!, 0x01000193)

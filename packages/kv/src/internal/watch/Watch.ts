@@ -1,8 +1,18 @@
 /**
- * A watch of a client, as its node serves it: entries, if they are requested or changes are missing, and then
- * changes.
+ * One client's watch of a range of keys, on the node that serves it. `Watches` creates it, and tells it about
+ * changes. The client's stream calls `next` for each item (see `WatchCodec`). There are four kinds:
  *
- * It has no queue. An item is made when the client can receive it.
+ * - _Entries_ list the keys and values that the range has at one revision. They are sent first if the request
+ *   asks for them.
+ * - _Changes_ are the writes of one revision to the range. They are read from the _journal_, the node's limited
+ *   history of recent changes.
+ * - A _progress notice_ says that the range has not changed up to a revision. It gives the client of a quiet
+ *   range a recent revision from which to resume.
+ * - _Compacted_ ends the watch, because the node no longer has what the client needs next. Depending on
+ *   `request.entries`, the watch may instead start over with the current entries.
+ *
+ * A watch has no queue. An item is made only when the client can receive it, so items do not pile up for a
+ * slow client.
  */
 import type { Cursor } from "@effect-raft/core/StateMachine"
 import type { Journal } from "../store/Journal.ts"
@@ -11,34 +21,46 @@ import { ChangeReader } from "./ChangeReader.ts"
 import { type ListedNode, Listing } from "./Listing.ts"
 import * as WatchCodec from "./WatchCodec.ts"
 
-/** The node of a watch. Store and journal are replaced when a snapshot is restored. */
+/** What a watch needs from its node. `store` and `journal` are replaced when a snapshot is restored. */
 export interface WatchedNode extends ListedNode {
   readonly journal: Journal
+  /** The oldest revision at which the node can still list entries. */
   readonly oldestState: number
   /**
-   * The revision up to which the state shows that a range has not changed after `revision`, or `undefined`.
+   * Checks against the stored records, for a `revision` that the journal no longer reaches, that a range has
+   * not changed since. Returns the revision up to which that is certain, or `undefined` if it may have
+   * changed.
    */
   readonly unchangedUpTo: (range: Bounds, revision: number) => number | undefined
-  /** Calls `onReady` when the node has applied the revision after which the watch begins. */
+  /** Calls the watch's `onReady` when the node has applied the revision `request.after`. */
   readonly awaitBeginning: (watch: Watch) => void
   readonly remove: (watch: Watch) => void
 }
 
 export class Watch implements Cursor<Uint8Array> {
   readonly request: WatchCodec.WatchRequest
+  /** Asks the stream to call `next` again. */
   readonly onReady: () => void
   private readonly node: WatchedNode
+  /** The position in the journal. It is replaced when the watch continues from another revision. */
   private reader: ChangeReader
+  /** The entries that are being sent. Changes wait until it is done. */
   private listing: Listing | undefined
-  /** Whether entries come next. */
+  /** Whether a listing must begin before anything else is sent. */
   private needsEntries: boolean
   /**
-   * Whether the client learns of progress if there is no change: at the beginning, and when the node asks
-   * again.
+   * Whether `next` may send a progress notice if it finds no change. The stream calls `next` again right
+   * after each item, and a client that has just got changes or a notice needs no further notice. So those
+   * items clear this flag. The next call that finds no change sets it again, for a later call: the stream
+   * also polls an idle watch every 10 seconds. `notifyIfBefore` sets it too.
    */
-  private reportsProgress = true
-  /** Whether it begins before the compacted revision. A later compaction does not end it. */
+  private mayReportProgress = true
+  /**
+   * Whether the request asked for changes from before the store's compacted revision. This is checked only
+   * when the watch opens, so a later compaction does not end it.
+   */
   private isTooOld: boolean
+  /** Whether the item "compacted" was sent, which is the last one. */
   private hasEnded = false
 
   constructor(node: WatchedNode, request: WatchCodec.WatchRequest, onReady: () => void) {
@@ -47,22 +69,34 @@ export class Watch implements Cursor<Uint8Array> {
     this.onReady = onReady
     this.reader = new ChangeReader(request.range, node.journal, request.after)
     this.needsEntries = request.entries === "First" || request.entries === "Exact"
-    // No write has the revision 1, which is the entry of the first leader.
-    this.isTooOld = !this.needsEntries && Math.max(request.after, 1) < node.store.compactedRevision - 1
+    // No write has the revision 1, which is the entry of the first leader. So a watch after 0 needs the same
+    // changes as one after 1.
+    const firstNeededRevision = Math.max(request.after, 1) + 1
+    this.isTooOld = !this.needsEntries && firstNeededRevision < node.store.compactedRevision
   }
 
   get range(): Bounds {
     return this.request.range
   }
 
+  /** Returns the next encoded item, or `undefined` if there is none now. */
   next(): Uint8Array | undefined {
     if (this.hasEnded) return undefined
-    if (this.isTooOld) return this.onCompacted()
-    if (this.needsEntries && !this.beginListing()) return undefined
+    if (this.isTooOld) return this.endOrStartOver()
+    if (this.needsEntries) {
+      const hasBegun = this.tryBeginListing()
+      if (!hasBegun) return undefined
+    }
     return this.listing === undefined ? this.nextChanges() : this.nextEntries(this.listing)
   }
 
-  private beginListing(): boolean {
+  /**
+   * Begins to list the entries, and moves the reader to the changes that follow them. Returns `false` if the
+   * node must first apply `request.after`, because the client would otherwise get an older state than it
+   * asked for. The watch does not wait for a revision that the journal cannot reach: that one belongs to a
+   * cluster that was replaced by a backup (`Journal.isLost`).
+   */
+  private tryBeginListing(): boolean {
     const { journal, store } = this.node
     const { after, entries } = this.request
     if (store.current.revision < after && journal.reaches(after)) {
@@ -79,7 +113,8 @@ export class Watch implements Cursor<Uint8Array> {
   private nextEntries(listing: Listing): Uint8Array | undefined {
     const item = listing.next()
     if (item === undefined || listing.isDone) this.listing = undefined
-    return item ?? this.onCompacted()
+    // Without an item, the node no longer has the records of the listing's revision.
+    return item ?? this.endOrStartOver()
   }
 
   private nextChanges(): Uint8Array | undefined {
@@ -88,21 +123,25 @@ export class Watch implements Cursor<Uint8Array> {
       case "None":
         return this.nextProgress()
       case "Searching":
+        // The reader searches a long journal in parts, so that one call of `next` stays short.
         this.onReady()
         return undefined
       case "Compacted":
         return this.skipMissingHistory()
       default:
-        this.reportsProgress = false
+        this.mayReportProgress = false
         return WatchCodec.encodeChanges(found.revision, found.changes, this.request.previous, found.hasMore)
     }
   }
 
-  /** The history no longer has what comes next, which does no harm if none of it concerned this range. */
+  /**
+   * Handles a journal that no longer has the changes that come next. If the node can show that none of them
+   * was in this range, the client has missed nothing, and the watch continues after the gap.
+   */
   private skipMissingHistory(): Uint8Array | undefined {
     const { journal, store } = this.node
     const revision = this.node.unchangedUpTo(this.range, this.reader.revision)
-    if (revision === undefined) return this.onCompacted()
+    if (revision === undefined) return this.endOrStartOver()
     if (revision < store.current.revision) {
       this.reader = new ChangeReader(this.range, journal, revision)
       return this.nextChanges()
@@ -111,64 +150,78 @@ export class Watch implements Cursor<Uint8Array> {
     return this.nextProgress()
   }
 
-  /** The node does not have what comes next. */
-  private onCompacted(): Uint8Array | undefined {
+  /**
+   * Handles a node that does not have what the client needs next. Either the watch ends, and tells the client
+   * the oldest revision that it could have asked for, or it starts over with the current entries.
+   */
+  private endOrStartOver(): Uint8Array | undefined {
     const { journal, oldestState, store } = this.node
-    const { entries } = this.request
     this.isTooOld = false
-    this.hasEnded = entries === "None" || entries === "Exact"
-    if (this.hasEnded)
-      return WatchCodec.encodeCompacted(
-        entries === "None" ? Math.max(journal.oldest, store.compactedRevision - 1) : oldestState
-      )
-    this.needsEntries = true
-    return this.next()
+    switch (this.request.entries) {
+      case "None":
+        this.hasEnded = true
+        return WatchCodec.encodeCompacted(Math.max(journal.oldest, store.compactedRevision - 1))
+      case "Exact":
+        this.hasEnded = true
+        return WatchCodec.encodeCompacted(oldestState)
+      case "First":
+      case "IfCompacted":
+        this.needsEntries = true
+        return this.next()
+    }
   }
 
-  /** Says that there is no change up to the current revision. */
+  /** Returns a progress notice for the current revision, if one may be sent and the client is behind. */
   private nextProgress(): Uint8Array | undefined {
     const { revision } = this.node.store.current
-    if (!this.reportsProgress || revision <= this.reader.revision) {
-      this.reportsProgress = true
+    if (!this.mayReportProgress || revision <= this.reader.revision) {
+      this.mayReportProgress = true
       return undefined
     }
-    this.reportsProgress = false
+    this.mayReportProgress = false
     this.reader.revision = revision
     return WatchCodec.encodeChanges(revision, [], false)
   }
 
-  /** A key in the range was changed. */
+  /** Called when the change that was just added to the journal is in this watch's range. */
   note(revision: number): void {
     this.reader.note(revision)
     this.onReady()
   }
 
-  /** Keys in the range may be among the last change and the further ones of its revision. */
+  /**
+   * Called when a revision changes so many keys that the node stops matching them to watches. The watch must
+   * search the journal itself, from the change that was just added.
+   */
   search(revision: number): void {
     this.reader.searchLater(revision)
     this.onReady()
   }
 
   /**
-   * Another quarter of the history was written, which began at the revision `recent`. A client that is behind
-   * that gets a progress notice.
+   * Called each time a quarter of the journal's capacity has been written. A client that knows only a
+   * revision from before that quarter gets a progress notice, so that it can still resume after the journal
+   * has dropped its older changes.
    */
-  onQuarter(recent: number): void {
+  onQuarter(quarterStartRevision: number): void {
     this.listing?.onQuarter()
-    this.notifyIfBefore(recent)
+    this.notifyIfBefore(quarterStartRevision)
   }
 
   /** Sends a progress notice to a client that does not know this revision. */
   notifyIfBefore(revision: number): void {
     if (this.reader.revision >= revision) return
-    this.reportsProgress = true
+    this.mayReportProgress = true
     this.onReady()
   }
 
-  /** The state was restored from a snapshot. `before` is the revision of the previous state. */
-  onRestored(before: number): void {
+  /**
+   * Moves the watch to the node's new journal, after the state was restored from a snapshot. A reader that
+   * had read the old journal to its end has missed nothing up to the revision of the replaced state.
+   */
+  onRestored(replacedRevision: number): void {
     const { isAtEnd, revision } = this.reader
-    const after = isAtEnd ? Math.max(revision, before) : revision
+    const after = isAtEnd ? Math.max(revision, replacedRevision) : revision
     this.reader = new ChangeReader(this.range, this.node.journal, after)
     this.onReady()
   }

@@ -1,13 +1,20 @@
 /**
- * The write-ahead log: batches in order, in segments of limited size.
+ * The write-ahead log, in which `FileStore` keeps a node's entries and hard state. This file opens the log,
+ * writes to it and closes it.
  *
- * A batch is one record and one fsync. After a full segment, the log continues in the next one
- * (`SegmentRotation`). The first record of a segment is its _opening_: the state of the log at that point, so
- * that earlier segments can be removed after a snapshot. The last one is its _seal_: it says that the log
- * continues in the next segment.
+ * Each batch is written as one record, with one fsync. The records are in _segments_, which are numbered
+ * files of limited size. When a segment is full, the log continues in the next one (`SegmentRotation`).
  *
- * After a failed or interrupted write, the log refuses all writes with the same error, because it is not
- * known what the disk has.
+ * - The first record of a segment is its _opening_. It holds the state of the log at that point, so that
+ *   earlier segments can be removed after a snapshot.
+ * - The last record of a full segment is its _seal_. It says that the log continues in the next segment.
+ * - The _base_ is the entry just before the first one in the log. A snapshot must cover everything up to it.
+ * - A segment that lies before the base may be _retained_ for peers that lag (`RetainedSegments`), or
+ *   _retired_, which keeps its file for reuse.
+ * - A _torn write_ is one that a crash has left incomplete.
+ *
+ * After a failed or interrupted write, nobody knows what the disk contains. So the log then refuses all
+ * further writes with the same error.
  */
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import { emptyState } from "@effect-raft/core/unstable"
@@ -28,7 +35,9 @@ import * as SegmentHeader from "./SegmentHeader.ts"
 import * as SegmentRotation from "./SegmentRotation.ts"
 
 export interface WriteAheadLogOptions extends SegmentFiles.SegmentOptions {
-  /** The log must not begin later than the end of this snapshot. */
+  /**
+   * The log's base must not be later than the end of this snapshot, or the entries in between would be lost.
+   */
   readonly newestSnapshot: () => SnapshotMeta | undefined
 }
 
@@ -40,26 +49,33 @@ export interface WriteAheadLog {
   readonly entries: RaftStorage.StoredEntries
   /** Deletes retained segments if the volume is running low. */
   readonly makeRoom: Effect.Effect<void>
+  /** Writes and fsyncs a batch. Dies if the batch is invalid, or if another one is still being written. */
   readonly write: (batch: WriteBatch) => Effect.Effect<void, StorageError>
 }
 
 interface Log extends OpenLog.OpenLog {
   readonly newestSnapshot: () => SnapshotMeta | undefined
+  /** True from the start of a write until it has succeeded, failed or been interrupted. */
   isWriting: boolean
+  /** Whether a batch has been written since the log was opened. */
   hasWritten: boolean
 }
 
-/** Opens the log in a locked directory, until the Scope closes. */
+/**
+ * Opens the log in a directory that the caller has locked, or creates it if there are no segments. The log
+ * stays open until the Scope closes.
+ */
 export const open = Effect.fnUntraced(function* (directory: LogDirectory, options: WriteAheadLogOptions) {
-  const found = SegmentHeader.numbersOf(yield* directory.list)
-  const recovered = yield* found.length === 0
+  const segmentNumbers = SegmentHeader.numbersOf(yield* directory.list)
+  const isNew = segmentNumbers.length === 0
+  const recovered = yield* isNew
     ? Effect.andThen(create(directory, options), Recovery.recoverNew(directory, options.owner, 1))
-    : Recovery.recover(directory, options.owner, found)
+    : Recovery.recover(directory, options.owner, segmentNumbers)
   yield* expectCovered(directory, recovered.state.base, options.newestSnapshot())
-  // Only now, because a store that is refused must not be changed.
+
+  // An existing log is changed only after the checks above, so that a store that they refuse stays as it was.
   if (recovered.ahead !== undefined) yield* removeAhead(directory, recovered.ahead)
-  const retired =
-    found.length > 0 ? yield* SegmentFiles.removeLeftovers(directory, RetainedSegments.maxRetired) : []
+  const retired = isNew ? [] : yield* SegmentFiles.removeLeftovers(directory, RetainedSegments.maxRetired)
   const scope = yield* Effect.scope
   const log = yield* Effect.acquireRelease(
     Effect.map(OpenLog.make(directory, { ...options, retired, scope }, recovered), (opened): Log =>
@@ -80,14 +96,14 @@ export const open = Effect.fnUntraced(function* (directory: LogDirectory, option
   } satisfies WriteAheadLog
 })
 
-/** Reads what a node would find in the existing log of this directory now. Changes nothing. */
+/** Returns the state that a node would recover from the existing log in this directory. Changes nothing. */
 export const openReadOnly = Effect.fnUntraced(function* (
   directory: ReadableDirectory,
   owner: StoreOwner,
   snapshot: SnapshotMeta | undefined
 ) {
-  const found = SegmentHeader.numbersOf(yield* directory.list)
-  const { state } = yield* Recovery.recover(directory, owner, found)
+  const segmentNumbers = SegmentHeader.numbersOf(yield* directory.list)
+  const { state } = yield* Recovery.recover(directory, owner, segmentNumbers)
   yield* expectCovered(directory, state.base, snapshot)
   return state
 })
@@ -103,20 +119,27 @@ const create = Effect.fnUntraced(function* (directory: LogDirectory, options: Wr
 })
 
 /**
- * Its file may contain a torn write. It is not kept for reuse, because another segment will have its number.
+ * Removes a segment that the previous process created in advance, and that has no complete record. Its file
+ * may contain a torn write. It is not kept for reuse, because another segment will have its number.
  */
 const removeAhead = (directory: LogDirectory, { number }: Recovery.AheadSegment) =>
   directory.remove(SegmentHeader.nameOf(number))
 
+/** Reports the store as damaged if entries are missing between the snapshot and the beginning of the log. */
 const expectCovered = (directory: ReadableDirectory, base: EntryId, snapshot: SnapshotMeta | undefined) => {
   const detail = RaftStorage.validateBase({ base, blocks: [] }, snapshot)
   return detail === undefined ? Effect.void : Effect.fail(damaged(directory.path, 0, detail))
 }
 
 /**
- * Makes the recovered log durable. The last write may be only in the page cache, if the earlier process
- * exited before its fsync, or if the fsync failed. So it is written again, because the kernel may treat the
- * page as written. A torn write is cleared.
+ * Makes the recovered log durable, before the node relies on it.
+ *
+ * - A torn write is overwritten with zeros, so that none of it remains after a shorter record in its place.
+ * - The last complete write may be only in the page cache, if the previous process exited before its fsync, or
+ *   if that fsync failed. Another fsync is not enough, because after a failure the kernel may treat the pages
+ *   as written. So the write itself is repeated.
+ * - The segment before the last one is sealed, if the previous process did not get to that. The seal says that
+ *   the last segment exists, so it is written after the fsyncs of that segment and of the directory.
  */
 const makeDurable = Effect.fnUntraced(function* (
   log: Log,
@@ -136,23 +159,26 @@ const write = (log: Log, batch: WriteBatch): Effect.Effect<void, StorageError> =
     const problem = checkBatch(log, batch)
     if (problem !== undefined) return Effect.die(new Error(`Batch refused: ${problem}`))
     log.isWriting = true
-    return Effect.onExit(rollAndAppend(log, batch), (exit) => finishWrite(log, batch, exit))
+    return Effect.onExit(rotateAndAppend(log, batch), (exit) => finishWrite(log, batch, exit))
   })
 
-const checkBatch = (log: Log, batch: WriteBatch): string | undefined =>
-  log.isWriting
-    ? "another batch is still being written"
-    : (RaftStorage.validateBatch(log.extent, batch) ?? RaftStorage.validateBase(batch, log.newestSnapshot()))
+/** Returns the reason why the caller should not have passed this batch, or `undefined` if it is valid. */
+const checkBatch = (log: Log, batch: WriteBatch): string | undefined => {
+  if (log.isWriting) return "another batch is still being written"
+  return RaftStorage.validateBatch(log.extent, batch) ?? RaftStorage.validateBase(batch, log.newestSnapshot())
+}
 
-const rollAndAppend = (log: Log, batch: WriteBatch) =>
+/** Appends a batch. If it belongs in the next segment, switches to that segment first. */
+const rotateAndAppend = (log: Log, batch: WriteBatch) =>
   Effect.suspend(() => {
     const recordBytes = Record.sizeOf(batch)
     const append = OpenLog.append(log, batch)
-    return OpenLog.hasCapacity(log, recordBytes) && !SegmentRotation.shouldRotateEarly(log, batch)
-      ? append
-      : Effect.andThen(SegmentRotation.rotate(log, recordBytes), append)
+    const staysInSegment =
+      OpenLog.hasCapacity(log, recordBytes) && !SegmentRotation.shouldRotateEarly(log, batch)
+    return staysInSegment ? append : Effect.andThen(SegmentRotation.rotate(log, recordBytes), append)
   })
 
+/** Records the result of a write. Unless it succeeded, `endReason` makes all later writes fail. */
 const finishWrite = (
   log: Log,
   batch: WriteBatch,
@@ -166,20 +192,27 @@ const finishWrite = (
   return Effect.void
 }
 
+/**
+ * Updates the state in memory after a batch has become durable, and starts the background work that is due.
+ */
 const advance = (log: Log, batch: WriteBatch): Effect.Effect<void> => {
   log.hardState = batch.hardState ?? log.hardState
   log.extent = RaftStorage.extentAfter(log.extent, batch)
   for (const block of batch.blocks)
     log.maxIndex = Math.max(log.maxIndex, LogEntry.lastIndex(block)) as LogIndex
   log.hasWritten = true
-  if (log.previous !== undefined && log.previous.sealing === undefined)
-    return SegmentRotation.sealPrevious(log)
-  return batch.base !== undefined ? SegmentRotation.removeCovered(log) : SegmentRotation.prepare(log)
+
+  // The previous segment can be sealed only now that the current one has a durable record.
+  const isFirstInSegment = log.previous !== undefined && log.previous.sealing === undefined
+  if (isFirstInSegment) return SegmentRotation.sealPrevious(log)
+  if (batch.base !== undefined) return SegmentRotation.removeCovered(log)
+  return SegmentRotation.prepare(log)
 }
 
 /**
- * Writes an empty record. It proves that the last batch was fsynced, so that later damage to it is not taken
- * for a torn write.
+ * Closes the log. If it was written to, all writes have succeeded and the segment has room, this first
+ * appends an empty record, which proves that the last batch was fsynced. Without it, recovery could take
+ * later damage to that batch for a torn write, and drop the batch.
  */
 const close = Effect.fnUntraced(function* (log: Log) {
   const isOrderly = log.endReason === undefined && !log.isWriting && log.hasWritten

@@ -1,9 +1,14 @@
 /**
- * The snapshots of a store: the newest finished one, and at most one unfinished one for each purpose.
+ * The snapshot files in a store's directory, for `FileStore`. There are three kinds:
  *
- * A snapshot is written to a `.part` file, fsynced and renamed, and the directory is fsynced. Only then is
- * the older one removed. So after a power failure the newest snapshot is complete. If a `.part` file cannot
- * be written, it is removed, because the log needs the space on a full disk.
+ * - The newest finished snapshot.
+ * - A _part_ is an unfinished snapshot, in a `.part` file. There is at most one for each _purpose_: "Take" for
+ *   the node's own snapshot, and "Receive" for one from the leader.
+ * - A _spool_ is a temporary copy of the state for a peer. It never becomes the newest snapshot.
+ *
+ * To commit a part, it is fsynced and renamed, and then the directory is fsynced. Only then is the older
+ * snapshot removed. So after a power failure the newest snapshot is complete. If a part cannot be written, it
+ * is removed, because the disk may be full, and the log then needs the space.
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -25,7 +30,9 @@ import * as SnapshotFormat from "./SnapshotFormat.ts"
 
 export interface SnapshotsOptions {
   readonly owner: StoreOwner
-  /** Bytes of the contents with one checksum, which are also in memory while it is written. */
+  /**
+   * The size of a chunk of a snapshot. Each chunk has a checksum, and is held in memory while it is written.
+   */
   readonly chunkBytes: number
   /** Frees space if the volume is running low. */
   readonly makeRoom: Effect.Effect<void>
@@ -34,22 +41,29 @@ export interface SnapshotsOptions {
 export interface Snapshots extends SnapshotStore {
   readonly newest: () => SnapshotMeta | undefined
   /**
-   * Removes older snapshots, and the spool files of an earlier process. The name of the newest one must be
-   * durable.
+   * Removes older snapshots, and the spool files of an earlier process. Fsync the directory first: that
+   * process may have died just after it renamed the newest snapshot, and a power failure could undo the
+   * rename.
    */
   readonly tidy: Effect.Effect<void, StorageError>
 }
 
 interface SnapshotDirectory extends SnapshotsOptions {
   readonly directory: LogDirectory
+  /** Changes in `publish`, once the name of the new file is durable. */
   newest: NamedSnapshot | undefined
-  readonly writing: Set<SnapshotPurpose>
-  /** Only one commit at a time, because otherwise the older of two could become the newest. */
-  readonly commits: Semaphore.Semaphore
-  /** No file is opened while names change, because it could be removed before that. */
-  readonly names: Semaphore.Semaphore
-  /** The number of spool files that were begun. */
-  spools: number
+  /** The purposes for which a writer is open. */
+  readonly purposesInUse: Set<SnapshotPurpose>
+  /** Allows one commit at a time, because otherwise the older of two snapshots could become the newest. */
+  readonly commitLock: Semaphore.Semaphore
+  /**
+   * Held to rename or remove finished snapshots, and to open the newest one. Otherwise a commit could remove
+   * a file after a reader has looked up its name, but before the reader has opened it.
+   */
+  readonly namesLock: Semaphore.Semaphore
+  /** The number of spools that were begun, which gives each its own file name. */
+  spoolCount: number
+  /** False once the Scope of `open` has closed. */
   isOpen: boolean
 }
 
@@ -76,13 +90,16 @@ export const open = Effect.fnUntraced(function* (directory: LogDirectory, option
       ...options,
       directory,
       newest,
-      writing: new Set(),
-      commits: Semaphore.makeUnsafe(1),
-      names: Semaphore.makeUnsafe(1),
-      spools: 0,
+      purposesInUse: new Set(),
+      commitLock: Semaphore.makeUnsafe(1),
+      namesLock: Semaphore.makeUnsafe(1),
+      spoolCount: 0,
       isOpen: true
     })),
-    (store) => Effect.sync(() => void (store.isOpen = false))
+    (store) =>
+      Effect.sync(() => {
+        store.isOpen = false
+      })
   )
   return toSnapshots(store)
 })
@@ -92,54 +109,79 @@ const examine = (directory: ReadableDirectory, name: string) =>
 
 const toSnapshots = (store: SnapshotDirectory): Snapshots => ({
   newest: () => store.newest?.snapshot.header.meta,
-  tidy: store.names.withPermit(removeOlder(store)).pipe(
+  tidy: tidy(store),
+  spool: (meta, fill) => spool(store, meta, fill),
+  writer: ({ meta, purpose, resume = false }) => openWriter(store, { meta, purpose, resume }),
+  reader: openReader(store)
+})
+
+interface WriterOptions {
+  readonly meta: SnapshotMeta
+  readonly purpose: SnapshotPurpose
+  readonly resume: boolean
+}
+
+/** Reserves the purpose and opens its part, until the Scope closes. An uncommitted part stays on the disk. */
+const openWriter = (store: SnapshotDirectory, options: WriterOptions) => {
+  const { purpose } = options
+  const reservation = Effect.acquireRelease(claimPurpose(store, purpose), () =>
+    releasePurpose(store, purpose)
+  )
+  const openOrRemove = Effect.tapError(openPart(store, options), () => removePart(store, purpose))
+  return expectOpen(store).pipe(
+    Effect.andThen(reservation),
+    Effect.andThen(Effect.acquireRelease(openOrRemove, ({ file }) => file.close)),
+    Effect.map((part) => toWriter(store, purpose, part))
+  )
+}
+
+/** Opens the newest snapshot until the Scope closes. Returns `undefined` if there is none. */
+const openReader = (store: SnapshotDirectory) => {
+  const openNewest = Effect.suspend(() => {
+    if (store.newest === undefined) return Effect.undefined
+    const { name, snapshot } = store.newest
+    return Effect.map(
+      Effect.acquireRelease(store.directory.openToRead(name), (file) => file.close),
+      (file) => SnapshotFile.toReader(file, snapshot)
+    )
+  })
+  return Effect.andThen(expectOpen(store), store.namesLock.withPermit(openNewest))
+}
+
+/** Lets `fill` write a spool, and returns a reader for it. The file is removed when the Scope closes. */
+const spool = Effect.fnUntraced(function* (
+  store: SnapshotDirectory,
+  meta: SnapshotMeta,
+  fill: (write: SnapshotWriter["write"]) => Effect.Effect<void, StorageError>
+) {
+  const { chunkBytes, directory, owner } = store
+  store.spoolCount += 1
+  const name = SnapshotFormat.spoolNameOf(store.spoolCount)
+  yield* expectOpen(store)
+  // Finalizers run in reverse order, so the file is closed before it is removed.
+  yield* Effect.addFinalizer(() => removeUnfinished(store, name))
+  const part = yield* Effect.acquireRelease(
+    SnapshotFile.begin(directory, name, { chunkBytes, meta, owner }),
+    ({ file }) => file.close
+  )
+  yield* fill((bytes) => Effect.andThen(expectOpen(store), append(store, part, bytes, diskReserveBytes)))
+  const sizeBytes = yield* SnapshotFile.finish(part)
+  return SnapshotFile.toReader(part.file, {
+    location: join(directory.path, name),
+    header: part.header,
+    sizeBytes
+  })
+})
+
+const tidy = (store: SnapshotDirectory) =>
+  store.namesLock.withPermit(removeOlder(store)).pipe(
     Effect.andThen(store.directory.list),
     Effect.flatMap((names) =>
       Effect.forEach(names.filter(SnapshotFormat.isSpoolName), store.directory.remove, { discard: true })
     )
-  ),
-  spool: Effect.fnUntraced(function* (meta, fill) {
-    const { chunkBytes, directory, owner } = store
-    const name = SnapshotFormat.spoolNameOf(++store.spools)
-    yield* expectOpen(store)
-    yield* Effect.addFinalizer(() => removeUnfinished(store, name))
-    const part = yield* Effect.acquireRelease(
-      SnapshotFile.begin(directory, name, { chunkBytes, meta, owner }),
-      ({ file }) => file.close
-    )
-    yield* fill((bytes) => Effect.andThen(expectOpen(store), append(store, part, bytes, diskReserveBytes)))
-    const sizeBytes = yield* SnapshotFile.finish(part)
-    return SnapshotFile.toReader(part.file, {
-      location: join(directory.path, name),
-      header: part.header,
-      sizeBytes
-    })
-  }),
-  writer: ({ meta, purpose, resume = false }) =>
-    expectOpen(store).pipe(
-      Effect.andThen(Effect.acquireRelease(claim(store, purpose), () => letGo(store, purpose))),
-      Effect.andThen(
-        Effect.acquireRelease(
-          Effect.tapError(openPart(store, { meta, purpose, resume }), () => removePart(store, purpose)),
-          ({ file }) => file.close
-        )
-      ),
-      Effect.map((part) => toWriter(store, purpose, part))
-    ),
-  reader: Effect.andThen(
-    expectOpen(store),
-    Effect.suspend(() => {
-      if (store.newest === undefined) return Effect.undefined
-      const { name, snapshot } = store.newest
-      return Effect.map(
-        Effect.acquireRelease(store.directory.openToRead(name), (file) => file.close),
-        (file) => SnapshotFile.toReader(file, snapshot)
-      )
-    }).pipe((open) => store.names.withPermit(open))
   )
-})
 
-/** The name of the newest snapshot. */
+/** Picks the newest snapshot from the names in a directory. The names of snapshots sort from old to new. */
 const newestOf = (names: ReadonlyArray<string>): string | undefined =>
   names.filter(SnapshotFormat.isSnapshotName).sort().at(-1)
 
@@ -151,34 +193,39 @@ const ioFailed = (store: SnapshotDirectory, detail: string) =>
 const expectOpen = (store: SnapshotDirectory) =>
   Effect.suspend(() => (store.isOpen ? Effect.void : Effect.fail(ioFailed(store, "the store is closed"))))
 
-const claim = (store: SnapshotDirectory, purpose: SnapshotPurpose) =>
+/** Dies if the purpose already has a writer, because both would write to the same file. */
+const claimPurpose = (store: SnapshotDirectory, purpose: SnapshotPurpose) =>
   Effect.suspend(() => {
-    if (store.writing.has(purpose))
+    if (store.purposesInUse.has(purpose))
       return Effect.die(new Error(`A snapshot writer for "${purpose}" is already open`))
-    store.writing.add(purpose)
+    store.purposesInUse.add(purpose)
     return Effect.void
   })
 
-const letGo = (store: SnapshotDirectory, purpose: SnapshotPurpose) =>
-  Effect.sync(() => void store.writing.delete(purpose))
+const releasePurpose = (store: SnapshotDirectory, purpose: SnapshotPurpose) =>
+  Effect.sync(() => {
+    store.purposesInUse.delete(purpose)
+  })
 
+/** Continues the existing part, if `resume` is set and the part allows it. Otherwise begins a new one. */
 const openPart = Effect.fnUntraced(function* (
   { chunkBytes, directory, owner }: SnapshotDirectory,
-  options: { readonly meta: SnapshotMeta; readonly purpose: SnapshotPurpose; readonly resume: boolean }
+  options: WriterOptions
 ) {
   const name = SnapshotFormat.partNameOf(options.purpose)
   const partOptions = { owner, chunkBytes, meta: options.meta }
-  const isThere = (yield* directory.list).includes(name)
+  const exists = (yield* directory.list).includes(name)
   const resumed =
-    isThere && options.resume ? yield* SnapshotFile.resume(directory, name, partOptions) : undefined
+    exists && options.resume ? yield* SnapshotFile.resume(directory, name, partOptions) : undefined
   if (resumed !== undefined) return resumed
-  if (isThere) yield* directory.remove(name)
+  if (exists) yield* directory.remove(name)
   return yield* SnapshotFile.begin(directory, name, partOptions)
 })
 
 const removePart = (store: SnapshotDirectory, purpose: SnapshotPurpose) =>
   removeUnfinished(store, SnapshotFormat.partNameOf(purpose))
 
+/** Removes a part or a spool, if it exists. A failure is only logged. */
 const removeUnfinished = ({ directory }: SnapshotDirectory, name: string): Effect.Effect<void> =>
   Effect.gen(function* () {
     if ((yield* directory.list).includes(name)) yield* directory.remove(name)
@@ -188,7 +235,9 @@ const removeUnfinished = ({ directory }: SnapshotDirectory, name: string): Effec
 const spaceCheckBytes = 4 * 1024 * 1024
 
 /**
- * Appends to a part. Retained segments give way to it, and it fails rather than take the last `reserveBytes`.
+ * Appends to a part or a spool. If the volume is running low, `makeRoom` first deletes log segments that were
+ * only kept for peers. Fails if a check then finds that less than `reserveBytes` would stay free, because the
+ * node stops if its log cannot be written.
  */
 const append = Effect.fnUntraced(function* (
   store: SnapshotDirectory,
@@ -196,7 +245,8 @@ const append = Effect.fnUntraced(function* (
   bytes: Uint8Array,
   reserveBytes: number
 ) {
-  if ((SnapshotFile.sizeBytes(part) % spaceCheckBytes) + bytes.byteLength >= spaceCheckBytes) {
+  const bytesSinceCheck = SnapshotFile.sizeBytes(part) % spaceCheckBytes
+  if (bytesSinceCheck + bytes.byteLength >= spaceCheckBytes) {
     yield* store.makeRoom
     const { freeBytes } = yield* store.directory.space
     if (reserveBytes > 0 && freeBytes - bytes.byteLength < reserveBytes)
@@ -214,40 +264,54 @@ const toWriter = (
   part: SnapshotFile.SnapshotPart
 ): SnapshotWriter => {
   let isCommitted = false
-  let ended: StorageError | undefined
+  /** Set by the first operation that fails or is interrupted. */
+  let endReason: StorageError | undefined
 
   /**
-   * After a failed or interrupted operation all others fail, because the contents of the file are unknown.
+   * Runs an operation of the writer. If it fails or is interrupted, all later ones fail, because the contents
+   * of the file are then unknown. A failure also removes the part; an interruption leaves it to be resumed.
    */
-  const lastIfItFails = (operation: Effect.Effect<void, StorageError>) =>
+  const runOperation = (operation: Effect.Effect<void, StorageError>) =>
     Effect.suspend(() => {
       if (isCommitted)
         return Effect.die(
           new Error(`The writer of snapshot ${part.header.meta.id} was used after its commit`)
         )
-      if (ended !== undefined) return Effect.fail(ended)
+      if (endReason !== undefined) return Effect.fail(endReason)
       return expectOpen(store).pipe(
         Effect.andThen(Effect.tapError(operation, () => removePart(store, purpose))),
-        Effect.tapError((error) => Effect.sync(() => void (ended ??= error))),
+        Effect.tapError((error) =>
+          Effect.sync(() => {
+            endReason ??= error
+          })
+        ),
         Effect.onInterrupt(() =>
-          Effect.sync(() => void (ended ??= ioFailed(store, "an earlier operation was interrupted")))
+          Effect.sync(() => {
+            endReason ??= ioFailed(store, "an earlier operation was interrupted")
+          })
         )
       )
     })
 
+  // The node's own snapshot may use the space that is reserved for the log, because the log can't shrink
+  // without that snapshot.
+  const reserveBytes = purpose === "Take" ? 0 : diskReserveBytes
+  const markCommitted = Effect.sync(() => {
+    isCommitted = true
+  })
   return {
     offset: () => SnapshotFile.sizeBytes(part),
-    // The node's own snapshot may use the reserve, because the log can't shrink without it.
-    write: (bytes) => lastIfItFails(append(store, part, bytes, purpose === "Take" ? 0 : diskReserveBytes)),
-    commit: lastIfItFails(
-      Effect.andThen(
-        store.commits.withPermit(commit(store, purpose, part)),
-        Effect.sync(() => void (isCommitted = true))
-      )
+    write: (bytes) => runOperation(append(store, part, bytes, reserveBytes)),
+    commit: runOperation(
+      Effect.andThen(store.commitLock.withPermit(commit(store, purpose, part)), markCommitted)
     )
   }
 }
 
+/**
+ * Makes a part the newest snapshot. A part that ends before the newest snapshot is dropped instead, for
+ * example if a later snapshot arrived from the leader while the node was writing its own.
+ */
 const commit = Effect.fnUntraced(function* (
   store: SnapshotDirectory,
   purpose: SnapshotPurpose,
@@ -262,10 +326,13 @@ const commit = Effect.fnUntraced(function* (
   const sizeBytes = yield* SnapshotFile.finish(part)
   const name = SnapshotFormat.chooseName(header.meta, yield* directory.list)
   const snapshot = { location: join(directory.path, name), header, sizeBytes }
-  yield* store.names.withPermit(publish(store, partName, { name, snapshot }))
+  yield* store.namesLock.withPermit(publish(store, partName, { name, snapshot }))
 })
 
-/** Renames the part, and removes the older snapshots. Their readers continue, also on Windows. */
+/**
+ * Gives a finished part its final name, makes that name durable, and then removes the older snapshots. A
+ * reader that has one of them open can continue, also on Windows.
+ */
 const publish = Effect.fnUntraced(function* (
   store: SnapshotDirectory,
   partName: string,
@@ -281,8 +348,8 @@ const publish = Effect.fnUntraced(function* (
 })
 
 /**
- * Without an fsync: if an older snapshot is there again after a power failure, it is removed at the next
- * start.
+ * Removes all finished snapshots but the newest. This needs no fsync: if a power failure brings one of them
+ * back, `tidy` removes it at the next start.
  */
 const removeOlder = (store: SnapshotDirectory) =>
   Effect.gen(function* () {

@@ -1,6 +1,13 @@
 /**
- * A test cluster whose nodes run `OnDiskRaft` on a storage engine of the test, with a service on top. The
- * clock is held for all code of the engine, so that it may do real I/O.
+ * A test cluster whose nodes run `OnDiskRaft`, with a service of the test on top. The test also supplies the
+ * _engine_: the `OnDiskStateMachine` that keeps a node's state in its own storage.
+ *
+ * An engine may do real I/O while the cluster runs on virtual time. So its code runs under `time.hold`, which
+ * keeps the clock still while that code waits for I/O. Otherwise the speed of the I/O would decide which
+ * timeouts fire. A simulation cannot wait for real I/O, and there `hold` runs the code as it is.
+ *
+ * A _run_ of a node lasts from a start to the next stop or crash, and has its own `Session` of the simulated
+ * `Disk`. After a crash, that session refuses all calls.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import { OnDiskRaft, OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
@@ -20,44 +27,44 @@ import * as ServiceCluster from "./ServiceCluster.ts"
 export type EngineCall = "apply" | "flush" | "export" | "install"
 
 export interface Options extends Omit<ServiceCluster.Options, "compareSnapshots"> {
-  /** Built in each run of a node, with its `Disk` and the services of the caller of `make`. */
+  /**
+   * The engine. It is built anew for each run of a node, with its `Disk` and the services of `make`'s caller.
+   */
   readonly stateMachine: Layer.Layer<OnDiskStateMachine, unknown, unknown>
   /**
-   * Runs when a call begins. The Scope closes when the call has ended; an export lasts as long as its pin.
+   * Runs when a call of the engine begins. Its Scope closes when the call has ended. An export ends only when
+   * the node closes the Scope in which the engine keeps the exported state.
    */
   readonly onCall?:
     | ((nodeId: NodeId, call: EngineCall) => Effect.Effect<void, never, Scope.Scope>)
     | undefined
+  /** Compares the data that the engines of the nodes hold. */
   readonly comparison?: DataComparison | undefined
 }
 
 /**
- * Starts a cluster that runs until the scope closes. A start also fails with the error of `stateMachine`,
- * which its type does not show.
+ * Starts a cluster that runs until the scope closes. If the layer `stateMachine` fails, the start of that
+ * node fails with the layer's error, although its type says `StartError`.
  */
 export const make = ({ comparison, onCall = () => Effect.void, stateMachine, ...options }: Options) =>
   ServiceCluster.start<OnDiskRaft["Service"]>(options, (violate, tools) => {
     const { addressOf, context, finish, sessionOf, time } = tools
-    /** What the layer provides in the latest run of each node. */
+    /** The services that `stateMachine` provided in the latest run of each node. */
     const engines = new Map<NodeId, Context.Context<OnDiskStateMachine>>()
 
-    /** The engine may sleep while it opens or closes, so the time passes meanwhile. */
-    const open = Effect.fnUntraced(function* (nodeId: NodeId, session: Session) {
+    /**
+     * Builds the engine for one run of a node, and closes it when that run ends. The engine may sleep while
+     * it opens or closes, so both steps use `finish`, which lets virtual time pass until they are done.
+     */
+    const openEngine = Effect.fnUntraced(function* (nodeId: NodeId, session: Session) {
       const name = `the state machine of ${addressOf(nodeId)}`
-      const scope = yield* Effect.acquireRelease(Scope.make(), (own, exit) =>
-        finish(
-          `${name} closes`,
-          Effect.catchCauseIf(
-            time.hold(Scope.close(own, exit)),
-            () => session.refusal() !== undefined,
-            () => Effect.void
-          )
-        )
+      const scope = yield* Effect.acquireRelease(Scope.make(), (engineScope, exit) =>
+        finish(`${name} closes`, ignoreIfKilled(session, time.hold(Scope.close(engineScope, exit))))
       )
       const build = Effect.updateContext(
         Layer.buildWithScope(Layer.fresh(stateMachine), scope),
-        (ofNode: Context.Context<never>) =>
-          Context.add(Context.merge(context, ofNode), Disk, session.disk) as Context.Context<unknown>
+        (nodeServices: Context.Context<never>) =>
+          Context.add(Context.merge(context, nodeServices), Disk, session.disk) as Context.Context<unknown>
       )
       return yield* finish(`${name} opens`, orRefusal(session, time.hold(build)))
     })
@@ -65,13 +72,10 @@ export const make = ({ comparison, onCall = () => Effect.void, stateMachine, ...
     return {
       start: Effect.fnUntraced(function* (nodeOptions, nodeId) {
         const session = sessionOf(nodeId)
-        const engine = yield* Effect.mapError(open(nodeId, session), (error) => error as StartError)
+        const engine = yield* Effect.mapError(openEngine(nodeId, session), (error) => error as StartError)
         engines.set(nodeId, engine)
-        const machine = wrap(
-          Context.get(engine, OnDiskStateMachine),
-          (effect) => orRefusal(session, time.hold(effect)),
-          time.hold,
-          (call) => onCall(nodeId, call)
+        const machine = instrument(Context.get(engine, OnDiskStateMachine), session, time.hold, (call) =>
+          onCall(nodeId, call)
         )
         const raft = yield* Effect.provideService(
           OnDiskService.make(nodeOptions),
@@ -80,7 +84,9 @@ export const make = ({ comparison, onCall = () => Effect.void, stateMachine, ...
         )
         return {
           ...raft,
-          read: (query, reading) => raft.read(Effect.isEffect(query) ? time.hold(query) : query, reading)
+          // A query reads from the engine, so it may do real I/O too.
+          read: (query, readOptions) =>
+            raft.read(Effect.isEffect(query) ? time.hold(query) : query, readOptions)
         } satisfies OnDiskRaft["Service"]
       }),
       servicesOf: (raft, { nodeId }) => Effect.succeed(Context.add(engines.get(nodeId)!, OnDiskRaft, raft)),
@@ -89,8 +95,9 @@ export const make = ({ comparison, onCall = () => Effect.void, stateMachine, ...
   })
 
 /**
- * However an engine reports that its disk has gone, the node must see a `StorageError`, which is expected of
- * a killed node.
+ * Replaces any failure of the engine with the disk's `StorageError`, if the disk has refused a call because
+ * the node was killed. An engine may wrap that error or die of it, but the test kit expects a killed node to
+ * stop with a `StorageError`.
  */
 const orRefusal = <A, R>(session: Session, effect: Effect.Effect<A, unknown, R>) =>
   Effect.catchCauseIf(
@@ -99,28 +106,44 @@ const orRefusal = <A, R>(session: Session, effect: Effect.Effect<A, unknown, R>)
     () => Effect.fail(session.refusal())
   )
 
-const wrap = (
+/** Ignores a failure if the disk has refused a call. The engine of a killed node cannot close cleanly. */
+const ignoreIfKilled = (session: Session, effect: Effect.Effect<void>) =>
+  Effect.catchCauseIf(
+    effect,
+    () => session.refusal() !== undefined,
+    () => Effect.void
+  )
+
+/** Wraps an engine, so that its operations hold the clock, and each `EngineCall` is reported to `onCall`. */
+const instrument = (
   machine: OnDiskStateMachine["Service"],
-  run: <A, R>(effect: Effect.Effect<A, unknown, R>) => Effect.Effect<A, unknown, R>,
+  session: Session,
   hold: Time["hold"],
-  begin: (call: EngineCall) => Effect.Effect<void, never, Scope.Scope>
+  onCall: (call: EngineCall) => Effect.Effect<void, never, Scope.Scope>
 ): OnDiskStateMachine["Service"] => {
+  const run = <A, R>(effect: Effect.Effect<A, unknown, R>): Effect.Effect<A, unknown, R> =>
+    orRefusal(session, hold(effect))
   const call = <A>(name: EngineCall, effect: () => Effect.Effect<A, unknown>) =>
-    Effect.scoped(Effect.andThen(begin(name), run(Effect.suspend(effect))))
-  /** Holds the clock for the finalizers too. */
+    Effect.scoped(Effect.andThen(onCall(name), run(Effect.suspend(effect))))
+  /**
+   * Runs an effect that acquires resources. It gets its own Scope, so that its finalizers hold the clock too.
+   */
   const acquire = <A>(effect: Effect.Effect<A, unknown, Scope.Scope>) =>
     Effect.flatMap(
       Effect.acquireRelease(Scope.make(), (scope, exit) => hold(Scope.close(scope, exit))),
       (scope) => run(Scope.provide(effect, scope))
     )
+  /** The stream of an export is code of the engine too, so opening it and each pull hold the clock. */
+  const holdStream = (bytes: Stream.Stream<Uint8Array, unknown>) => {
+    const heldPull = Effect.map(acquire(Stream.toPull(bytes)), hold)
+    return Stream.scoped(Stream.fromPull(heldPull))
+  }
   return {
     position: run(machine.position),
     isEmpty: run(machine.isEmpty),
     apply: (...batch) => call("apply", () => machine.apply(...batch)),
     flush: call("flush", () => machine.flush),
-    export: Effect.map(Effect.andThen(begin("export"), acquire(machine.export)), (bytes) =>
-      Stream.scoped(Stream.fromPull(Effect.map(acquire(Stream.toPull(bytes)), hold)))
-    ),
+    export: Effect.map(Effect.andThen(onCall("export"), acquire(machine.export)), holdStream),
     install: (bytes) => call("install", () => machine.install(bytes))
   }
 }

@@ -1,6 +1,11 @@
 /**
- * The part of the storage contract about writing snapshots: concurrent writers, continuing an incomplete
- * snapshot, and power failures.
+ * The part of the storage contract that is about writing snapshots: the rules for writers, resuming an
+ * incomplete snapshot, and power failures. The contract is the set of test cases that every implementation of
+ * `RaftStorage` must pass. A case reports a wrong result as a `ContractViolation`.
+ *
+ * `session(home, …)` opens the store of the node `home`, and closes it again, so two sessions in a row stand
+ * for a restart. `snapshotOf(n)` is a snapshot with known contents that covers the log up to index `n`. A
+ * writer's _purpose_ says whether the node takes the snapshot itself or receives it from the leader.
  */
 import * as Effect from "effect/Effect"
 import type { LogStore, StoreOwner } from "@effect-raft/core/RaftStorage"
@@ -30,7 +35,8 @@ const writingCases: ReadonlyArray<ContractCase> = [
   {
     name: "does not expose an uncommitted snapshot",
     run: Effect.gen(function* () {
-      const [previous, unfinished] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 200_000 })]
+      const previous = snapshotOf(5)
+      const unfinished = snapshotOf(9, { sizeBytes: 200_000 })
       yield* session(home, (store) => takeSnapshot(store, previous))
       yield* session(home, (store) =>
         Effect.gen(function* () {
@@ -49,9 +55,10 @@ const writingCases: ReadonlyArray<ContractCase> = [
       yield* session(home, (store) =>
         Effect.gen(function* () {
           const writer = yield* store.snapshots.writer({ meta: snapshot.meta, purpose: "Take" })
+          // One buffer is reused, and cleared after each write. A store that kept it would save zeros.
           const chunk = new Uint8Array(100)
-          for (let at = 0; at < 1000; at += 100) {
-            chunk.set(snapshot.bytes.subarray(at, at + 100))
+          for (let at = 0; at < snapshot.bytes.byteLength; at += chunk.byteLength) {
+            chunk.set(snapshot.bytes.subarray(at, at + chunk.byteLength))
             yield* writer.write(chunk)
             chunk.fill(0)
           }
@@ -72,6 +79,7 @@ const writingCases: ReadonlyArray<ContractCase> = [
             expectDefect(Effect.scoped(store.snapshots.writer(options)), "a second writer")
           )
         )
+        // The first writer is closed now, so its purpose is free again.
         yield* store.snapshots.writer(options)
       })
     )
@@ -94,6 +102,7 @@ const writingCases: ReadonlyArray<ContractCase> = [
     name: "refuses writers and readers after it was closed",
     run: Effect.gen(function* () {
       const { meta } = snapshotOf(5)
+      // The session returns its store, and closes it.
       const closed = yield* session(home, Effect.succeed)
       const writer = Effect.scoped(closed.snapshots.writer({ meta, purpose: "Take" }))
       yield* expectReason(writer, "IoFailed", "a writer of a closed store")
@@ -103,13 +112,16 @@ const writingCases: ReadonlyArray<ContractCase> = [
   {
     name: "stores a snapshot while the log is being written",
     run: Effect.gen(function* () {
-      const snapshot = snapshotOf(2, { sizeBytes: 150_000 })
-      const batches = Array.from({ length: 15 }, (_, position) => append(block(position + 1, 1)))
+      // Each step writes a piece of the snapshot, and then appends one entry to the log.
+      const steps = 15
+      const bytesPerStep = 10_000
+      const snapshot = snapshotOf(2, { sizeBytes: steps * bytesPerStep })
+      const batches = Array.from({ length: steps }, (_, position) => append(block(position + 1, 1)))
       yield* session(home, (store) =>
         Effect.gen(function* () {
           const writer = yield* store.snapshots.writer({ meta: snapshot.meta, purpose: "Take" })
           for (const [position, batch] of batches.entries()) {
-            yield* writeChunks(writer, snapshot.bytes, { until: (position + 1) * 10_000 })
+            yield* writeChunks(writer, snapshot.bytes, { until: (position + 1) * bytesPerStep })
             yield* store.write(batch)
           }
           yield* writer.commit
@@ -121,20 +133,24 @@ const writingCases: ReadonlyArray<ContractCase> = [
   }
 ]
 
-/** How much of an incomplete snapshot a store may lose, because it was not written yet. */
+/** How much of the end of an incomplete snapshot a store may lose, because it was still in a buffer. */
 const mayBeLostBytes = mebibyte
 
+/** A snapshot that is large enough for a part of it to remain after `mayBeLostBytes` are lost. */
 const large = snapshotOf(9, { id: "large", sizeBytes: 3 * mebibyte })
 
-/** Writes most of a snapshot and does not commit it. */
+const unfinishedBytes = 2.5 * mebibyte
+
+/** Receives the first `unfinishedBytes` of `large`, and closes the store without a commit. */
 const leaveUnfinished = session(home, (store) =>
   Effect.flatMap(store.snapshots.writer({ meta: large.meta, purpose: "Receive" }), (writer) =>
-    writeChunks(writer, large.bytes, { until: 2.5 * mebibyte })
+    writeChunks(writer, large.bytes, { until: unfinishedBytes })
   )
 )
 
 type ReceiveOptions = { readonly meta: Snapshot["meta"]; readonly resume?: boolean }
 
+/** Opens a writer to receive a snapshot, checks at which byte it begins, and closes it. */
 const expectOffset = (store: LogStore, options: ReceiveOptions, expected: number) =>
   Effect.scoped(
     Effect.flatMap(store.snapshots.writer({ ...options, purpose: "Receive" }), (writer) =>
@@ -144,7 +160,11 @@ const expectOffset = (store: LogStore, options: ReceiveOptions, expected: number
     )
   )
 
-const startsAgain = (name: string, options: ReceiveOptions): ContractCase => ({
+/**
+ * A case in which a writer with these options must not continue the incomplete `large`. The case writes other
+ * contents than those of `large`, so that it notices if any of the old bytes remain.
+ */
+const makeStartOverCase = (name: string, options: ReceiveOptions): ContractCase => ({
   name,
   run: Effect.gen(function* () {
     const snapshot = { meta: options.meta, bytes: snapshotOf(2, { sizeBytes: 5000 }).bytes }
@@ -171,7 +191,7 @@ const resumeCases: ReadonlyArray<ContractCase> = [
           const options = { meta: large.meta, purpose: "Receive", resume: true } as const
           const writer = yield* store.snapshots.writer(options)
           const offset = writer.offset()
-          if (offset > 2.5 * mebibyte || offset < 2.5 * mebibyte - mayBeLostBytes)
+          if (offset > unfinishedBytes || offset < unfinishedBytes - mayBeLostBytes)
             return yield* violated(`the incomplete snapshot has ${offset} bytes`)
           yield* writeChunks(writer, large.bytes)
           return yield* writer.commit
@@ -183,7 +203,8 @@ const resumeCases: ReadonlyArray<ContractCase> = [
   {
     name: "resumes an incomplete snapshot many times",
     run: Effect.gen(function* () {
-      for (let until = 300_000; until <= large.bytes.byteLength; until += 300_000) {
+      const bytesPerSession = 300_000
+      for (let until = bytesPerSession; until <= large.bytes.byteLength; until += bytesPerSession) {
         yield* session(home, (store) =>
           Effect.flatMap(
             store.snapshots.writer({ meta: large.meta, purpose: "Take", resume: true }),
@@ -201,8 +222,8 @@ const resumeCases: ReadonlyArray<ContractCase> = [
       yield* expectReopenedWith(large)
     })
   },
-  startsAgain("starts over without the resume option", { meta: large.meta }),
-  startsAgain("starts over for a snapshot with a different id", {
+  makeStartOverCase("starts over without the resume option", { meta: large.meta }),
+  makeStartOverCase("starts over for a snapshot with a different id", {
     meta: { ...large.meta, id: "other" },
     resume: true
   }),
@@ -210,6 +231,7 @@ const resumeCases: ReadonlyArray<ContractCase> = [
     name: "removes the incomplete snapshot with another id",
     run: Effect.gen(function* () {
       yield* leaveUnfinished
+      // Merely opening a writer for another snapshot must discard what was received of `large`.
       yield* session(home, (store) =>
         store.snapshots.writer({ meta: snapshotOf(3).meta, purpose: "Receive", resume: true })
       )
@@ -240,7 +262,10 @@ const resumeCases: ReadonlyArray<ContractCase> = [
 /** The cases that every store must pass. */
 export const cases: ReadonlyArray<ContractCase> = [...writingCases, ...resumeCases]
 
-/** For stores that can simulate a power failure. */
+/**
+ * The cases for stores that can simulate a power failure. `losePower` closes the open store, and loses
+ * whatever that store had not made durable.
+ */
 export const powerCases = <R>(
   losePower: (owner: StoreOwner) => Effect.Effect<void, never, R>
 ): ReadonlyArray<ContractCase<R>> => [
@@ -248,7 +273,8 @@ export const powerCases = <R>(
     name: "keeps a committed snapshot and the beginning of the log after a power failure",
     run: Effect.gen(function* () {
       const batches = [append(block(1, 1, 9)), beginAfter(4, 1), append(block(10, 1)), beginAfter(8, 1)]
-      const covering = [undefined, snapshotOf(4), snapshotOf(4), snapshotOf(8)]
+      // The newest snapshot after each batch. `writeAll` takes one before each batch that compacts the log.
+      const expectedSnapshots = [undefined, snapshotOf(4), snapshotOf(4), snapshotOf(8)]
       for (const [position, batch] of batches.entries()) {
         yield* session(home, (store) =>
           Effect.gen(function* () {
@@ -257,7 +283,7 @@ export const powerCases = <R>(
             yield* losePower(home)
           })
         )
-        yield* expectReopenedWith(covering[position])
+        yield* expectReopenedWith(expectedSnapshots[position])
       }
       yield* expectReopened(sumOf(batches))
     })
@@ -265,7 +291,8 @@ export const powerCases = <R>(
   {
     name: "keeps the previous snapshot after a power failure before the commit",
     run: Effect.gen(function* () {
-      const [previous, unfinished] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 200_000 })]
+      const previous = snapshotOf(5)
+      const unfinished = snapshotOf(9, { sizeBytes: 200_000 })
       yield* session(home, (store) => takeSnapshot(store, previous))
       yield* session(home, (store) =>
         Effect.gen(function* () {
@@ -291,6 +318,7 @@ export const powerCases = <R>(
       yield* session(home, (store) =>
         Effect.gen(function* () {
           const options = { meta: large.meta, purpose: "Receive", resume: true } as const
+          // Any amount may have been lost. `writeChunks` continues from the offset that the writer reports.
           const writer = yield* store.snapshots.writer(options)
           yield* writeChunks(writer, large.bytes)
           yield* writer.commit

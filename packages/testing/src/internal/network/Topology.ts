@@ -1,4 +1,7 @@
-/** The partitions and cut links of a simulated network. */
+/**
+ * The partitions and cut links of a simulated network. This is only the record of what a test has broken:
+ * `MemoryNetwork` consults it, and drops the messages.
+ */
 import type { NodeId } from "@effect-raft/core/Identity"
 
 /** One direction between two nodes. */
@@ -8,26 +11,30 @@ export interface Direction {
 }
 
 /**
- * Which nodes can reach each other. A link has one direction, so a test can break one and keep the other.
- * Partitions, isolated nodes and single cuts add up; `heal` removes all of them.
+ * Which nodes can reach each other. There are three independent ways to break the network: cutting one
+ * direction between two nodes, isolating a node from everyone, and partitioning the nodes into groups. A
+ * message is lost if any of them applies, so `repair` and `rejoin` may not be enough to let it through.
+ * `heal` undoes all three.
  */
 export class Topology {
+  /** The directions that are cut, by `keyOf`. */
   private readonly cuts = new Set<string>()
   private readonly isolated = new Set<NodeId>()
+  /** The number of the group of each node that the partition names. `undefined` if there is no partition. */
   private groups: ReadonlyMap<NodeId, number> | undefined
 
   /**
-   * Whether messages from `from` to `to` are lost. `external` is the end that is not one of the nodes, such
-   * as a client. It reaches all sides of a partition that does not name it.
+   * Whether messages in this direction are lost. If one of the two ends is not a node of the cluster, such as
+   * a client, pass its name as `external`. Such an end reaches all sides of a partition, unless the partition
+   * puts it into a group.
    */
   isCut(direction: Direction, external?: string): boolean {
-    const groups = external === undefined || this.groups?.has(external) ? this.groups : undefined
-    return (
-      this.isolated.has(direction.from) ||
-      this.isolated.has(direction.to) ||
-      this.cuts.has(keyOf(direction)) ||
-      groups?.get(direction.from) !== groups?.get(direction.to)
-    )
+    const { from, to } = direction
+    if (this.isolated.has(from) || this.isolated.has(to)) return true
+    if (this.cuts.has(keyOf(direction))) return true
+    if (this.groups === undefined) return false
+    if (external !== undefined && !this.groups.has(external)) return false
+    return this.groups.get(from) !== this.groups.get(to)
   }
 
   cut(direction: Direction): void {
@@ -46,7 +53,7 @@ export class Topology {
     this.isolated.delete(node)
   }
 
-  /** Replaces the previous partition. Nodes that are in no group form another group. */
+  /** Replaces the previous partition. The nodes that `groups` does not name form one more group together. */
   partition(groups: ReadonlyArray<ReadonlyArray<NodeId>>): void {
     this.groups = new Map(groups.flatMap((group, number) => group.map((node) => [node, number] as const)))
   }

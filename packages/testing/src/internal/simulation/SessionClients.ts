@@ -1,6 +1,16 @@
 /**
- * A simple model of client sessions, to which the real session table is compared. It remembers every applied
- * command, checks every session for every entry, and encodes nothing.
+ * Client sessions in a simulation. A session makes retries safe: its client numbers its commands, and each
+ * node keeps their replies in a session table, so that a command that is in the log twice is applied once.
+ * The client _acknowledges_ the replies that it has received, and the table then drops them.
+ *
+ * This file has three parts:
+ *
+ * - `SessionModel` predicts the answers of the session table.
+ * - `makeClient` makes a simulated client that sends its commands through a session.
+ * - `make` compares the answers of all nodes with the model, and reports each difference to `onWrong`.
+ *
+ * An entry is _stale_ if the leader evaluated its command in advance, on a different state than the one to
+ * which the entry is applied. Such an entry has no effect, and the leader evaluates the command again.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -26,23 +36,43 @@ export type Expected =
   | Exclude<SessionRecord.SessionAnswer, { readonly _tag: "Applied" }>
   | { readonly _tag: "Applied"; readonly index: LogIndex; readonly isRepeated: boolean }
 
-interface Session {
+interface ModelSession {
   readonly id: SessionId
   readonly limits: SessionLimits
+  /** The time of the client's latest entry, plus the time that has passed between terms since then. */
   lastActiveMillis: number
+  /** The client has acknowledged the replies to all commands with lower sequence numbers. */
   acknowledgedBelow: number
   /** The index at which each command was applied, by its sequence number. */
   readonly applied: Map<number, LogIndex>
 }
 
+/**
+ * At the start of a term, no session expires for this long, or for half of its timeout if that is shorter.
+ */
+const maxGraceMillis = 2_000
+
+/**
+ * An error reply of up to `smallErrorBytes` counts as `smallErrorChargeBytes` against a session's limit, as
+ * in the core's `chargeOf`.
+ */
+const smallErrorBytes = 1024
+const smallErrorChargeBytes = 256
+
+/**
+ * A model of the session table that is simple enough to be obviously right. Unlike the real table, it
+ * remembers every applied command, checks every session for expiry at every entry, and encodes nothing.
+ */
 export class SessionModel {
-  private sessions: ReadonlyArray<Session> = []
+  private sessions: ReadonlyArray<ModelSession> = []
+  /** The timestamp of the latest `NoOp` entry, with which a leader begins its term. */
   private termStartMillis = 0
-  private lastMillis = 0
-  /** Size of the machine's reply at an index. */
+  /** The timestamp of the latest entry. */
+  private lastEntryMillis = 0
+  /** How many bytes the machine's reply at each index counts against its session's limit. */
   private readonly replyBytes = new Map<LogIndex, number>()
 
-  /** Sessions that are neither closed nor expired. */
+  /** The number of sessions that are neither closed nor expired. */
   get size(): number {
     return this.sessions.length
   }
@@ -52,29 +82,32 @@ export class SessionModel {
     const { kind, timestampMillis } = entry
     if (kind === "NoOp") {
       this.termStartMillis = timestampMillis
-      // The time between two terms does not count.
-      for (const session of this.sessions) session.lastActiveMillis += timestampMillis - this.lastMillis
-    } else this.sessions = this.sessions.filter((session) => !this.isOverdue(session, timestampMillis))
-    this.lastMillis = timestampMillis
+      // No client can renew its session without a leader, so the time between two terms does not count.
+      const gapMillis = timestampMillis - this.lastEntryMillis
+      for (const session of this.sessions) session.lastActiveMillis += gapMillis
+    } else {
+      this.sessions = this.sessions.filter((session) => !this.hasExpired(session, timestampMillis))
+    }
+    this.lastEntryMillis = timestampMillis
     return kind === Kind.Session ? this.applyRecord(SessionRecord.decode(entry.payload), entry) : undefined
   }
 
-  /** The command that was just accepted has not run, because it was evaluated on a different state. */
+  /** Takes back a command that `apply` has just counted as applied, because its entry was stale. */
   forget({ sequence, session }: SessionRecord.Command): void {
     this.sessions.find(({ id }) => id.index === session.index)?.applied.delete(sequence)
   }
 
-  /** Records the size of the machine's reply at `index`. All errors of up to 1 KiB count the same. */
+  /** Records the size of the machine's reply at `index`. */
   answered(index: LogIndex, reply: Uint8Array): void {
-    const isSmallError = reply[0] !== 0 && reply.byteLength <= 1024
-    this.replyBytes.set(index, isSmallError ? 256 : reply.byteLength)
+    // The first byte of a reply is 0 for a success.
+    const isSmallError = reply[0] !== 0 && reply.byteLength <= smallErrorBytes
+    this.replyBytes.set(index, isSmallError ? smallErrorChargeBytes : reply.byteLength)
   }
 
-  private isOverdue({ lastActiveMillis, limits }: Session, nowMillis: number): boolean {
-    return (
-      nowMillis >= lastActiveMillis + limits.timeoutMillis &&
-      nowMillis >= this.termStartMillis + Math.min(2_000, limits.timeoutMillis / 2)
-    )
+  private hasExpired({ lastActiveMillis, limits }: ModelSession, nowMillis: number): boolean {
+    const hasTimedOut = nowMillis >= lastActiveMillis + limits.timeoutMillis
+    const graceMillis = Math.min(maxGraceMillis, limits.timeoutMillis / 2)
+    return hasTimedOut && nowMillis >= this.termStartMillis + graceMillis
   }
 
   private applyRecord(record: SessionRecord.SessionRecord, entry: LogEntry): Expected {
@@ -89,7 +122,7 @@ export class SessionModel {
       return { _tag: "Done" }
     }
     session.acknowledgedBelow = Math.max(session.acknowledgedBelow, record.acknowledgedBelow)
-    return record._tag === "KeepAlive" ? { _tag: "Done" } : this.command(session, record, entry)
+    return record._tag === "KeepAlive" ? { _tag: "Done" } : this.applyCommand(session, record, entry)
   }
 
   private open(
@@ -109,20 +142,23 @@ export class SessionModel {
     return { _tag: "Opened", session: id, limits }
   }
 
-  private command(
-    session: Session,
+  private applyCommand(
+    session: ModelSession,
     { sequence, token }: SessionRecord.Command,
     { index, term }: LogEntry
   ): Expected {
     const { acknowledgedBelow, applied, limits } = session
     if (sequence < acknowledgedBelow) return { _tag: "Acknowledged", acknowledgedBelow }
-    const before = applied.get(sequence)
-    if (before !== undefined) return { _tag: "Applied", index: before, isRepeated: true }
+    const appliedIndex = applied.get(sequence)
+    if (appliedIndex !== undefined) return { _tag: "Applied", index: appliedIndex, isRepeated: true }
+    // A command with a fencing token may be applied only in the term that the token names.
     if (token !== undefined && token !== term) return { _tag: "StaleToken", term }
-    const kept = [...applied].filter(([number]) => number >= acknowledgedBelow)
-    if (kept.length >= limits.maxReplies)
+    const unacknowledged = [...applied].filter(([number]) => number >= acknowledgedBelow)
+    if (unacknowledged.length >= limits.maxReplies)
       return { _tag: "Full", bound: "maxSessionReplies", limit: limits.maxReplies }
-    const keptBytes = kept.reduce((sum, [, at]) => sum + (this.replyBytes.get(at) ?? 0), 0)
+    const keptBytes = unacknowledged.reduce((sum, [, at]) => sum + (this.replyBytes.get(at) ?? 0), 0)
+    // The lowest unacknowledged command is exempt from this limit, because the client cannot acknowledge the
+    // later replies until that command has ended.
     if (keptBytes >= limits.maxReplyBytes && sequence !== acknowledgedBelow)
       return { _tag: "Full", bound: "maxSessionReplyBytes", limit: limits.maxReplyBytes }
     applied.set(sequence, index)
@@ -130,9 +166,10 @@ export class SessionModel {
   }
 }
 
-/** The table's answer without the parts that the model does not have. */
+/** Reduces an answer of the real table to the parts that the model predicts. */
 export const toExpected = (answer: SessionRecord.SessionAnswer): Expected => {
-  // To a session, a command whose handler has thrown has run too. Another check reports the handler.
+  // For the session, a command whose handler has thrown counts as applied, because it will not run again.
+  // Another check reports the handler.
   if (answer._tag === "Failed" && !answer.reason.isApplied)
     return { _tag: "Applied", index: answer.reason.index, isRepeated: answer.isRepeated }
   return answer._tag === "Applied"
@@ -155,19 +192,20 @@ export interface SessionClient {
   readonly end: Effect.Effect<void>
 }
 
-/** `select` selects a node for each attempt. */
+/** Makes a client. It calls `selectNode` before each attempt, to choose the node to which it sends. */
 export const makeClient = (
-  select: () => Session.NodeChannel,
+  selectNode: () => Session.NodeChannel,
   counters: Coverage.Counters,
   timeoutMillis = defaultTimeoutMillis
 ): SessionClient => {
-  const anyNode = atAnyNode(select, counters)
+  const anyNode = atAnyNode(selectNode, counters)
+  /** The open session. The first command opens it, and `end` clears it. */
   let current: { readonly session: Session.Session; readonly scope: Scope.Closeable } | undefined
 
   const end = Effect.suspend(() => {
-    const left = current
+    const ending = current
     current = undefined
-    return left === undefined ? Effect.void : Scope.close(left.scope, Exit.void)
+    return ending === undefined ? Effect.void : Scope.close(ending.scope, Exit.void)
   })
 
   const open = Effect.uninterruptibleMask((restore) =>
@@ -181,7 +219,8 @@ export const makeClient = (
     })
   )
 
-  // The callers of a load spike share a client, and so its session.
+  // During a load spike many callers share one client. The semaphore keeps each of them from opening a
+  // session of its own.
   const openOnce = Semaphore.makeUnsafe(1).withPermit(
     Effect.suspend(() => (current === undefined ? open : Effect.succeed(current.session)))
   )
@@ -198,29 +237,39 @@ export const makeClient = (
   }
 }
 
-/** Each attempt uses the node that `select` selects. A stopped node counts as one that is not the leader. */
+/**
+ * A channel that sends each record to the node that `selectNode` returns. It also counts retries and
+ * successful keep-alives, for the report of what a run has covered.
+ */
 const atAnyNode = (
-  select: () => Session.NodeChannel,
+  selectNode: () => Session.NodeChannel,
   counters: Coverage.Counters
 ): Pick<Session.NodeChannel, "sendRecord"> => {
-  let last = ""
+  /** The session and sequence number of the command that was sent last. Sending it again is a retry. */
+  let lastCommandId = ""
   return {
     sendRecord: (record) =>
       Effect.suspend(() => {
         if (record._tag === "Command") {
-          const name = `${record.session.index}/${record.sequence}`
-          if (name === last) counters.retries += 1
-          last = name
+          const commandId = `${record.session.index}/${record.sequence}`
+          if (commandId === lastCommandId) counters.retries += 1
+          lastCommandId = commandId
         }
-        const sent = Effect.mapError(select().sendRecord(record), asTransient)
+        const sent = Effect.mapError(selectNode().sendRecord(record), asTransient)
         if (record._tag !== "KeepAlive") return sent
         return Effect.tap(sent, ({ _tag }) =>
-          Effect.sync(() => (counters.renewals += _tag === "Done" ? 1 : 0))
+          Effect.sync(() => {
+            if (_tag === "Done") counters.renewals += 1
+          })
         )
       })
   }
 }
 
+/**
+ * Turns `NodeStopped` into an error after which a session tries again, because the next attempt may reach
+ * another node. The new error still says whether the command may have taken effect.
+ */
 const asTransient = (error: RaftError): RaftError => {
   if (error.reason._tag !== "NodeStopped") return error
   return fromReason(
@@ -238,17 +287,20 @@ const asTransient = (error: RaftError): RaftError => {
 export interface Sessions {
   readonly makeTracer: (nodeId: NodeId) => RaftTrace.RaftTracer
   /**
-   * An entry as this state machine received it: a session's command as an ordinary command if it was applied,
-   * otherwise as an empty entry.
+   * Returns an entry as this state machine saw it. A session's command becomes an ordinary command if this
+   * entry applied it. Other entries of sessions, stale entries and those of other machines become empty
+   * `NoOp` entries.
    */
   readonly unwrap: (entry: LogEntry | undefined) => LogEntry | undefined
 }
 
-const nothing = new Uint8Array(0)
+const emptyPayload = new Uint8Array(0)
+
+const toNoOp = (entry: LogEntry): LogEntry => ({ ...entry, kind: "NoOp", payload: emptyPayload })
 
 /**
- * For the sessions of one machine. `isSequential`: every client sends one command at a time, so the order of
- * its commands is checked too.
+ * Makes the check for the sessions of one machine. Set `isSequential` if every client sends one command at a
+ * time; the order of each session's commands is then checked too.
  */
 export const make = (
   machineId: number,
@@ -257,54 +309,59 @@ export const make = (
   isSequential: boolean
 ): Sessions => {
   const model = new SessionModel()
-  /** The answer of the first node that applied an entry, and the expected answer. */
-  const known = new Map<
+  /** For each index, the answer of the first node that applied the entry, and the model's answer as JSON. */
+  const firstAnswers = new Map<
     LogIndex,
     { readonly answer: SessionRecord.SessionAnswer; readonly expected: string }
   >()
   /** The machine's reply to a command, by its index. */
   const replies = new Map<LogIndex, Uint8Array>()
   /** The last applied sequence number of each session, by the index that opened the session. */
-  const lastApplied = new Map<LogIndex, number>()
+  const lastSequences = new Map<LogIndex, number>()
   const staleIndexes = new Set<LogIndex>()
+  /** The index of the last entry that the model has applied. The node that is furthest ahead advances it. */
   let modelIndex = 0
 
-  const count = (answer: SessionRecord.SessionAnswer): void => {
+  const countAnswer = (answer: SessionRecord.SessionAnswer): void => {
     if (answer._tag === "Opened") counters.sessionsOpened += 1
     if (answer._tag === "Expired") counters.sessionsExpired += 1
     if (answer._tag === "Applied" && answer.isRepeated) counters.repeatsSuppressed += 1
     if (answer._tag === "Acknowledged") counters.lateCopies += 1
   }
 
-  /** The sequence numbers of a sequential client must increase. */
-  const inOrder = (entry: LogEntry): string | undefined => {
+  /** Records an applied command. Returns a complaint unless its sequence number is the session's highest. */
+  const checkOrder = (entry: LogEntry): string | undefined => {
     const record = SessionRecord.decode(entry.payload)
     if (record._tag !== "Command") return undefined
-    const last = lastApplied.get(record.session.index) ?? 0
-    lastApplied.set(record.session.index, record.sequence)
+    const last = lastSequences.get(record.session.index) ?? 0
+    lastSequences.set(record.session.index, record.sequence)
     return record.sequence > last
       ? undefined
       : `command ${record.sequence} of session ${record.session.index} was applied after command ${last}`
   }
 
-  /** Called for the first node that applies the entry. */
-  const first = (entry: LogEntry, answer: SessionRecord.SessionAnswer | undefined): void => {
+  /** Applies an entry to the model, and records the answer. Called for the first node that applies it. */
+  const advanceModel = (entry: LogEntry, answer: SessionRecord.SessionAnswer | undefined): void => {
     modelIndex = entry.index
-    const expected = model.apply(
-      entry.kind === Kind.Session && entry.machine !== machineId ? { ...entry, kind: "Command" } : entry
-    )
+    // Each machine has its own sessions. To this model, an entry for those of another machine only passes
+    // time.
+    const isOfOtherSessions = entry.kind === Kind.Session && entry.machine !== machineId
+    const expected = model.apply(isOfOtherSessions ? { ...entry, kind: "Command" } : entry)
     if (answer === undefined) return
-    known.set(entry.index, { answer, expected: JSON.stringify(expected) })
-    count(answer)
+    firstAnswers.set(entry.index, { answer, expected: JSON.stringify(expected) })
+    countAnswer(answer)
     if (answer._tag !== "Applied" || answer.index !== entry.index) return
     replies.set(entry.index, answer.reply)
     model.answered(entry.index, answer.reply)
-    const wrong = isSequential ? inOrder(entry) : undefined
+    const wrong = isSequential ? checkOrder(entry) : undefined
     if (wrong !== undefined) onWrong(wrong)
   }
 
-  /** A session's verdict comes first, so only a command that it would run can be stale. */
-  const firstStale = (entry: LogEntry): void => {
+  /**
+   * Like `advanceModel`, for a stale entry. A node consults the session table before it looks at the
+   * evaluation. So an entry of a session can be stale only if the table would have let its command run.
+   */
+  const advanceModelOverStale = (entry: LogEntry): void => {
     modelIndex = entry.index
     staleIndexes.add(entry.index)
     counters.staleEvaluations += 1
@@ -315,51 +372,51 @@ export const make = (
     else onWrong(`the entry at index ${entry.index} is stale, expected ${JSON.stringify(expected)}`)
   }
 
-  const compare = (
+  /** Returns a complaint if a node's answer differs from the model's, or its reply from the first reply. */
+  const checkAnswer = (
     nodeId: NodeId,
     index: LogIndex,
     answer: SessionRecord.SessionAnswer
   ): string | undefined => {
-    // A command that is new to its session also counts as repeated if its idempotency key is known. The model
-    // has no keys.
+    // A node also reports a command as repeated if it is new to its session, but its idempotency key is
+    // known. The model has no keys, so ignore `isRepeated` for such a command.
     const isNewToSession = answer._tag === "Applied" && answer.index === index
     const found = JSON.stringify(toExpected(isNewToSession ? { ...answer, isRepeated: false } : answer))
-    const expected = known.get(index)?.expected
+    const expected = firstAnswers.get(index)?.expected
     if (found !== expected) return `${nodeId} answers ${found} at index ${index}, expected ${expected}`
-    const reply = answer._tag === "Applied" ? replies.get(answer.index) : undefined
-    return answer._tag === "Applied" && (reply === undefined || !Bytes.Equivalence(answer.reply, reply))
-      ? `${nodeId} repeats the reply of index ${answer.index} at index ${index} with different bytes`
-      : undefined
+    if (answer._tag !== "Applied") return undefined
+    const firstReply = replies.get(answer.index)
+    if (firstReply !== undefined && Bytes.Equivalence(answer.reply, firstReply)) return undefined
+    return `${nodeId} repeats the reply of index ${answer.index} at index ${index} with different bytes`
   }
 
   return {
     makeTracer: (nodeId) => ({
       onApplied: (entry, reply) => {
-        const applied = EntryResult.fromReply(reply)
-        if (applied._tag === "Stale" && entry.machine === machineId) {
-          if (entry.index === modelIndex + 1) firstStale(entry)
+        const result = EntryResult.fromReply(reply)
+        const isOfThisMachine = entry.machine === machineId
+        const isNextForModel = entry.index === modelIndex + 1
+        if (result._tag === "Stale" && isOfThisMachine) {
+          if (isNextForModel) advanceModelOverStale(entry)
           if (!staleIndexes.has(entry.index))
             onWrong(`the entry at index ${entry.index} is stale only on ${nodeId}`)
           return
         }
-        const answer =
-          applied._tag === "SessionAnswer" && entry.machine === machineId ? applied.answer : undefined
-        if (entry.index === modelIndex + 1) first(entry, answer)
-        const wrong = answer === undefined ? undefined : compare(nodeId, entry.index, answer)
+        const answer = result._tag === "SessionAnswer" && isOfThisMachine ? result.answer : undefined
+        if (isNextForModel) advanceModel(entry, answer)
+        if (answer === undefined) return
+        const wrong = checkAnswer(nodeId, entry.index, answer)
         if (wrong !== undefined) onWrong(wrong)
       }
     }),
     unwrap: (entry) => {
       if (entry === undefined) return undefined
-      if (entry.machine !== machineId || staleIndexes.has(entry.index))
-        return { ...entry, kind: "NoOp", payload: nothing }
+      if (entry.machine !== machineId || staleIndexes.has(entry.index)) return toNoOp(entry)
       if (entry.kind !== Kind.Session) return entry
-      const answer = known.get(entry.index)?.answer
+      const answer = firstAnswers.get(entry.index)?.answer
       const record = SessionRecord.decode(entry.payload)
       const wasApplied = answer?._tag === "Applied" && !answer.isRepeated && record._tag === "Command"
-      return wasApplied
-        ? { ...entry, kind: "Command", payload: record.command }
-        : { ...entry, kind: "NoOp", payload: nothing }
+      return wasApplied ? { ...entry, kind: "Command", payload: record.command } : toNoOp(entry)
     }
   }
 }

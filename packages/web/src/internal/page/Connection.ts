@@ -1,4 +1,13 @@
-/** Keeps one socket open, to the servers in turn, and knows whose login it has. */
+/**
+ * A browser page's connection to its servers. `make` keeps one WebSocket open. When that socket ends, the
+ * page _moves_: after a backoff it connects to the next server in its list, and it never gives up. The first
+ * part of this file has the errors and the retry rules that the page's commands and queries share.
+ *
+ * - The _caller_ of a socket is the id of the user who was logged in when it was opened, or `null` for a
+ *   visitor. It never changes, so a new login needs a new socket.
+ * - A server ends each socket after some time. Shortly before that, the page _renews_ it: it opens another
+ *   socket to the same server, and switches to that one.
+ */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -12,15 +21,20 @@ import * as OpenSocket from "./OpenSocket.ts"
 const isOverloaded = (error: unknown) => isApiError(error) && error.isOverloaded === true
 
 /**
- * Whether a call moves the page to the next server after so many 503 or 504 in a row. If that has not helped
- * three times, it does so rarely, because each move interrupts the calls that work. It also rarely leaves an
- * overloaded server: a move costs a login and all live queries again, and the next server is likely to be as
- * busy.
+ * Whether the page should move to the next server, after a call has failed `failures` times in a row with 503
+ * or 504, the last time with `error`.
+ *
+ * At first it moves after every third failure. If three moves have not helped, it moves only after every
+ * twentieth, because each move interrupts the calls that work. It is equally slow to leave an overloaded
+ * server: a move repeats the login and all live queries, and the next server is likely to be as busy.
  */
-export const shouldMove = (failures: number, error: unknown) =>
-  failures % (failures <= 9 && !isOverloaded(error) ? 3 : 20) === 0
+export const shouldMove = (failures: number, error: unknown) => {
+  const isLikelyToHelp = failures <= 9 && !isOverloaded(error)
+  const failuresPerMove = isLikelyToHelp ? 3 : 20
+  return failures % failuresPerMove === 0
+}
 
-/** A socket that has lasted so long resets the backoff. */
+/** If the page has spent this long on one server, connecting included, the backoff starts over. */
 const stableMillis = 5_000
 
 export const makeError = (status: number, outcome: ApiError["outcome"], message: string): ApiError => ({
@@ -30,11 +44,12 @@ export const makeError = (status: number, outcome: ApiError["outcome"], message:
   message
 })
 
+/** The error of a call that timed out or lost its socket. Callers recognize it by its identity. */
 export const noReply = makeError(504, "unknown", "No server responded in time.")
 
 export const isApiError = (error: unknown): error is ApiError => Predicate.isTagged(error, "ApiError")
 
-/** The server gives a `RaftError` one of these statuses only if it `isRetryable`. */
+/** Whether to repeat a failed call. The server gives a `RaftError` 503 or 504 only if it `isRetryable`. */
 export const isRetryable = (error: unknown) => isApiError(error) && [503, 504].includes(error.status)
 
 export const isDenial = (error: unknown) => isApiError(error) && [401, 403].includes(error.status)
@@ -46,8 +61,8 @@ const neverConnected = makeError(
 )
 
 /**
- * The declared error or `ApiError` of a failed call. A server that stops can end its calls with an
- * interruption.
+ * Returns the error of a failed call: one that the method declares, or an `ApiError`. An interruption counts
+ * as `noReply`, like a broken socket, because a server that stops can end its calls that way.
  */
 export const toError = (cause: Cause.Cause<unknown>): unknown => {
   const error = Cause.squash(cause)
@@ -55,6 +70,7 @@ export const toError = (cause: Cause.Cause<unknown>): unknown => {
   return Cause.hasFails(cause) ? error : toDecodeError(cause)
 }
 
+/** The error for a defect, such as a reply that the page cannot decode with its own Schemas. */
 export const toDecodeError = (cause: Cause.Cause<unknown>): ApiError => {
   const detail = String(Cause.squash(cause))
   return makeError(
@@ -64,7 +80,10 @@ export const toDecodeError = (cause: Cause.Cause<unknown>): ApiError => {
   )
 }
 
-/** The jitter keeps the pages of a stopped server from arriving at the next one together. */
+/**
+ * Sleeps for a time that doubles with each failure, up to `maxMillis`. It is shortened by a random amount of
+ * up to half, so that the pages of a stopped server do not arrive at the next one together.
+ */
 export const backOff = (
   failures: number,
   { baseMillis, maxMillis } = { baseMillis: 100, maxMillis: 2_000 }
@@ -75,8 +94,8 @@ export const backOffAfter = (failures: number, error: unknown) =>
   backOff(failures, isOverloaded(error) ? { baseMillis: 1_000, maxMillis: 15_000 } : undefined)
 
 /**
- * What comes between two attempts of a call that has failed so many times in a row, the last time on
- * `socket`.
+ * Prepares the next attempt of a call that has failed `failures` times in a row, the last time on `socket`.
+ * It either ends that socket, which moves the page to the next server, or pauses.
  */
 export const recover = (socket: OpenSocket.OpenSocket, failures: number, error: unknown) =>
   error === noReply || shouldMove(failures, error)
@@ -84,30 +103,34 @@ export const recover = (socket: OpenSocket.OpenSocket, failures: number, error: 
     : backOffAfter(failures, error)
 
 /**
- * How long a command or a one-time query is retried. Far less than the ten minutes for which the cluster
- * remembers a key.
+ * How long a command or a one-time query is retried. This is far less than the ten minutes for which the
+ * cluster remembers a command's idempotency key. A retry after that time could apply the command twice.
  */
 export const retryMillis = 120_000
 
-/** Each check takes a handshake and a lookup of the session, and a page may stay denied for hours. */
-const loginChecks = { baseMillis: 1_000, maxMillis: 30_000 }
+/**
+ * The pauses between checks for a new login. They grow long, because each check costs the server a handshake
+ * and a lookup of the session, and a page may stay denied for hours.
+ */
+const loginCheckBackoff = { baseMillis: 1_000, maxMillis: 30_000 }
 
 /**
- * How long a socket may take to open. That is three round trips with TLS, so a short timeout never connects
- * on a slow link, but a long one keeps every page waiting at a dead server. So an attempt gets twice the time
- * that the previous one took.
+ * The limits of the timeout for opening a socket. Opening takes three round trips with TLS, so with a short
+ * timeout a page on a slow link never connects, but a long one keeps every page waiting at a dead server. So
+ * an attempt gets twice the time that the previous one took, within these limits.
  */
 const openTimeout = { minMillis: 3_000, maxMillis: 12_000 }
 
 const tokenTimeoutMillis = 10_000
 
 /**
- * How long the live queries may take to answer on a renewed socket, before the page says that it has lost its
- * server.
+ * How long a renewal lasts after the switch to the new socket. If the live queries have not answered on that
+ * socket by then, the page reports that it has lost its server.
  */
 const renewalMillis = 3_000
 
 export interface Target {
+  /** The RPCs that the servers offer. */
   readonly group: OpenSocket.Group
   readonly urls: ReadonlyArray<string>
   readonly token?: GetToken | undefined
@@ -127,21 +150,30 @@ interface Listeners {
   readonly isDenied: () => boolean
 }
 
+/** Makes a connection, which does nothing until its `run` is started. */
 export const make = (
   { group, token: getToken, urls }: Target,
   { isDenied, onCallerChange, onChange, onRenewalEnd }: Listeners
 ) => {
+  /** The latest socket. It stays here after it has ended, until the next one is in use. */
   let current: OpenSocket.OpenSocket | undefined
+  /** The caller of the first socket. It fails if each server has been tried once without success. */
   const firstCaller = Deferred.makeUnsafe<string | null, ApiError>()
-  const [available, denied] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
+  /** Released each time a socket is put to use, to wake the fibers in `awaitSocket`. It never stays open. */
+  const socketReady = Latch.makeUnsafe()
+  /**
+   * Open while the page should look for a new login. `checkLogin` opens it, and `awaitNewLogin` closes it.
+   */
+  const denied = Latch.makeUnsafe()
   const isOpen = () => current !== undefined && !Latch.isOpen(current.ended)
 
+  /** The timeout for the next attempt to open a socket. Each attempt adjusts it (see `openTimeout`). */
   let timeoutMillis = openTimeout.minMillis
   const openWith = Effect.fnUntraced(function* (url: string, token: string | undefined) {
     const startMillis = yield* Clock.currentTimeMillis
     const socket = yield* OpenSocket.open(group, url, token, timeoutMillis)
     const tookMillis = (yield* Clock.currentTimeMillis) - startMillis
-    // A server that refuses at once says nothing about the link.
+    // A failed attempt never shortens the timeout: a server that refuses at once says nothing about the link.
     const minMillis = socket === undefined ? timeoutMillis : openTimeout.minMillis
     timeoutMillis = Math.min(openTimeout.maxMillis, Math.max(minMillis, 2 * tookMillis))
     return socket
@@ -156,16 +188,21 @@ export const make = (
         )
 
   /**
-   * An anonymous socket would look like a logout, and cost the page its answers and pending commands. So a
-   * token that has expired is refreshed first, and without a result of `getToken` there is no socket.
+   * Opens a socket with the page's token. Returns `undefined` if that fails.
+   *
+   * A socket that is anonymous by accident would look like a logout, and the page would drop its query
+   * results and pending commands. So if the server does not recognize the token, which may have expired, this
+   * tries once more with a refreshed one. And if `getToken` fails or times out, no socket is opened.
    */
   const open = Effect.fnUntraced(
     function* (url: string) {
       const token = yield* fetchToken(false)
       const socket = yield* openWith(url, token)
-      if (token === undefined || socket?.caller !== null) return socket
+      const isTokenRejected = token !== undefined && socket !== undefined && socket.caller === null
+      if (!isTokenRejected) return socket
       yield* socket.close
-      return yield* openWith(url, yield* fetchToken(true))
+      const refreshedToken = yield* fetchToken(true)
+      return yield* openWith(url, refreshedToken)
     },
     Effect.catch((error) =>
       Effect.as(Effect.logWarning("The page could not get its token", error), undefined)
@@ -173,15 +210,18 @@ export const make = (
   )
 
   /**
-   * A socket keeps the login of its upgrade, so a denial can outlast a new cookie. This completes when
-   * another socket gets a different caller. Replacing the socket at each check would interrupt the calls that
-   * work.
+   * Completes when the page's login is no longer that of `caller`.
+   *
+   * A socket keeps the login with which it was opened, so its calls can still be denied after the user has
+   * logged in and got a new cookie. After a denial, this therefore opens a second socket, only to see which
+   * caller it gets. Replacing the page's socket at each check instead would interrupt the calls that work.
    */
   const awaitNewLogin = Effect.fnUntraced(function* (url: string, caller: string | null) {
     yield* denied.close
     for (let checks = 0; ; checks++) {
       yield* denied.await
-      yield* backOff(checks, loginChecks)
+      yield* backOff(checks, loginCheckBackoff)
+      // Unless a live query still shows a denial, this check is the last until another call is denied.
       if (!isDenied()) yield* denied.close
       const probe = yield* Effect.scoped(open(url))
       if (probe !== undefined && probe.caller !== caller) return
@@ -197,8 +237,11 @@ export const make = (
   })
 
   /**
-   * Ends the previous renewal, and later returns the socket that replaces this one. The page keeps using the
-   * old socket while the new one opens, and if that fails, until the server ends it.
+   * Waits until a socket is due for renewal, and returns its replacement. On the way, it ends the renewal
+   * that brought this socket, if there was one.
+   *
+   * The page keeps using the old socket while the new one opens. If that fails, this never returns, and the
+   * page uses the old socket until the server ends it.
    */
   const renew = Effect.fnUntraced(function* (url: string, { renewAfterMillis }: OpenSocket.OpenSocket) {
     const settleMillis = Math.min(renewalMillis, renewAfterMillis)
@@ -209,18 +252,18 @@ export const make = (
     return next
   })
 
-  /** Uses a socket until it ends. Returns its replacement if it was renewed. */
+  /**
+   * Makes `socket` the page's socket until it ends, a new login is found, or it is renewed. Returns its
+   * replacement if it was renewed, and otherwise `undefined`.
+   */
   const use = Effect.fnUntraced(function* (url: string, socket: OpenSocket.OpenSocket) {
     if (current !== undefined && current.caller !== socket.caller) onCallerChange()
     current = socket
-    const loginCheck = yield* Effect.forkChild(
-      Effect.andThen(awaitNewLogin(url, socket.caller), socket.ended.open),
-      {
-        startImmediately: true
-      }
-    )
+    const endAtNewLogin = Effect.andThen(awaitNewLogin(url, socket.caller), socket.ended.open)
+    // Start it at once: it begins by closing `denied`, which must not erase a denial on the new socket.
+    const loginCheck = yield* Effect.forkChild(endAtNewLogin, { startImmediately: true })
     yield* Deferred.succeed(firstCaller, socket.caller)
-    yield* available.release
+    yield* socketReady.release
     onChange()
     const next = yield* Effect.raceFirst(Effect.as(socket.ended.await, undefined), renew(url, socket))
     yield* socket.ended.open
@@ -230,35 +273,49 @@ export const make = (
     return next
   })
 
-  const connect = Effect.fnUntraced(function* (url: string) {
-    for (let socket = yield* open(url); socket !== undefined;) socket = yield* use(url, socket)
+  /** Uses one server, through any number of renewals, until a socket fails to open or ends without one. */
+  const useServer = Effect.fnUntraced(function* (url: string) {
+    let socket = yield* open(url)
+    while (socket !== undefined) socket = yield* use(url, socket)
   }, Effect.scoped)
 
+  /** Uses the servers in turn, until it is interrupted. */
   const run = Effect.gen(function* () {
+    /** The number of attempts in a row that lasted less than `stableMillis`. */
     let failures = 0
     for (let attempt = 0; ; attempt++) {
       const startMillis = yield* Clock.currentTimeMillis
-      yield* connect(urls[attempt % urls.length]!)
+      yield* useServer(urls[attempt % urls.length]!)
       yield* endRenewal
+      // Each server has been tried once. This has no effect if one of them gave the page a socket.
       if (attempt === urls.length - 1) yield* Deferred.fail(firstCaller, neverConnected)
-      failures = (yield* Clock.currentTimeMillis) - startMillis >= stableMillis ? 0 : failures + 1
+      const lastedMillis = (yield* Clock.currentTimeMillis) - startMillis
+      failures = lastedMillis >= stableMillis ? 0 : failures + 1
       yield* backOff(failures)
     }
   })
 
   const awaitSocket: Effect.Effect<OpenSocket.OpenSocket> = Effect.suspend(() =>
-    isOpen() ? Effect.succeed(current!) : Effect.andThen(available.await, awaitSocket)
+    isOpen() ? Effect.succeed(current!) : Effect.andThen(socketReady.await, awaitSocket)
   )
 
   /**
-   * Whose page this is now: the caller of its latest socket. A new page waits for its first socket, but only
-   * until it has tried each server once, because someone else may log in during an outage.
+   * Returns the user on whose behalf the page acts now: the caller of its latest socket. A new page waits for
+   * its first socket, but fails once it has tried each server. If it waited through a long outage, someone
+   * else might log in meanwhile, and a waiting command would be sent in their name.
    */
   const findCaller = () =>
     current === undefined ? Deferred.await(firstCaller) : Effect.succeed(current.caller)
 
-  const checkLogin = () => void denied.openUnsafe()
-  const move = () => void current?.ended.openUnsafe()
+  /** Starts looking for a new login. Call it when the server has denied a call. */
+  const checkLogin = (): void => {
+    denied.openUnsafe()
+  }
+
+  /** Ends the current socket, so that the page connects to the next server. */
+  const move = (): void => {
+    current?.ended.openUnsafe()
+  }
 
   return { run, awaitSocket, isOpen, isRenewing: () => isRenewing, findCaller, checkLogin, move }
 }

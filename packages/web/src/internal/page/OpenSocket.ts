@@ -1,6 +1,11 @@
 /**
- * One WebSocket, from its upgrade until it closes or falls silent. Each socket has its own RpcClient, because
- * Effect's reconnection neither resets its backoff nor leaves a server that answers only pings.
+ * One WebSocket from a browser page to a server, from its upgrade until it closes or stops answering pings.
+ * It never reconnects: `Connection` opens another one. Each socket has its own RpcClient, because Effect's
+ * own reconnection neither resets its backoff nor leaves a server that answers only pings.
+ *
+ * On a slow link, a large message can delay a pong beyond the ping timeout. So the server sends such a
+ * message in _fragments_, and it sends empty fragments while it receives one (see `Fragments`). The page
+ * takes each fragment as a sign of life.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -20,56 +25,69 @@ import * as Tokens from "../Tokens.ts"
 export type Group = ReturnType<typeof Rpcs.make>
 
 export interface OpenSocket extends Rpcs.Hello {
+  /** Calls an RPC by its name. */
   readonly call: RpcClient.RpcClient.Flat<RpcGroup.Rpcs<Group>, unknown>
   /** Opens when the socket has ended. Open it to move to the next server. */
   readonly ended: Latch.Latch
   /** Completes at the next sign that a large message is moving, in either direction. */
   readonly awaitProgress: Effect.Effect<void>
+  /** The code of the WebSocket's `close` event, once there has been one. */
   readonly closeCode: () => number | undefined
   /** Closes the socket before its Scope does, and interrupts its calls. */
   readonly close: Effect.Effect<void>
 }
 
+const pingIntervalMillis = 2_000
+/** How long the page waits for a pong, and for the reply to its first call. */
 const pingTimeoutMillis = 5_000
+
+/** The WebSocket close code for a connection that ends without an error (RFC 6455). */
+const normalClosure = 1000
 
 /** The slowest link that a page supports: 3.5 kB a second. */
 const minBytesPerMilli = 3.5
 
 /**
- * A fragment counts as a pong, because the real one waits behind the large message.
+ * JSON serialization that joins fragments. It reports each fragment to the RpcClient as a pong, because the
+ * real pong waits behind the large message, and it releases `progress`.
  *
- * Some proxies, and the throttling in a browser's developer tools, hold a message back until it is complete.
- * The server can't report the progress of such an upload. So until it does, the page answers its own pings
- * with `receive`, for as long as the slowest link would need.
+ * Some proxies, and the throttling in a browser's developer tools, hold an upload back until it is complete.
+ * The server sees nothing of it meanwhile, and so sends no empty fragments. Until one arrives, the page
+ * therefore answers its own pings, for as long as the slowest link would need for the upload. It does so with
+ * `simulateFrame`, which delivers a frame as if the server had sent it.
  */
 const makeSerialization = (
   clock: Clock.Clock,
   progress: Latch.Latch,
-  receive: (frame: string) => void
+  simulateFrame: (frame: string) => void
 ): RpcSerialization.RpcSerialization["Service"] => ({
   ...RpcSerialization.json,
   makeUnsafe: () => {
     const json = RpcSerialization.json.makeUnsafe()
     const join = Fragments.makeJoiner()
+    /** The latest large request, until the server shows with an empty fragment or a reply that it sees it. */
     let upload: { readonly id: unknown; readonly untilMillis: number } | undefined
-    let ownFragments = 0
+    /**
+     * The number of simulated empty fragments that `decode` has yet to see. They say nothing of the server.
+     */
+    let simulatedFragments = 0
 
     const encode = (message: unknown) => {
       const { _tag, id } = message as { readonly _tag: string; readonly id?: unknown }
       const text = json.encode(message)!
       const nowMillis = clock.currentTimeMillisUnsafe()
-      if (text.length > Fragments.maxLength)
+      if (text.length > Fragments.maxLength) {
         upload = { id, untilMillis: nowMillis + text.length / minBytesPerMilli }
-      else if (_tag === "Ping" && upload !== undefined && nowMillis < upload.untilMillis) {
-        ownFragments++
-        receive(Fragments.empty)
+      } else if (_tag === "Ping" && upload !== undefined && nowMillis < upload.untilMillis) {
+        simulatedFragments++
+        simulateFrame(Fragments.empty)
       }
       return text
     }
 
     const decode = (frame: string | Uint8Array) => {
       if (frame === Fragments.empty) {
-        if (ownFragments > 0) ownFragments--
+        if (simulatedFragments > 0) simulatedFragments--
         else upload = undefined
       }
       const text = join(frame as string)
@@ -85,30 +103,38 @@ const makeSerialization = (
   }
 })
 
+/**
+ * Opens the WebSocket, and makes the call `hello`, which tells the page whose login the socket has. Returns
+ * `undefined` if the socket ends first, or if that call fails or times out.
+ */
 const connect = Effect.fnUntraced(function* (
   group: Group,
   url: string,
   token: string | undefined,
   timeoutMillis: number
 ): Effect.fn.Return<Omit<OpenSocket, "close"> | undefined, never, Scope.Scope> {
-  const [ended, progress] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
+  const ended = Latch.makeUnsafe()
+  const progress = Latch.makeUnsafe()
   const opened = Latch.makeUnsafe()
   let closeCode: number | undefined
+  /** The browser's WebSocket, once `socket` has run `create`. Simulated frames are dispatched on it. */
   let created: WebSocket | undefined
   const create = Effect.sync(() => {
     created = new WebSocket(url, token === undefined ? [] : Tokens.toProtocols(token))
-    created.addEventListener("close", ({ code }) => (closeCode = code))
+    created.addEventListener("close", ({ code }) => {
+      closeCode = code
+    })
     return created
   })
   const serialization = makeSerialization(yield* Clock.Clock, progress, (data) =>
     created?.dispatchEvent(new MessageEvent("message", { data }))
   )
   const socket = yield* Socket.fromWebSocket(
-    Effect.acquireRelease(create, (webSocket) => Effect.sync(() => webSocket.close(1000))),
+    Effect.acquireRelease(create, (webSocket) => Effect.sync(() => webSocket.close(normalClosure))),
     { openTimeout: timeoutMillis, disableReconnects: true }
   )
   const protocol = yield* RpcClient.makeProtocolSocket({
-    pingInterval: 2_000,
+    pingInterval: pingIntervalMillis,
     pingTimeout: pingTimeoutMillis,
     retryPolicy: Schedule.recurs(0)
   }).pipe(
@@ -122,7 +148,8 @@ const connect = Effect.fnUntraced(function* (
   const call = yield* RpcClient.make(group, { flatten: true, disableTracing: true }).pipe(
     Effect.provideService(RpcClient.Protocol, protocol)
   )
-  return yield* opened.whenOpen(Effect.timeout(call(Rpcs.hello, {}), pingTimeoutMillis)).pipe(
+  const greet = Effect.timeout(call(Rpcs.hello, {}), pingTimeoutMillis)
+  return yield* opened.whenOpen(greet).pipe(
     Effect.matchCause({
       onSuccess: (hello) => ({
         ...hello,
@@ -137,12 +164,19 @@ const connect = Effect.fnUntraced(function* (
   )
 })
 
-/** Returns `undefined` if the server cannot be reached, or refuses. A browser does not say which. */
+/**
+ * Opens a socket, which lasts until its `close` runs or the Scope closes. Returns `undefined` if the server
+ * cannot be reached or refuses the connection; a browser does not say which of the two happened.
+ */
 export const open = Effect.fnUntraced(function* (
   ...args: Parameters<typeof connect>
 ): Effect.fn.Return<OpenSocket | undefined, never, Scope.Scope> {
   const scope = yield* Scope.fork(yield* Effect.scope)
-  const [socket, close] = [yield* Scope.provide(connect(...args), scope), Scope.close(scope, Exit.void)]
-  if (socket === undefined) yield* close
-  return socket && { ...socket, close }
+  const socket = yield* Scope.provide(connect(...args), scope)
+  const close = Scope.close(scope, Exit.void)
+  if (socket === undefined) {
+    yield* close
+    return undefined
+  }
+  return { ...socket, close }
 })

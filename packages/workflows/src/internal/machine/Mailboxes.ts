@@ -1,17 +1,23 @@
 /**
- * The open requests of each shard, which its runner reads. It follows from the requests, so it is not in
- * snapshots.
+ * An index of the open requests, which are those without a final reply, by shard. `Messages` maintains it,
+ * and uses it to find what the runner of a shard has to process. The index can be rebuilt from the requests,
+ * so it is not stored in snapshots.
  *
- * Delayed requests are sorted by their time: there may be many workflows that sleep, and a runner reads
- * often.
+ * Delayed requests are kept sorted by their delivery time. There may be many sleeping workflows, and a runner
+ * reads often, so a read must not have to scan them all.
+ *
+ * The _position_ of a message is the log index at which it became available. A _signal_ is an interrupt or an
+ * acknowledgement that a client sends for its running request (see `Message.ts`).
  */
 import type { Request } from "./Message.ts"
 
 interface Mailbox {
+  /** The ids of the requests without a delivery time, in the order in which they were added. */
   readonly immediate: Set<string>
+  /** Sorted by delivery time. Requests with the same time are in the order in which they were added. */
   readonly delayed: Array<Delayed>
-  /** The highest position of a message. */
-  last: number
+  /** The highest position of any message so far. Removing a request does not lower it. */
+  lastPosition: number
 }
 
 interface Delayed {
@@ -23,33 +29,36 @@ export class Mailboxes {
   private readonly byShard = new Map<string, Mailbox>()
 
   add({ deliverAtMillis: atMillis, id, position, shard, signals }: Request): void {
-    const mailbox = this.at(shard)
+    const mailbox = this.getOrCreate(shard)
     this.announce(shard, position)
-    // A snapshot has no record of its own for a signal.
+    // A snapshot stores signals inside their request, so after a restore nothing else would announce them.
     for (const signal of signals) this.announce(shard, signal.position)
     if (atMillis === null) mailbox.immediate.add(id)
     else mailbox.delayed.splice(firstAfter(mailbox.delayed, atMillis), 0, { id, atMillis })
   }
 
   remove({ deliverAtMillis: atMillis, id, shard }: Request): void {
-    const { delayed, immediate } = this.at(shard)
-    if (atMillis === null) return void immediate.delete(id)
-    const index = delayed.findIndex((one) => one.id === id)
+    const { delayed, immediate } = this.getOrCreate(shard)
+    if (atMillis === null) {
+      immediate.delete(id)
+      return
+    }
+    const index = delayed.findIndex((request) => request.id === id)
     if (index !== -1) delayed.splice(index, 1)
   }
 
-  /** There is a message for the runner of this shard. */
+  /** Records that this shard has a message at `position`. Its runner finds out through `lastPosition`. */
   announce(shard: string, position: number): void {
-    const mailbox = this.at(shard)
-    mailbox.last = Math.max(mailbox.last, position)
+    const mailbox = this.getOrCreate(shard)
+    mailbox.lastPosition = Math.max(mailbox.lastPosition, position)
   }
 
-  /** The ids of the requests without a time, in the order in which they became available. */
+  /** The ids of the requests without a delivery time, in the order in which they became available. */
   *immediate(shard: string): Generator<string> {
     yield* this.byShard.get(shard)?.immediate ?? []
   }
 
-  /** The ids of the requests that are due at `nowMillis`, in the order of their times. */
+  /** The ids of the delayed requests that are due at `nowMillis`, earliest first. */
   *due(shard: string, nowMillis: number): Generator<string> {
     for (const { atMillis, id } of this.byShard.get(shard)?.delayed ?? []) {
       if (atMillis > nowMillis) return
@@ -60,11 +69,11 @@ export class Mailboxes {
   /** The highest position of a message for these shards; 0 if there was none. */
   lastPosition(shards: Iterable<string>): number {
     let last = 0
-    for (const shard of shards) last = Math.max(last, this.byShard.get(shard)?.last ?? 0)
+    for (const shard of shards) last = Math.max(last, this.byShard.get(shard)?.lastPosition ?? 0)
     return last
   }
 
-  /** When the next request after `afterMillis` has to be delivered. */
+  /** The earliest delivery time after `afterMillis` in these shards; `null` if there is none. */
   nextDelivery(shards: Iterable<string>, afterMillis: number): number | null {
     let next = Infinity
     for (const shard of shards) {
@@ -74,15 +83,19 @@ export class Mailboxes {
     return next === Infinity ? null : next
   }
 
-  private at(shard: string): Mailbox {
-    let mailbox = this.byShard.get(shard)
-    if (mailbox === undefined)
-      this.byShard.set(shard, (mailbox = { immediate: new Set(), delayed: [], last: 0 }))
+  private getOrCreate(shard: string): Mailbox {
+    const existing = this.byShard.get(shard)
+    if (existing !== undefined) return existing
+    const mailbox: Mailbox = { immediate: new Set(), delayed: [], lastPosition: 0 }
+    this.byShard.set(shard, mailbox)
     return mailbox
   }
 }
 
-/** The index of the first one after this time, by binary search. */
+/**
+ * Binary search for the index of the first request that is due after `atMillis`. Returns the length of the
+ * array if there is none.
+ */
 const firstAfter = (delayed: ReadonlyArray<Delayed>, atMillis: number): number => {
   let low = 0
   let high = delayed.length

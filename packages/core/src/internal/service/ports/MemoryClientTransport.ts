@@ -1,9 +1,13 @@
 /**
- * A client transport within one process.
+ * A transport between clients and nodes in the same process. `RaftClientTransport` exports its layers as
+ * `layerMemory` and `layerMemoryServer`.
  *
  * A node listens at an address, and clients of the same transport can connect to it. Requests and answers are
  * passed on in batches, by one fiber for each direction, so that client and node do not call each other
- * synchronously. Tests can cut the connections to an address.
+ * synchronously.
+ *
+ * A client can lose its connection in two ways. If a test _cuts_ it, the messages in flight are lost. If the
+ * node stops, the client first gets the answers that the node has already sent.
  */
 import type * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
@@ -36,7 +40,10 @@ export interface MemoryClientTransport {
     address: string,
     clientService: RaftClientService["Service"]
   ) => Effect.Effect<void, never, Scope.Scope>
-  /** Breaks every connection to `address`; messages in flight are lost. Returns the number of connections. */
+  /**
+   * Breaks every connection to `address`, and returns how many there were. Messages in flight are lost. With
+   * `isSilent`, the clients are told that the node had fallen silent, so they don't retry their queries.
+   */
   readonly cut: (address: string, options?: { readonly isSilent: boolean }) => number
   /** The number of open connections. */
   readonly connections: () => number
@@ -44,12 +51,14 @@ export interface MemoryClientTransport {
 
 interface Connection {
   readonly address: string
+  /** Closes the connection at once, and tells the client that it is lost. */
   readonly disconnect: ConnectionHandler["onLost"]
-  /** The node has stopped. */
-  readonly end: () => void
+  /** Closes the node's side. The client is told after it has received the answers that are still queued. */
+  readonly onNodeStopped: () => void
 }
 
 export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
+  /** The nodes that are listening, by address. */
   const services = new Map<string, RaftClientService["Service"]>()
   const connections = new Set<Connection>()
 
@@ -65,8 +74,10 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
         Effect.sync(() => services.set(address, clientService)),
         () =>
           Effect.sync(() => {
+            // Another node may have begun to listen at this address in the meantime.
             if (services.get(address) === clientService) services.delete(address)
-            for (const connection of connections) if (connection.address === address) connection.end()
+            for (const connection of connections)
+              if (connection.address === address) connection.onNodeStopped()
           })
       )
     )
@@ -74,18 +85,29 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
   const connect = (options: ConnectOptions): Effect.Effect<ClientConnection, ConnectFailed, Scope.Scope> =>
     Effect.gen(function* () {
       const { endpoint, handler } = options
-      const refuse = (detail: string, isRefusal: boolean) =>
+      const connectFailed = (detail: string, isRefusal: boolean) =>
         new ConnectFailed({ endpoint, detail, isRefusal })
       const clientService = services.get(endpoint)
-      if (clientService === undefined) return yield* refuse("no node is listening there", false)
+      if (clientService === undefined) return yield* connectFailed("no node is listening there", false)
       const handshake = clientService.handshake()
       const refusal = checkHello(options, handshake)
-      if (refusal !== undefined) return yield* refuse(refusal, true)
-      const requests = yield* Queue.unbounded<ClientRequest>() // bounded by `maxClientRequests` of the handshake
+      if (refusal !== undefined) return yield* connectFailed(refusal, true)
+
+      // This queue needs no bound of its own, because a client keeps to the `maxClientRequests` of the
+      // handshake.
+      const requests = yield* Queue.unbounded<ClientRequest>()
       const answers = yield* Queue.unbounded<ClientAnswer, Cause.Done>()
+      /**
+       * False once the client's side is closed, by its Scope or by `disconnect`. Nothing is delivered after
+       * that.
+       */
       let isOpen = true
-      let hasStopped = false
-      /** The calls that the node has taken, and whose answers the client has not got. */
+      /**
+       * True once the node has stopped. It takes no more requests, but its queued answers are still
+       * delivered.
+       */
+      let hasNodeStopped = false
+      /** The number of calls that the node has taken, and whose final answer the client has not received. */
       let unanswered = 0
       const accepted = clientService.accept({
         machineName: options.machineName,
@@ -95,7 +117,9 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
       })
       const close = () => {
         isOpen = false
-        if (connections.delete(connection)) accepted.end()
+        // If the connection is no longer listed, the node's side has been ended already.
+        const wasListed = connections.delete(connection)
+        if (wasListed) accepted.end()
       }
       const connection: Connection = {
         address: endpoint,
@@ -103,29 +127,38 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
           close()
           handler.onLost(detail, options)
         },
-        end: () => {
-          hasStopped = true
+        onNodeStopped: () => {
+          hasNodeStopped = true
           Queue.endUnsafe(answers)
           connections.delete(connection)
           accepted.end()
         }
       }
       connections.add(connection)
-      yield* Effect.addFinalizer(() => Effect.sync(() => isOpen && close()))
-      yield* deliverBatches(requests, (batch) => {
-        if (!isOpen || hasStopped) return
+      yield* Effect.addFinalizer(() =>
+        Effect.sync(() => {
+          if (isOpen) close()
+        })
+      )
+
+      const deliverRequests = (batch: ReadonlyArray<ClientRequest>): void => {
+        if (!isOpen || hasNodeStopped) return
         unanswered += batch.filter(isCall).length
         accepted.take(batch)
-      }).pipe(Effect.forkScoped)
-      yield* deliverBatches(answers, (batch) => {
+      }
+      const deliverAnswers = (batch: ReadonlyArray<ClientAnswer>): void => {
         unanswered -= batch.filter(({ _tag }) => _tag === "Done" || _tag === "Failed").length
         if (isOpen) handler.onAnswers(batch)
-      }).pipe(
-        Effect.catch(() =>
-          Effect.sync(
-            () => isOpen && connection.disconnect("the node has stopped", { isEvicted: unanswered === 0 })
-          )
-        ),
+      }
+      // `isEvicted` promises the client that its requests without an answer have had no effect. That is true
+      // only if the node has answered every call that it took.
+      const reportNodeStopped = Effect.sync(() => {
+        if (isOpen) connection.disconnect("the node has stopped", { isEvicted: unanswered === 0 })
+      })
+      yield* deliverBatches(requests, deliverRequests).pipe(Effect.forkScoped)
+      // This loop fails when the node has stopped and its last answer has been delivered.
+      yield* deliverBatches(answers, deliverAnswers).pipe(
+        Effect.catch(() => reportNodeStopped),
         Effect.forkScoped
       )
       return { handshake, send: (request) => isOpen && Queue.offerUnsafe(requests, request) }
@@ -170,8 +203,8 @@ export const layer: Layer.Layer<MemoryClients | RaftClientTransport> = Layer.eff
 )
 
 /**
- * Provide it to a node, so that the clients of `layerMemory` reach that node at `listen`, which may be any
- * name.
+ * Makes a node reachable for the clients of `layerMemory`. Provide this layer to the node. `listen` is the
+ * node's address, and may be any name.
  *
  * @since 0.1.0
  * @category layers
