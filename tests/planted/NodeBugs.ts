@@ -17,23 +17,24 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "a write is told before it has ended",
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "raft/node/LogWriter.ts",
-    find: "yield* store.write(mergeAll(batch))",
-    replace: 'onPersisted({ ...batch.at(-1)!, _tag: "Persisted" })\n    yield* store.write(mergeAll(batch))'
+    find: "yield* store.write(mergeAll(waiting))",
+    replace:
+      'mailbox.post({ ...waiting.at(-1)!, _tag: "Persisted" })\n    yield* store.write(mergeAll(waiting))'
   },
   {
     name: "only the first of the waiting writes is written",
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "raft/node/LogWriter.ts",
-    find: "yield* store.write(mergeAll(batch))",
-    replace: "yield* store.write(batch[0])",
+    find: "yield* store.write(mergeAll(waiting))",
+    replace: "yield* store.write(waiting[0])",
     aim: Aims.slowDisks
   },
   {
     name: "a failed write is taken for done",
     claim: "a node whose disk failed stops (docs/ARCHITECTURE.md)",
     file: "raft/node/LogWriter.ts",
-    find: "yield* store.write(mergeAll(batch))",
-    replace: "yield* Effect.ignore(store.write(mergeAll(batch)))"
+    find: "yield* store.write(mergeAll(waiting))",
+    replace: "yield* Effect.ignore(store.write(mergeAll(waiting)))"
   },
   {
     name: "two writes made one lose a truncation",

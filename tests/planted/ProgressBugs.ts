@@ -33,8 +33,8 @@ export const progressBugs: ReadonlyArray<Bug> = [
     name: "the limit on entries never learns of answers",
     claim: "the limit on entries grows with the rate at which they are applied (docs/decisions/overload.md)",
     file: "raft/node/LogAdmission.ts",
-    find: "limit.onAnswered(applied - countedIndex)",
-    replace: "limit.onAnswered(0)",
+    find: "entryLimit.onAnswered(applied - reportedIndex)",
+    replace: "entryLimit.onAnswered(0)",
     ...failsRateTest,
     title: "many callers with small commands"
   },

@@ -1,10 +1,14 @@
 /**
  * Log entries, and the blocks that contain them.
  *
- * The leader encodes an entry once. The same bytes are used in every log, in messages and in memory. An entry
- * is decoded when it is applied; a configuration entry is decoded as soon as it is appended. So the system
- * passes around {@link EntryBlock}s instead of single entries: consecutive encoded entries with their
- * offsets. A block can be split between any two entries without copying.
+ * The leader encodes an entry once, and the same bytes are then used in every log, in messages and in memory.
+ * An entry is decoded only when it is applied, except that a configuration entry is decoded as soon as it is
+ * appended. So storage, the transport and the rules pass around {@link EntryBlock}s instead of single
+ * entries. A _block_ holds consecutive encoded entries, and can be split between any two of them without
+ * copying their bytes.
+ *
+ * In this file, an _index_ is an entry's number in the log, a _position_ is its number in its block, counted
+ * from 0, and an _offset_ is a number of bytes.
  *
  * The encoding of an entry, little-endian:
  *
@@ -33,7 +37,7 @@ const applicationKinds = [3, 4, 5, 6, 7, 8] as const
 export const EntryKind = Schema.Literals(["NoOp", "Command", "Configuration", ...applicationKinds])
 export type EntryKind = typeof EntryKind.Type
 
-/** The kinds of entries that can be forwarded. */
+/** The kinds of entries that a follower can forward to the leader. */
 export const ProposalKind = Schema.Literals(["Command", ...applicationKinds])
 export type ProposalKind = typeof ProposalKind.Type
 
@@ -65,7 +69,10 @@ export interface NewEntry {
  */
 export interface LogEntry extends EntryId, NewEntry {
   readonly machine: MachineId
-  /** The log's time when the leader appended the entry, in milliseconds since the epoch. */
+  /**
+   * When the leader appended the entry, in milliseconds since the epoch. This is the _log's time_, which
+   * follows the leader's wall clock, but never goes backwards.
+   */
   readonly timestampMillis: number
 }
 
@@ -91,6 +98,12 @@ export interface EntryBlock {
 /** The length of an entry without its payload. */
 export const entryHeaderBytes = 24
 
+// The offsets of the header's fields, as in the table above. The payload's length is at offset 0.
+/** The kind and the state machine's id together form one uint32, whose lowest byte is the kind. */
+const kindOffset = 4
+const termOffset = 8
+const timestampOffset = 16
+
 const kindsByCode: ReadonlyArray<EntryKind> = EntryKind.literals
 const configurationCode = kindsByCode.indexOf("Configuration")
 
@@ -111,40 +124,48 @@ export const encodeBlock = (
     readonly timestampMillis: number
   }
 ): EntryBlock => {
-  let total = 0
-  for (const entry of entries) total += encodedBytes(entry.payload.byteLength)
-  const bytes = slab.take(total)
-  const view = viewOf(bytes)
+  let totalBytes = 0
+  for (const entry of entries) totalBytes += encodedBytes(entry.payload.byteLength)
+  const bytes = slab.take(totalBytes)
+  const view = viewOfBuffer(bytes)
   const offsets = new Array<number>(entries.length)
-  let at = 0
+  let offset = 0
   for (let position = 0; position < entries.length; position++) {
     const { kind, machine = 0, payload } = entries[position]!
-    const start = bytes.byteOffset + at
-    offsets[position] = at
-    view.setUint32(start, payload.byteLength, true)
-    view.setUint32(start + 4, kindsByCode.indexOf(kind) + 256 * machine, true)
-    view.setFloat64(start + 8, options.term, true)
-    view.setFloat64(start + 16, options.timestampMillis, true)
-    bytes.set(payload, at + entryHeaderBytes)
-    at += encodedBytes(payload.byteLength)
+    const offsetInBuffer = bytes.byteOffset + offset
+    const kindAndMachine = kindsByCode.indexOf(kind) + 256 * machine
+    offsets[position] = offset
+    view.setUint32(offsetInBuffer, payload.byteLength, true)
+    view.setUint32(offsetInBuffer + kindOffset, kindAndMachine, true)
+    view.setFloat64(offsetInBuffer + termOffset, options.term, true)
+    view.setFloat64(offsetInBuffer + timestampOffset, options.timestampMillis, true)
+    bytes.set(payload, offset + entryHeaderBytes)
+    offset += encodedBytes(payload.byteLength)
   }
   return { firstIndex: options.firstIndex, firstTerm: options.term, lastTerm: options.term, bytes, offsets }
 }
 
-/** Small blocks share buffers, because they are removed at about the same time. */
+/**
+ * Small blocks are allocated from shared buffers. One block keeps its whole buffer in memory, but that wastes
+ * little, because neighbouring blocks leave the log at about the same time.
+ */
 const slab = new ByteSlab()
 
-/** The last buffer and its view. Consecutive blocks are usually in the same buffer. */
-let viewed: ArrayBufferLike = new ArrayBuffer(0)
-let view: DataView = new DataView(viewed)
+/** The buffer that `viewOfBuffer` was last asked for, and its view. */
+let cachedBuffer: ArrayBufferLike = new ArrayBuffer(0)
+let cachedView: DataView = new DataView(cachedBuffer)
 
 /**
- * A view of the whole buffer that contains `bytes`. Creating a view takes longer than decoding a short entry.
+ * A view of the whole buffer that contains `bytes`, so callers must add `bytes.byteOffset` to their offsets.
+ * The last view is cached, because creating one takes longer than decoding a short entry, and consecutive
+ * blocks are usually in the same buffer.
  */
-const viewOf = ({ buffer }: Uint8Array): DataView => {
-  if (buffer === viewed) return view
-  viewed = buffer
-  return (view = new DataView(buffer))
+const viewOfBuffer = ({ buffer }: Uint8Array): DataView => {
+  if (buffer !== cachedBuffer) {
+    cachedBuffer = buffer
+    cachedView = new DataView(buffer)
+  }
+  return cachedView
 }
 
 /**
@@ -165,7 +186,8 @@ export class MalformedBlock extends Schema.TaggedError<MalformedBlock>()("Malfor
 
 /**
  * Finds the entry boundaries in bytes read from disk or received from a peer. Payloads are not decoded, and
- * nothing is copied: the block is a view of `bytes`.
+ * nothing is copied: the block is a view of `bytes`. Returns a `MalformedBlock` if there are no entries, or
+ * if one is incomplete or has an invalid header.
  *
  * @since 0.1.0
  * @category encoding
@@ -175,39 +197,41 @@ export const decodeBlock = (
   firstIndex: LogIndex.LogIndex
 ): EntryBlock | MalformedBlock => {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  const end = bytes.byteLength
   const offsets: Array<number> = []
-  let at = 0
+  let offset = 0
   let lastTerm = 0
-  while (at < end) {
-    const next = end - at < entryHeaderBytes ? end + 1 : at + encodedBytes(view.getUint32(at, true))
-    const problem = next > end ? cutOff(end - at) : headerProblem(view, at, lastTerm)
-    if (problem !== undefined) return new MalformedBlock({ offset: at, detail: problem })
-    offsets.push(at)
-    lastTerm = view.getFloat64(at + 8, true)
-    at = next
+  while (offset < bytes.byteLength) {
+    const remainingBytes = bytes.byteLength - offset
+    if (remainingBytes < entryHeaderBytes)
+      return new MalformedBlock({ offset, detail: "the entry header is incomplete" })
+    const entryBytes = encodedBytes(view.getUint32(offset, true))
+    if (remainingBytes < entryBytes)
+      return new MalformedBlock({ offset, detail: "the payload is incomplete" })
+    const problem = findHeaderProblem(view, offset, lastTerm)
+    if (problem !== undefined) return new MalformedBlock({ offset, detail: problem })
+    offsets.push(offset)
+    lastTerm = view.getFloat64(offset + termOffset, true)
+    offset += entryBytes
   }
   if (offsets.length === 0)
     return new MalformedBlock({ offset: 0, detail: "expected at least one entry, got none" })
   return {
     firstIndex,
-    firstTerm: view.getFloat64(8, true) as Term,
+    firstTerm: view.getFloat64(termOffset, true) as Term,
     lastTerm: lastTerm as Term,
     bytes,
     offsets
   }
 }
 
-const cutOff = (bytesThere: number): string =>
-  bytesThere < entryHeaderBytes ? "the entry header is incomplete" : "the payload is incomplete"
-
-const headerProblem = (view: DataView, at: number, lastTerm: number): string | undefined => {
-  const kind = view.getUint8(at + 4)
+/** What is wrong with the header at `offset`, or `undefined` if it is valid. */
+const findHeaderProblem = (view: DataView, offset: number, previousTerm: number): string | undefined => {
+  const kind = view.getUint8(offset + kindOffset)
   if (kind >= kindsByCode.length) return `unknown kind of entry: ${kind}. A newer binary may support it`
-  const term = view.getFloat64(at + 8, true)
+  const term = view.getFloat64(offset + termOffset, true)
   if (!Number.isSafeInteger(term) || term < 1) return `invalid term ${term}`
-  if (term < lastTerm) return `term ${term} after term ${lastTerm}`
-  if (!Number.isFinite(view.getFloat64(at + 16, true))) return "invalid timestamp"
+  if (term < previousTerm) return `term ${term} after term ${previousTerm}`
+  if (!Number.isFinite(view.getFloat64(offset + timestampOffset, true))) return "invalid timestamp"
   return undefined
 }
 
@@ -223,7 +247,10 @@ export const count = (block: EntryBlock): number => block.offsets.length
 export const lastIndex = (block: EntryBlock): LogIndex.LogIndex =>
   LogIndex.plus(block.firstIndex, block.offsets.length - 1)
 
-const startOf = (block: EntryBlock, position: number): number =>
+/**
+ * The offset of the entry at `position`. For the position after the last entry, it is the end of the block.
+ */
+const offsetOf = (block: EntryBlock, position: number): number =>
   position < block.offsets.length ? block.offsets[position]! : block.bytes.byteLength
 
 /**
@@ -234,13 +261,13 @@ const startOf = (block: EntryBlock, position: number): number =>
  */
 export const termAt = (block: EntryBlock, index: LogIndex.LogIndex): Term => {
   if (block.firstTerm === block.lastTerm) return block.firstTerm
-  const start = block.bytes.byteOffset + startOf(block, index - block.firstIndex)
-  return viewOf(block.bytes).getFloat64(start + 8, true) as Term
+  const offsetInBuffer = block.bytes.byteOffset + offsetOf(block, index - block.firstIndex)
+  return viewOfBuffer(block.bytes).getFloat64(offsetInBuffer + termOffset, true) as Term
 }
 
-/** Length of the entries from `from` to `to` inclusive, which must be in the block. */
+/** The length in bytes of the entries from `from` to `to` inclusive, which must be in the block. */
 export const bytesBetween = (block: EntryBlock, from: LogIndex.LogIndex, to: LogIndex.LogIndex): number =>
-  startOf(block, to - block.firstIndex + 1) - startOf(block, from - block.firstIndex)
+  offsetOf(block, to - block.firstIndex + 1) - offsetOf(block, from - block.firstIndex)
 
 /**
  * Decodes the entry at `index`, which must be in the block.
@@ -252,32 +279,34 @@ export const entryAt = (block: EntryBlock, index: LogIndex.LogIndex): LogEntry =
   readEntry(block, index - block.firstIndex)
 
 const readEntry = (block: EntryBlock, position: number): LogEntry => {
-  const view = viewOf(block.bytes)
-  const payloadStart = startOf(block, position) + entryHeaderBytes
-  const start = block.bytes.byteOffset + startOf(block, position)
-  const kindAndMachine = view.getUint32(start + 4, true)
+  const view = viewOfBuffer(block.bytes)
+  const payloadOffset = offsetOf(block, position) + entryHeaderBytes
+  const offsetInBuffer = block.bytes.byteOffset + offsetOf(block, position)
+  const kindAndMachine = view.getUint32(offsetInBuffer + kindOffset, true)
   return {
     index: LogIndex.plus(block.firstIndex, position),
-    term: view.getFloat64(start + 8, true) as Term,
+    term: view.getFloat64(offsetInBuffer + termOffset, true) as Term,
     kind: kindsByCode[kindAndMachine & 0xff]!,
     machine: kindAndMachine >>> 8,
-    timestampMillis: view.getFloat64(start + 16, true),
-    payload: block.bytes.subarray(payloadStart, payloadStart + view.getUint32(start, true))
+    timestampMillis: view.getFloat64(offsetInBuffer + timestampOffset, true),
+    payload: block.bytes.subarray(payloadOffset, payloadOffset + view.getUint32(offsetInBuffer, true))
   }
 }
 
-/** The part of a block from `from` to `to` inclusive, which must be in the block. Copies nothing. */
+/**
+ * The part of a block from `from` to `to` inclusive, which must be in the block. The bytes are not copied.
+ */
 export const slice = (block: EntryBlock, from: LogIndex.LogIndex, to: LogIndex.LogIndex): EntryBlock => {
   if (from === block.firstIndex && to === lastIndex(block)) return block
-  const first = from - block.firstIndex
-  const last = to - block.firstIndex
-  const start = startOf(block, first)
+  const firstPosition = from - block.firstIndex
+  const endPosition = to - block.firstIndex + 1
+  const firstOffset = offsetOf(block, firstPosition)
   return {
     firstIndex: from,
     firstTerm: termAt(block, from),
     lastTerm: termAt(block, to),
-    bytes: block.bytes.subarray(start, startOf(block, last + 1)),
-    offsets: block.offsets.slice(first, last + 1).map((offset) => offset - start)
+    bytes: block.bytes.subarray(firstOffset, offsetOf(block, endPosition)),
+    offsets: block.offsets.slice(firstPosition, endPosition).map((offset) => offset - firstOffset)
   }
 }
 
@@ -298,7 +327,7 @@ export const dropBefore = (blocks: ReadonlyArray<EntryBlock>, first: LogIndex.Lo
  */
 export const hasConfigurations = ({ bytes, offsets }: EntryBlock): boolean => {
   for (let position = 0; position < offsets.length; position++)
-    if (bytes[offsets[position]! + 4] === configurationCode) return true
+    if (bytes[offsets[position]! + kindOffset] === configurationCode) return true
   return false
 }
 
@@ -311,7 +340,7 @@ export const hasConfigurations = ({ bytes, offsets }: EntryBlock): boolean => {
 export const configurationsIn = (block: EntryBlock): ReadonlyArray<LogEntry> => {
   const found: Array<LogEntry> = []
   block.offsets.forEach((offset, position) => {
-    if (block.bytes[offset + 4] === configurationCode)
+    if (block.bytes[offset + kindOffset] === configurationCode)
       found.push(entryAt(block, LogIndex.plus(block.firstIndex, position)))
   })
   return found

@@ -1,3 +1,7 @@
+/**
+ * Describes a long task of the application that holds up writes, which in practice is a SQL migration. Errors
+ * and the node's health carry this record, so that callers and operators learn why writes are waiting.
+ */
 import * as Duration from "effect/Duration"
 import * as Schema from "effect/Schema"
 
@@ -8,10 +12,11 @@ import * as Schema from "effect/Schema"
  * @category models
  */
 export const Maintenance = Schema.Struct({
+  /** The name of the state machine to which the task belongs. */
   machine: Schema.String,
   /**
-   * The task's position in the machine's list, starting at 1. If several run together, the position of the
-   * first.
+   * The task's position in the state machine's list of tasks, starting at 1. If several tasks run together,
+   * this is the position of the first.
    */
   position: Schema.Natural,
   /** The application's name for the task, for use in messages. */
@@ -28,8 +33,8 @@ export const formatRunningTime = (millis: number): string =>
     : Duration.format(Duration.seconds(Math.round(millis / 1000)))
 
 /**
- * Describes the wait in a sentence with no final period. It does not say whether a write took effect; only
- * the error's `outcome` does.
+ * Describes the wait in a sentence with no final period, for the message of an error. The sentence does not
+ * say whether a write took effect; only the error's `outcome` does.
  */
 export const describeWait = ({ machine, name, runningMillis }: Maintenance): string =>
   `Writes wait for ${name} of ${machine}, which has been running for ${formatRunningTime(runningMillis)}`

@@ -1,8 +1,13 @@
 /**
- * The members of a cluster (paper, section 6; thesis, chapter 4).
+ * The members of a cluster, and the requests that change them (paper, section 6; thesis, chapter 4). The
+ * rules for changes are in `consensus/Reconfiguration`.
  *
- * A membership is a log entry that takes effect on a node as soon as it is in the node's log, committed or
- * not. `Joint` is the transitional form C-old,new, in which both sets of voters must agree.
+ * A _membership_ lists the voters and the learners. It is stored in a _configuration entry_ of the log, and
+ * takes effect on a node as soon as that entry is in the node's log, committed or not. `Joint` is the paper's
+ * transitional form C-old,new, in which both sets of voters must agree.
+ *
+ * A node's _store_ is its data directory, which gets a random id when it is created. A membership names the
+ * store of each voter (see {@link Voter}).
  */
 import * as Schema from "effect/Schema"
 import { LogIndex } from "./LogIndex.ts"
@@ -28,9 +33,9 @@ export const Member = Schema.Struct({ id: NodeId.NodeId, address: PeerAddress })
 export type Member = typeof Member.Type
 
 /**
- * A member whose vote counts. To Raft, a server is a node id together with a store: a node that comes back
- * with a different store, empty or old, lacks this voter's votes and entries, and does not count toward a
- * quorum until it is promoted with that store.
+ * A member whose vote counts. A voter is a node id together with a store. If the node comes back with a
+ * different store, whether empty or old, it lacks the votes and entries of this voter. So it does not count
+ * toward a quorum until it is promoted with that store.
  *
  * @since 0.1.0
  * @category models
@@ -44,7 +49,7 @@ export type Voter = typeof Voter.Type
 
 /**
  * A member that receives the log but whose vote does not count. It still answers vote requests, because the
- * candidate may consider it a voter.
+ * candidate may have a different membership, in which it is a voter.
  *
  * @since 0.1.0
  * @category models
@@ -58,7 +63,7 @@ export const Learner = Schema.Struct({
 })
 export type Learner = typeof Learner.Type
 
-const shared = {
+const commonFields = {
   voters: Schema.Array(Voter),
   learners: Schema.Array(Learner)
 }
@@ -71,17 +76,17 @@ const shared = {
  * @category models
  */
 export const Membership = Schema.TaggedUnion({
-  Simple: shared,
-  Joint: { ...shared, outgoing: Schema.Array(Voter) }
+  Simple: commonFields,
+  Joint: { ...commonFields, outgoing: Schema.Array(Voter) }
 })
 export type Membership = typeof Membership.Type
 
-/** A membership and the index of its entry; 0 for the initial membership. */
+/** A membership and the index of its log entry. The initial membership has no entry, and its index is 0. */
 export const Configuration = Schema.Struct({ index: LogIndex, membership: Membership })
 export type Configuration = typeof Configuration.Type
 
 /**
- * The initial membership of a new cluster.
+ * The initial membership of a new cluster, from the addresses of its voters by node id.
  *
  * @since 0.1.0
  * @category constructors
@@ -103,13 +108,13 @@ export const none: Membership = { _tag: "Simple", voters: [], learners: [] }
  */
 export const allMembers = (membership: Membership): ReadonlyArray<Member> => {
   const byId = new Map<NodeId.NodeId, Member>()
-  for (const member of [...outgoingOf(membership), ...membership.voters, ...membership.learners]) {
+  for (const member of [...outgoingVoters(membership), ...membership.voters, ...membership.learners]) {
     byId.set(member.id, member)
   }
   return Array.from(byId.values())
 }
 
-const outgoingOf = (membership: Membership): ReadonlyArray<Voter> =>
+const outgoingVoters = (membership: Membership): ReadonlyArray<Voter> =>
   membership._tag === "Joint" ? membership.outgoing : []
 
 /**
@@ -123,26 +128,27 @@ export const votingSets = (membership: Membership): ReadonlyArray<ReadonlyArray<
 
 /** The voters of both sets, without duplicates, sorted by id. */
 export const sortedVoterIds = (membership: Membership): ReadonlyArray<NodeId.NodeId> => {
-  let voters = knownVotersByName.get(membership)
-  if (voters === undefined) {
-    voters = Array.from(new Set(votingSets(membership).flatMap((set) => set.map(({ id }) => id)))).sort()
-    knownVotersByName.set(membership, voters)
-  }
-  return voters
+  const cached = sortedVoterIdsCache.get(membership)
+  if (cached !== undefined) return cached
+  const ids = votingSets(membership).flatMap((voters) => voters.map(({ id }) => id))
+  const sorted = Array.from(new Set(ids)).sort()
+  sortedVoterIdsCache.set(membership, sorted)
+  return sorted
 }
 
-/** Cached, because a follower needs it for every message from its leader. */
-const knownVotersByName = new WeakMap<Membership, ReadonlyArray<NodeId.NodeId>>()
+/** The ids are cached because a follower needs them for every message from its leader. */
+const sortedVoterIdsCache = new WeakMap<Membership, ReadonlyArray<NodeId.NodeId>>()
 
 /**
- * The voter with this id, in either set. An id has the same store in both.
+ * The voter with this id. In a joint membership it may be in either set, and has the same store if it is in
+ * both.
  *
  * @since 0.1.0
  * @category functions
  */
 export const findVoter = (membership: Membership, id: NodeId.NodeId): Voter | undefined =>
   membership.voters.find((voter) => voter.id === id) ??
-  outgoingOf(membership).find((voter) => voter.id === id)
+  outgoingVoters(membership).find((voter) => voter.id === id)
 
 /**
  * Whether a voter has this id, regardless of which store the node is running with.
@@ -174,16 +180,20 @@ const codec = Schema.fromJsonString(Schema.toCodecJson(Membership))
 const encodeJson = Schema.encodeSync(codec)
 const decodeJson = Schema.decodeSync(codec)
 
-/** Encodes a configuration entry as JSON in UTF-8, which an operator can read in the log. */
+/**
+ * Encodes the payload of a configuration entry. It is JSON in UTF-8, so that an operator can read it in the
+ * log.
+ */
 export const toPayload = (membership: Membership): Uint8Array => {
-  let payload = payloads.get(membership)
-  if (payload === undefined)
-    payloads.set(membership, (payload = new TextEncoder().encode(encodeJson(membership))))
+  const cached = payloadCache.get(membership)
+  if (cached !== undefined) return cached
+  const payload = new TextEncoder().encode(encodeJson(membership))
+  payloadCache.set(membership, payload)
   return payload
 }
 
-/** Cached, because a node sends the same membership to each peer several times. */
-const payloads = new WeakMap<Membership, Uint8Array>()
+/** Payloads are cached because a node attaches the same membership to several messages for each peer. */
+const payloadCache = new WeakMap<Membership, Uint8Array>()
 
 /** Whether a payload is a valid configuration with at least one voter. */
 export const isReadable = (payload: Uint8Array): boolean => {
@@ -195,7 +205,7 @@ export const isReadable = (payload: Uint8Array): boolean => {
 }
 
 /**
- * Decodes a configuration entry; throws a `SchemaError` if it is invalid.
+ * Decodes the payload of a configuration entry. Throws a `SchemaError` if it is invalid.
  *
  * @since 0.1.0
  * @category encoding
@@ -274,16 +284,23 @@ export const MembershipRejection = Schema.TaggedUnion({
   RemovalNotNamed: { nodeIds: Schema.Array(NodeId.NodeId) },
   NoVoterLeft: {},
   NothingToChange: {},
-  /** The new voter's log matches only up to `matchIndex`, as far as the leader knows, or it is not ready. */
+  /**
+   * A node that would become a voter has not caught up. As far as the leader knows, its log matches only up
+   * to `matchIndex`. If that is not below `commitIndex`, the node has the log, but is not ready for another
+   * reason, such as not responding.
+   */
   LearnerLags: { nodeId: NodeId.NodeId, matchIndex: LogIndex, commitIndex: LogIndex },
   /**
-   * The new voter gets no entries, because it and the leader reject each other's connections. Waiting does
-   * not help.
+   * A node that would become a voter gets no entries, because it and the leader reject each other's
+   * connections. Waiting does not help.
    */
   LearnerRejected: { nodeId: NodeId.NodeId, detail: Schema.String },
-  /** The leader can reach only the new voters in `reachable`, and they do not form a majority. */
+  /**
+   * Of the `voters` that the change would leave, the leader can reach only those in `reachable`, which are
+   * not a majority.
+   */
   QuorumUnreachable: { voters: Schema.Array(NodeId.NodeId), reachable: Schema.Array(NodeId.NodeId) },
-  /** The autopilot would undo the change. */
+  /** The autopilot, which manages the members without an operator, would undo the change. */
   Vetoed: { detail: Schema.String }
 })
 export type MembershipRejection = typeof MembershipRejection.Type
@@ -327,42 +344,47 @@ export const describe: (rejection: MembershipRejection) => string = MembershipRe
 })
 
 /**
- * The record of a membership that an operator has forced. When a majority of the voters is permanently lost,
- * no membership change can be committed. An operator can then write one into the log of a stopped survivor.
- * It is a normal configuration entry with this record in its payload.
+ * The record of a membership that an operator has forced.
+ *
+ * When a majority of the voters is permanently lost, no membership change can be committed. An operator can
+ * then write a new membership directly into the log of a stopped survivor. The result is a normal
+ * configuration entry, whose JSON has this record in the additional field `recovery`.
  */
 export const MembershipRecovery = Schema.Struct({
-  /** The operator's clock, in milliseconds since the epoch. */
+  /** When the membership was forced, by the operator's clock, in milliseconds since the epoch. */
   atMillis: Schema.Natural,
   /** The previous membership; `null` if the log did not contain one. */
   previous: Schema.NullOr(Membership),
   /** The node on which the log was changed. */
   by: NodeId.NodeId,
   /**
-   * The index after which the log continues, above every index that the lost cluster issued
-   * (`machines/recovery/ForcedRecovery`).
+   * The index after which the log continues. State machines hand out log indexes as revisions and fencing
+   * tokens, so for a node that runs them, it is above every index that the lost cluster issued (see
+   * `machines/recovery/ForcedRecovery`). For a node of the `Raft` service, it is the index of the forced
+   * entry.
    */
   continuesAfter: LogIndex
 })
 export type MembershipRecovery = typeof MembershipRecovery.Type
 
-const recordKey = "recovery"
-const Carrier = Schema.Struct({ [recordKey]: Schema.optionalKey(MembershipRecovery) })
-const encodeMembership = Schema.encodeSync(Schema.toCodecJson(Membership))
-const encodeCarrier = Schema.encodeSync(Schema.toCodecJson(Carrier))
-const decodeCarrier = Schema.decodeSync(Schema.fromJsonString(Schema.toCodecJson(Carrier)))
+/** The field that a forced configuration entry has in addition to those of its membership. */
+const RecoveryField = Schema.Struct({ recovery: Schema.optionalKey(MembershipRecovery) })
+const encodeMembershipFields = Schema.encodeSync(Schema.toCodecJson(Membership))
+const encodeRecoveryField = Schema.encodeSync(Schema.toCodecJson(RecoveryField))
+const decodeRecoveryField = Schema.decodeSync(Schema.fromJsonString(Schema.toCodecJson(RecoveryField)))
 
 /**
- * Encodes a forced configuration entry. `fromPayload` decodes its members.
+ * Encodes the payload of a forced configuration entry. `fromPayload` decodes it like any other, and ignores
+ * the record of the recovery.
  *
  * @since 0.1.0
  * @category encoding
  */
 export const toRecoveryPayload = (membership: Membership, recovery: MembershipRecovery): Uint8Array => {
-  const fields = [encodeMembership(membership), encodeCarrier({ [recordKey]: recovery })]
-  return new TextEncoder().encode(JSON.stringify(Object.assign({}, ...fields)))
+  const fields = Object.assign({}, encodeMembershipFields(membership), encodeRecoveryField({ recovery }))
+  return new TextEncoder().encode(JSON.stringify(fields))
 }
 
-/** The record in a configuration entry, if it was forced. */
+/** The record of the recovery in a configuration entry's payload; `undefined` if the entry was not forced. */
 export const recoveryFromPayload = (payload: Uint8Array): MembershipRecovery | undefined =>
-  decodeCarrier(new TextDecoder().decode(payload))[recordKey]
+  decodeRecoveryField(new TextDecoder().decode(payload)).recovery

@@ -1,4 +1,10 @@
-/** The status of a Raft node, with its role and its health. */
+/**
+ * The status of a Raft node, with its role and its health, and the phrases that explain the health to
+ * operators. `trace/Health` computes the health.
+ *
+ * A node's _store_ is its data directory. The _log's time_ is the clock from which entries get their
+ * timestamps. It follows the leader's wall clock, but never goes backwards (see `consensus/Timestamps`).
+ */
 import * as Duration from "effect/Duration"
 import * as Schema from "effect/Schema"
 import { ClusterId } from "./ClusterIdentity.ts"
@@ -15,8 +21,9 @@ export const Role = Schema.Literals(["Follower", "PreCandidate", "Candidate", "L
 export type Role = typeof Role.Type
 
 /**
- * Whether a node can be relied on. The limit for `lagMillis` and `unflushedMillis` is four election timeouts.
- * Once a node has exceeded the limit, its lag must drop to half the limit before it is healthy again.
+ * Whether a node can be relied on. A node becomes unhealthy when `lagMillis` or `unflushedMillis` exceeds a
+ * limit of four election timeouts. Once its lag has exceeded the limit, it must drop to half the limit before
+ * the node is healthy again.
  */
 export const Health = Schema.Struct({
   /**
@@ -28,7 +35,8 @@ export const Health = Schema.Struct({
    * - `WrongStore`: it is up to date, but the membership names a different store for its id, so it does not
    *   count toward a majority.
    * - `Joining`: it is up to date, but is still a learner awaiting promotion.
-   * - `Contradicted`: it holds committed entries that a leader lacks, and is preserving them.
+   * - `Contradicted`: it holds committed entries that a leader lacks, and keeps them because it may have the
+   *   only copy.
    */
   state: Schema.Literals([
     "Healthy",
@@ -56,14 +64,15 @@ export const Health = Schema.Struct({
    */
   clockSkewSeconds: Schema.Int,
   /**
-   * How far the log's time is ahead of that median, because a node with a wrong clock was once the leader. It
-   * is negative if the log's time is behind, because the clocks jumped ahead during the current term. Only
-   * the leader can tell that.
+   * How far the log's time is ahead of the median of the voters' clocks. It is positive if a node whose clock
+   * was ahead was once the leader. It is negative if the clocks jumped ahead during the current term, but
+   * only the leader can detect that case.
    */
   logAheadSeconds: Schema.Int
 })
 export type Health = typeof Health.Type
 
+/** What an operator is told about a node in the state `Contradicted`. */
 export const describeContradiction =
   "this node has committed entries that a leader lacks, most likely because a node was started on an old copy of its directory. " +
   "It may have the only copy of acknowledged writes, so it keeps its data. Copy its directory before you do anything else. " +
@@ -101,7 +110,10 @@ export const describeHealth = ({ lagMillis, state, unflushedMillis }: Health): s
   }
 }
 
-/** Smaller differences may just be message delays. The alerts use the same limit. */
+/**
+ * A difference between clocks is reported only above this limit, because a smaller one may just be the delay
+ * of messages. The alerts use the same limit.
+ */
 const toleratedSkewSeconds = 10
 
 /** Formats a difference between clocks, such as "365d 2h". */
@@ -109,13 +121,15 @@ export const formatSkew = (seconds: number): string =>
   Duration.format(Duration.seconds(Math.round(Math.abs(seconds))))
 
 /**
- * What is wrong with a node's clock or, failing that, with the log's time, as a phrase for operators;
- * `undefined` if nothing is.
+ * A phrase for operators that says what is wrong with the node's clock. If the clock is right, it says what
+ * is wrong with the log's time. `undefined` if both are right.
  */
 export const describeClock = (health: Omit<Health, "state">): string | undefined => {
   const { clockSkewSeconds, logAheadSeconds } = health
-  if (Math.abs(clockSkewSeconds) > toleratedSkewSeconds)
-    return `its clock is ${formatSkew(clockSkewSeconds)} ${clockSkewSeconds > 0 ? "ahead of" : "behind"} its peers' clocks. Check the time service on the hosts`
+  if (Math.abs(clockSkewSeconds) > toleratedSkewSeconds) {
+    const direction = clockSkewSeconds > 0 ? "ahead of" : "behind"
+    return `its clock is ${formatSkew(clockSkewSeconds)} ${direction} its peers' clocks. Check the time service on the hosts`
+  }
   if (logAheadSeconds > toleratedSkewSeconds)
     return (
       `the log's time is ${formatSkew(logAheadSeconds)} ahead of the clock. Check the clock. If it is right, a node with a ` +
@@ -143,8 +157,8 @@ const PeerStatuses = Schema.Array(
      */
     isReachable: Schema.Boolean,
     /**
-     * The store with which it last connected to the leader; `null` if it has never connected. A voter counts
-     * only with the store in the membership.
+     * The store with which the peer last connected to the leader; `null` if it has never connected. A voter
+     * counts toward a quorum only if this is the store that the membership names for it.
      */
     storeId: Schema.NullOr(StoreId),
     /**
@@ -156,7 +170,8 @@ const PeerStatuses = Schema.Array(
     /** What a peer that is far behind is being sent; `null` if the peer is keeping up, or is away. */
     receiving: Schema.NullOr(Schema.Literals(["Entries", "Snapshot"])),
     /**
-     * Roughly how many bytes it is missing: the rest of a snapshot, if it needs one, and all later entries.
+     * Roughly how many bytes the peer is missing: the rest of a snapshot, if it needs one, and all later
+     * entries.
      */
     missingBytes: Schema.Natural
   })
@@ -176,8 +191,9 @@ export const NodeStatus = Schema.Struct({
   /** The bootstrap members that have not answered yet, while the cluster is being created. */
   missingBootstrapMembers: Schema.Array(NodeId),
   /**
-   * Why this node, which has no cluster, is not creating one: its archive already has a history, or it is
-   * waiting to join a cluster that it has met.
+   * Why this node, which has no cluster, is not creating one. Either its archive already holds the backups
+   * and log of a cluster, or the node has met an existing cluster and is waiting to join it. `null` if
+   * nothing blocks it.
    */
   bootstrapBlockedReason: Schema.NullOr(Schema.String),
   /** Peers that are not connected because one of the two nodes refuses the other. */
@@ -204,5 +220,8 @@ export const NodeStatus = Schema.Struct({
 })
 export type NodeStatus = typeof NodeStatus.Type
 
-/** The part of the status whose changes a node announces. */
+/**
+ * The part of the status that a node publishes whenever it changes, so that fibers can wait for a change (see
+ * `announce` in `node/Node`).
+ */
 export type AnnouncedStatus = Pick<NodeStatus, "leader" | "membership" | "role" | "term" | "transferTo">

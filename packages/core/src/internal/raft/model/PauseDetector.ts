@@ -1,15 +1,19 @@
 /**
- * Measures how long this process was paused: its event loop was blocked, it got no CPU time, or it was
+ * Measures how long this process was _paused_: its event loop was blocked, it got no CPU time, or it was
  * stopped.
  *
- * After a pause, timers fire before the messages that arrived in the meantime are read. Without this
- * measurement a node would mistake its own pause for silence from its leader, its followers or its disk
- * (Lifeguard calls the remedy local health awareness). A pause is detected when a continuously ticking timer
- * fires late. The first caller after a pause finds that timer overdue, so the result does not depend on the
- * order in which fibers resume.
+ * After a pause, timers fire before the messages that arrived in the meantime are read. So a node would
+ * mistake its own pause for silence from its leader, its followers or its disk. To prevent that, the timeouts
+ * that blame a peer or the disk leave out the time that is measured here. (The Lifeguard paper calls this
+ * local health awareness. See also docs/decisions/pauses-and-slow-disks.md.)
  *
- * The time until a tick is due always counts as running. So up to one tick of each pause goes unnoticed, and
- * the timeouts of a node that is always late still expire, after a bounded number of event loop iterations.
+ * A timer _ticks_ continuously, and the time by which a tick is late counts as a pause. The timer's own fiber
+ * need not be the first to run after a pause. So every method checks whether the tick is overdue before it
+ * answers, and the result does not depend on the order in which fibers resume.
+ *
+ * The time until a tick is due always counts as running. So up to one tick of each pause goes unnoticed. In
+ * return, the timeouts of a node that is always late still expire, after a bounded number of event loop
+ * iterations.
  */
 import * as Effect from "effect/Effect"
 import type { ResolvedConfig } from "./ResolvedConfig.ts"
@@ -17,19 +21,29 @@ import type { ResolvedConfig } from "./ResolvedConfig.ts"
 const ticksPerElectionTimeout = 5
 
 /** A timer that is late by less than this fraction of a tick indicates a busy process, not a pause. */
-const toleratedShare = 1 / 5
+const toleratedLatenessInTicks = 1 / 5
 
-/** How many pauses `pausedSince` remembers. There is at most about one per tick. */
-const maxRemembered = 64
+/**
+ * How many pauses are kept for `pausedSince`. There is at most about one per tick, so they cover at least a
+ * dozen election timeouts.
+ */
+const maxRecentPauses = 64
 
 export class PauseDetector {
   private readonly nowMillis: () => number
   private readonly tickMillis: number
-  /** When the next tick is due, or the time up to which its lateness has been counted. */
+  /**
+   * The time from which lateness is counted. The timer sets it to when its next tick is due, and `totalAt`
+   * advances it past the lateness that it has counted. It is infinite while the timer is not running.
+   */
   private dueMillis = Number.POSITIVE_INFINITY
-  private readonly recent: Array<{ readonly fromMillis: number; untilMillis: number }> = []
+  /** The latest pauses, oldest first. */
+  private readonly recentPauses: Array<{ readonly fromMillis: number; untilMillis: number }> = []
+  /** The sum of all pauses so far. */
   private totalMillis = 0
+  /** `totalMillis` without the time that `onBlockingFsync` has blamed on the disk. */
   private ownMillis = 0
+  /** The value of `totalMillis` at the last call of `takeUnreported`. */
   private reportedMillis = 0
 
   constructor(config: Pick<ResolvedConfig, "electionTimeoutMillis">, nowMillis: () => number) {
@@ -40,28 +54,42 @@ export class PauseDetector {
   /** The timer. Pauses are detected only while it is running. */
   readonly run: Effect.Effect<never> = Effect.suspend(() => {
     const nowMillis = this.nowMillis()
+    // Count the lateness of this tick before `dueMillis` moves on to the next one.
     this.totalAt(nowMillis)
     this.dueMillis = nowMillis + this.tickMillis
     return Effect.sleep(this.tickMillis)
   }).pipe(
     Effect.forever({ disableYield: true }),
-    Effect.ensuring(Effect.sync(() => (this.dueMillis = Number.POSITIVE_INFINITY)))
+    Effect.ensuring(
+      Effect.sync(() => {
+        this.dueMillis = Number.POSITIVE_INFINITY
+      })
+    )
   )
 
-  /** The sum of all pauses up to `nowMillis`, which the caller has just read from the monotonic clock. */
+  /**
+   * Records a pause if the tick is overdue, and returns the sum of all pauses so far. The other methods call
+   * it to bring the fields up to date. Here and below, the caller must have just read `nowMillis` from the
+   * monotonic clock.
+   */
   totalAt(nowMillis: number): number {
     const lateMillis = nowMillis - this.dueMillis
-    if (lateMillis <= this.tickMillis * toleratedShare) return this.totalMillis
-    const last = this.recent.at(-1)
-    if (last?.untilMillis === this.dueMillis) last.untilMillis = nowMillis
-    else this.recent.push({ fromMillis: this.dueMillis, untilMillis: nowMillis })
-    if (this.recent.length > maxRemembered) this.recent.shift()
+    if (lateMillis <= this.tickMillis * toleratedLatenessInTicks) return this.totalMillis
+    // If the timer has not ticked since the last pause was recorded, that pause has continued.
+    const lastPause = this.recentPauses.at(-1)
+    if (lastPause?.untilMillis === this.dueMillis) lastPause.untilMillis = nowMillis
+    else this.recentPauses.push({ fromMillis: this.dueMillis, untilMillis: nowMillis })
+    if (this.recentPauses.length > maxRecentPauses) this.recentPauses.shift()
     this.dueMillis = nowMillis
     this.ownMillis += lateMillis
-    return (this.totalMillis += lateMillis)
+    this.totalMillis += lateMillis
+    return this.totalMillis
   }
 
-  /** The sum of the pauses since the previous call. Each turn reports it to the rules. */
+  /**
+   * The sum of the pauses since the previous call. The actor calls this in each turn, and passes the result
+   * to the Raft rules as a `Paused` event.
+   */
   takeUnreported(nowMillis: number): number {
     const unreportedMillis = this.totalAt(nowMillis) - this.reportedMillis
     this.reportedMillis = this.totalMillis
@@ -77,17 +105,24 @@ export class PauseDetector {
   /** How long this process was paused between `sinceMillis` and `nowMillis`. */
   pausedSince(sinceMillis: number, nowMillis: number): number {
     this.totalAt(nowMillis)
-    let millis = 0
-    for (let at = this.recent.length - 1; at >= 0 && this.recent[at]!.untilMillis > sinceMillis; at--)
-      millis += this.recent[at]!.untilMillis - Math.max(this.recent[at]!.fromMillis, sinceMillis)
-    return millis
+    let pausedMillis = 0
+    for (let position = this.recentPauses.length - 1; position >= 0; position--) {
+      const { fromMillis, untilMillis } = this.recentPauses[position]!
+      if (untilMillis <= sinceMillis) break
+      pausedMillis += untilMillis - Math.max(fromMillis, sinceMillis)
+    }
+    return pausedMillis
   }
 
   /**
-   * An fsync has just blocked the event loop for `millis`. The process was paused, but the disk is to blame.
+   * Called by the storage when an fsync has just blocked the event loop for `millis`. The process was paused,
+   * but the disk is to blame, so that time is left out of {@link ownTotalAt}.
    */
   readonly onBlockingFsync = (millis: number): void => {
-    const before = this.ownMillis
-    this.ownMillis = Math.max(before, this.ownTotalAt(this.nowMillis()) - millis)
+    const ownBeforeMillis = this.ownMillis
+    const ownWithFsyncMillis = this.ownTotalAt(this.nowMillis())
+    // Up to a tick of the fsync has not been counted as a pause, so subtracting all of it could also take
+    // away earlier pauses.
+    this.ownMillis = Math.max(ownBeforeMillis, ownWithFsyncMillis - millis)
   }
 }

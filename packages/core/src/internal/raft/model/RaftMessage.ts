@@ -1,16 +1,24 @@
 /**
  * The messages between peers: the RPCs from the paper (figures 2 and 13), those from the thesis for
- * pre-votes, leadership transfers and reads, and some specific to this library, for example to forward a
- * command to the leader. Requests and replies are separate messages, because an actor does not wait for
- * replies.
+ * pre-votes, leadership transfers and reads, and some that are specific to this library, for example to
+ * forward a command to the leader. Section numbers refer to the paper unless they name the thesis. The
+ * _rules_ are the pure functions in `consensus` that implement Raft.
  *
- * Every message contains its sender's term, except `PreVote`, which contains the next one. A higher term
- * makes the receiver a follower in that term, except in a `PreVote`, in a `RequestVote` to a node that
- * protects a leader (unless it belongs to a leadership transfer), and in the messages that do not concern the
- * rules (see {@link concernsRules}). A reply only counts if the receiver is still in the same term (rule 5 of
- * the Raft Locking Advice, see docs/tutorials/from-go-to-effect.md). Here the exceptions are `ForwardReply`,
- * and a granted `PreVoteReply`, for which `requestedTerm` is compared. Pre-votes have their own messages, so
- * that a pre-vote cannot be counted as a vote. The transport adds the sender and the receiver.
+ * Requests and replies are separate messages, because the fiber that runs the rules never waits for a reply.
+ * No message names its sender or its receiver, because the transport adds them. Pre-votes have their own
+ * messages, so that a pre-vote cannot be counted as a vote.
+ *
+ * Every message has a `term`, which is its sender's current term. Only in a `PreVote` is it the next one. A
+ * higher term makes the receiver a follower in that term, except in these messages:
+ *
+ * - A `PreVote`.
+ * - A `RequestVote` to a node that still trusts its leader (`protectsLeader`), unless the election is part of a
+ *   leadership transfer.
+ * - The messages that are not for the rules (see {@link concernsRules}).
+ *
+ * A reply counts only if the receiver is still in the reply's term (rule 5 of the Raft Locking Advice, see
+ * docs/tutorials/from-go-to-effect.md). There are two exceptions: this does not apply to a `ForwardReply`,
+ * and for a granted `PreVoteReply`, the receiver compares `requestedTerm` instead.
  *
  * `wire/MessageCodec` encodes the frequent messages by hand, and the others from these Schemas. The Schemas
  * are also used by the trace, the tests, and transports that send JSON.
@@ -29,7 +37,7 @@ import { TraceParent } from "./Spans.ts"
 import { Term } from "./Term.ts"
 import { MachineId } from "./MachineId.ts"
 
-/** The JSON form of a block. The other fields follow from the bytes. */
+/** The JSON form of an `EntryBlock`. `fromJsonBlock` computes its other fields from the bytes. */
 const JsonBlock = Schema.Struct({ firstIndex: LogIndex, bytes: Schema.Uint8Array })
 
 const fromJsonBlock = (json: typeof JsonBlock.Type): Effect.Effect<EntryBlock, SchemaIssue.InvalidValue> => {
@@ -39,6 +47,10 @@ const fromJsonBlock = (json: typeof JsonBlock.Type): Effect.Effect<EntryBlock, S
     : Effect.succeed(block)
 }
 
+/**
+ * The Schema of an `EntryBlock`. A block in memory is only checked for its shape, but one that is decoded
+ * from JSON is validated.
+ */
 const Block = Schema.declare(
   (u): u is EntryBlock => typeof u === "object" && u !== null && "firstIndex" in u && "offsets" in u,
   {
@@ -55,8 +67,9 @@ const Block = Schema.declare(
 )
 
 /**
- * The newest configuration in the sender's log that contains both the sender and the receiver. It is included
- * if the receiver may not have it yet, and so may not know that the sender is a member (see
+ * A field of requests: the newest configuration in the sender's log that contains both the sender and the
+ * receiver. A node drops messages from non-members, so a receiver that is behind would ignore a sender that
+ * has joined in the meantime. The field is included if the receiver may not have that configuration yet (see
  * `consensus/MessageCheck`).
  */
 const configuration = Schema.optionalKey(Configuration)
@@ -88,8 +101,9 @@ export const PreVoteReply = Schema.TaggedStruct("PreVoteReply", {
 export type PreVoteReply = typeof PreVoteReply.Type
 
 /**
- * A candidate asks for a vote (section 5.2). The request and the reply carry store ids, because the store
- * behind either node id may change while they are in flight.
+ * A candidate asks for a vote (section 5.2). A vote belongs to a node id together with a store, that is, a
+ * data directory. The request and the reply carry store ids, because either node may restart with a different
+ * store while they are in flight.
  */
 export const RequestVote = Schema.TaggedStruct("RequestVote", {
   term: Term,
@@ -123,8 +137,9 @@ export const AppendEntries = Schema.TaggedStruct("AppendEntries", {
   blocks: Schema.Array(Block),
   leaderCommit: LogIndex,
   /**
-   * Echoed in the reply. The leader uses it to confirm its leadership for reads (section 8; see
-   * consensus/ReadIndex).
+   * The number of the leader's newest _round_ of appends, which the reply echoes. Once a quorum has replied
+   * to a round, the leader knows that it still led when that round began, and can confirm reads (section 8;
+   * see `consensus/ReadIndex`).
    */
   round: Schema.Natural,
   /** How far the receiver's wall clock is ahead of the majority's; negative if it is behind. */
@@ -145,8 +160,9 @@ export const AppendEntriesAccepted = Schema.TaggedStruct("AppendEntriesAccepted"
   term: Term,
   matchIndex: LogIndex,
   /**
-   * The last index that the follower has applied (see consensus/PreferredVoters). A learner reports 0 until
-   * its state has passed the startup check, and is not promoted until then.
+   * The last index that the follower has applied, which shows whether its state machine keeps up (see
+   * `consensus/PreferredVoters`). A learner reports 0 until it has verified the state with which it started,
+   * which keeps the leader from promoting it too early (docs/decisions/start-check.md).
    */
   appliedIndex: LogIndex,
   /** The follower holds so many unapplied entries that it wants no more for now (see consensus/Unapplied). */
@@ -163,39 +179,48 @@ export const AppendEntriesRejected = Schema.TaggedStruct("AppendEntriesRejected"
   prevLogIndex: LogIndex,
   /** Term of the follower's entry at that index; 0 if its log is shorter. */
   conflictTerm: Term,
-  /** First uncommitted index of `conflictTerm` in the follower's log, or the index after its last entry. */
+  /**
+   * The first uncommitted index of `conflictTerm` in the follower's log. If the log is too short, the index
+   * after its last entry. It lets the leader go back by more than one entry at a time (section 5.3).
+   */
   conflictIndex: LogIndex,
   round: Schema.Natural
 })
 export type AppendEntriesRejected = typeof AppendEntriesRejected.Type
 
 /**
- * Rejects a request from a term earlier than `term` (section 5.1). It contains nothing else, because the
- * requester may already lead `term`, and could mistake any other kind of reply for the answer to a request in
- * that term.
+ * Rejects a request from a term earlier than `term` (section 5.1). An ordinary rejection would not be safe.
+ * By the time it arrives, the requester may have become the leader of `term`, and would mistake it for the
+ * answer to a request that it has sent in that term.
  */
 export const StaleTerm = Schema.TaggedStruct("StaleTerm", { term: Term })
 export type StaleTerm = typeof StaleTerm.Type
 
 /**
- * Why a leader transfers its leadership. It decides whether the target stays although a better voter keeps
- * up:
+ * Why a leader transfers its leadership. The kind decides whether the target keeps the leadership even if the
+ * option `preferredLeader` favours another voter (see `consensus/PreferredLeader`):
  *
- * - `Manual`: an operator has named the target, so it stays.
- * - `Drain`: the leader is about to be stopped, removed or upgraded, and must not get its leadership back. The
- *   target stays until that leader has left.
- * - `Automatic`: the target was only the best choice at that moment, so it does not stay.
+ * - `Manual`: an operator has named the target, so the target keeps it.
+ * - `Drain`: the old leader is about to be stopped, removed or upgraded, and must not get its leadership back.
+ *   The target keeps it until the old leader has left.
+ * - `Automatic`: the target was only the best choice at that moment, so it hands over to a better voter that
+ *   keeps up.
  */
 export type TransferKind = "Manual" | "Drain" | "Automatic"
 
 /**
- * The leader asks a follower to start an election immediately (thesis, section 3.10). Without either optional
- * field, which earlier releases neither send nor read, the transfer counts as a `Drain`.
+ * The leader asks a follower to start an election immediately (thesis, section 3.10). The optional fields
+ * tell the follower the {@link TransferKind}. If both are absent, the transfer counts as a `Drain`. A leader
+ * that has no preferred leaders sends neither.
  */
 export const TimeoutNow = Schema.TaggedStruct("TimeoutNow", {
   term: Term,
+  /** `true` in a `Manual` transfer. */
   isManual: Schema.optionalKey(Schema.Boolean),
-  /** In an `Automatic` transfer, the sender's option `preferredLeader`. */
+  /**
+   * In an `Automatic` transfer, the sender's option `preferredLeader`. If the receiver's list differs, it
+   * treats the transfer as a `Drain`, so that the two don't pass the leadership back and forth.
+   */
   preferredLeaders: Schema.optionalKey(Schema.Array(NodeId))
 })
 export type TimeoutNow = typeof TimeoutNow.Type
@@ -239,8 +264,8 @@ export const InstallSnapshotReply = Schema.TaggedStruct("InstallSnapshotReply", 
 export type InstallSnapshotReply = typeof InstallSnapshotReply.Type
 
 /**
- * Forwards a command that was proposed on this node to the leader. Remote clients are told where the leader
- * is instead.
+ * A follower forwards a command that was proposed in its own process to the leader. Commands of remote
+ * clients are not forwarded: those clients are told where the leader is.
  */
 export const ForwardProposal = Schema.TaggedStruct("ForwardProposal", {
   term: Term,
@@ -265,8 +290,11 @@ export const ForwardAbandoned = Schema.TaggedStruct("ForwardAbandoned", {
 export type ForwardAbandoned = typeof ForwardAbandoned.Type
 
 /**
- * The leader has this forwarded command. Sent for each 32 KiB of commands, and repeatedly while the oldest is
- * queued.
+ * The leader has received this forwarded command. It sends the message for two purposes:
+ *
+ * - After each 32 KiB of commands, because the follower limits the bytes that are on their way.
+ * - Repeatedly for the follower's oldest command that is still queued, so that the follower keeps waiting for
+ *   it.
  */
 export const ForwardQueued = Schema.TaggedStruct("ForwardQueued", { term: Term, requestId: Schema.Natural })
 export type ForwardQueued = typeof ForwardQueued.Type
@@ -275,7 +303,10 @@ export type ForwardQueued = typeof ForwardQueued.Type
 export const ForwardOutcome = Schema.TaggedUnion({
   /** Applied at `index`. `reply` is the application's encoded reply. */
   Applied: { reply: Schema.Uint8Array, index: LogIndex, term: Term },
-  /** `reason` is encoded by the application. */
+  /**
+   * The call has failed. The application encodes `reason`, which says whether the command may have taken
+   * effect.
+   */
   Failed: { reason: Schema.String }
 })
 export type ForwardOutcome = typeof ForwardOutcome.Type
@@ -293,7 +324,10 @@ export const ApplicationMessage = Schema.TaggedStruct("ApplicationMessage", {
   payload: Schema.Uint8Array
 })
 
-/** A message between the autopilots on two members. It is opaque to the core. */
+/**
+ * A message between the autopilots on two members. (The autopilot changes the members without an operator.)
+ * Its text is opaque to the core.
+ */
 export const Note = Schema.TaggedStruct("Note", { term: Term, text: Schema.String })
 
 /**
@@ -333,12 +367,17 @@ export const isReply = (tag: RaftMessage["_tag"]): boolean =>
   tag === "StaleTerm" ||
   tag.endsWith("Reply")
 
-/** Whether a message is for the rules. The others forward commands, or belong to the application. */
+/**
+ * Whether a message is for the rules. The others forward commands, or belong to the application or the
+ * autopilot.
+ */
 export const concernsRules = ({ _tag }: RaftMessage): boolean =>
   !_tag.startsWith("Forward") && _tag !== "Note" && _tag !== "ApplicationMessage"
 
 /**
- * This many bytes of a long message count as contact with its sender. If every byte did, a leader whose own
- * links only trickle would never be replaced.
+ * On a slow link, heartbeats wait behind a long message, so its sender would seem dead. Therefore, each time
+ * this many bytes of the message have arrived, they count as contact with the sender (see
+ * `consensus/SlowLink`). If every single byte counted, a leader whose own links only trickle would never be
+ * replaced.
  */
 export const contactBytes = 32 * 1024

@@ -1,6 +1,6 @@
 /**
- * The metadata of a snapshot (paper, section 7). A snapshot contains the state as of an index, and replaces
- * the log up to that index.
+ * The metadata of a snapshot (paper, section 7), and the interfaces through which an application writes and
+ * restores its state. A snapshot contains the state as of an index, and replaces the log up to that index.
  */
 import * as Schema from "effect/Schema"
 import { withApplicationFields } from "./ApplicationFields.ts"
@@ -29,44 +29,59 @@ export const SnapshotMeta = withApplicationFields({
   lastTerm: Term,
   /** The timestamp of that entry, in milliseconds since the epoch. Later timestamps are never lower. */
   lastTimestampMillis: Schema.Finite,
-  /** The timestamp of the first entry of `lastTerm` (see `ApplyMeta`). */
+  /**
+   * The timestamp of the first entry of `lastTerm`. Handlers see it as `ApplyMeta.termStartMillis`, so it
+   * must outlive that entry.
+   */
   termStartMillis: Schema.Finite,
   /** The membership as of that entry. */
   membership: Membership,
   /**
-   * The log is dropped at least up to this index: a peer may be unable to apply those entries, so it must get
-   * the snapshot.
+   * The entries up to this index must not be sent to peers, and are dropped from the log. A peer may be
+   * unable to apply them, for example because they are for a state machine that has been removed since. A
+   * peer that lacks them gets the snapshot instead.
    */
   obsoleteIndex: Schema.optionalKey(LogIndex),
   /**
-   * The size of the application's own files. Present only in a mark: a snapshot that leaves those files out,
-   * because they are durable at least up to `lastIndex`.
+   * The size of the files in which the application keeps its state itself, such as a database. Present only
+   * in a _mark_: a snapshot that leaves those files out, and only records that they are durable at least up
+   * to `lastIndex`.
    */
   ownFileBytes: Schema.optionalKey(Schema.Natural)
 })
 export type SnapshotMeta = typeof SnapshotMeta.Type
 
-/** A snapshot of the state machines. Later commands do not change it, even if it is consumed later. */
+/**
+ * A snapshot of the state machines that is yet to be written. Its chunks show the state at `meta.lastIndex`,
+ * even if more commands are applied before they are consumed.
+ */
 export interface MachineSnapshot {
   readonly meta: SnapshotMeta
   /** The bytes of the state, encoded lazily as they are consumed. */
   readonly chunks: Iterable<Uint8Array>
 }
 
-/** A state that is being restored from a snapshot. Only the most recently started restoration is used. */
+/**
+ * A new state that is being built from the chunks of a snapshot, alongside the current state. Only the most
+ * recently started restoration is used.
+ */
 export interface Restoration {
   /**
-   * Adds the next chunk, which may be any size. Its bytes are never modified, so they may be kept. Should
-   * take at most a few milliseconds.
+   * Adds the next chunk, which may be any size. Nobody modifies the chunk's bytes afterwards, so the
+   * restoration may keep them without a copy. A call should take at most a few milliseconds, because it
+   * blocks the event loop.
    */
   readonly add: (chunk: Uint8Array) => void
 
   /**
-   * For an `add` that only queues its chunk: decodes for a few milliseconds, and returns whether more is
-   * queued.
+   * Needed only if `add` queues its chunk instead of decoding it. Decodes queued data for a few milliseconds,
+   * and returns whether any is left.
    */
   readonly step?: (() => boolean) | undefined
 
-  /** Replaces the state. Throws, and leaves the state unchanged, if the snapshot is invalid. */
+  /**
+   * Replaces the current state with the new one. Throws, and leaves the state unchanged, if the snapshot is
+   * invalid.
+   */
   readonly finish: () => void
 }

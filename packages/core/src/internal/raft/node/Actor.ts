@@ -1,6 +1,11 @@
 /**
- * The actor: the fiber that owns a node's state. It handles the mail in turns, and passes the results to the
- * other fibers.
+ * The _actor_: the one fiber that changes a node's Raft state. `Raft.start` forks it.
+ *
+ * It works in _turns_. In each turn it takes all _mail_ from its mailbox: messages from peers, timers,
+ * completed writes and callers' requests. `Turn.run` applies the pure rules of Raft to that batch, which
+ * gives a new state and a list of _actions_. The actor then carries out the actions, or passes them on to
+ * other fibers, so that it never waits for the disk, the network or the state machine. If the actor fails,
+ * the node stops.
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -16,9 +21,11 @@ import type { Snapshots } from "./Snapshots.ts"
 import * as Turn from "./Turn.ts"
 
 /**
- * Runs until the mailbox is closed. At each `yield*` other fibers may run, and the actor may be interrupted.
- * So there must be none between taking a batch and `calls.settle`, or the callers in that batch would never
- * get an answer.
+ * Runs until the mailbox is closed.
+ *
+ * There must be no `yield*` between taking a batch and `calls.settle`. At each `yield*` other fibers may run,
+ * and the actor may be interrupted. The calls in the batch have left the mailbox by then, and until
+ * `calls.settle` has recorded or answered them, their callers could be left without an answer.
  */
 export const run = Effect.fnUntraced(function* (
   node: Node,
@@ -29,6 +36,7 @@ export const run = Effect.fnUntraced(function* (
 ) {
   const outbox = new Outbox(peers.send)
   const roles = yield* RoleFibers.make(node, peers.send, snapshots)
+  // The last index of the snapshot with which the node started, or of the latest one from a leader.
   let { snapshotIndex } = node.recovered
   while (true) {
     const batch = yield* Queue.takeAll(node.mailbox.queue)
@@ -36,23 +44,26 @@ export const run = Effect.fnUntraced(function* (
     const { actions, after, before } = turn
     calls.settle(turn)
 
+    // Send the messages, except those that must wait for a write, and feed the log writer and the applier.
     outbox.release(actions, after.durability.durableSeq)
     if (actions.some(isPersist)) yield* Queue.offerAll(node.writes, actions.filter(isPersist))
-    snapshotIndex = installedIndex(actions) ?? snapshotIndex
+    snapshotIndex = installedSnapshotIndex(actions) ?? snapshotIndex
     if (after.commitIndex > before.commitIndex)
       yield* Queue.offer(node.applyCh, { log: after.log, commitIndex: after.commitIndex, snapshotIndex })
+
+    // Let the rest of the node react. `roles` runs the current role's fibers, such as its timers.
     if (hasStatusChanged(before, after)) yield* announce(node)
     application.onTurn?.(turn)
     snapshots.onTurn(turn)
     yield* peers.onTurn(turn)
     yield* roles.reconcile(after)
 
-    // The runtime yields after a number of steps, however long they take. Sockets and timers come before the
-    // next turn.
+    // If more mail is waiting, `takeAll` would return at once. Effect preempts a fiber only after a number of
+    // steps, however long they take, so yield here to let sockets and timers run before the next turn.
     if (Queue.sizeUnsafe(node.mailbox.queue) > 0) yield* Effect.yieldNow
   }
 }, Effect.scoped)
 
 /** The last index of the leader's snapshot, if the turn installed one. */
-const installedIndex = (actions: ReadonlyArray<Action>): LogIndex | undefined =>
+const installedSnapshotIndex = (actions: ReadonlyArray<Action>): LogIndex | undefined =>
   actions.findLast((action) => action._tag === "RestoreMachine")?.snapshot.lastIndex
