@@ -4,7 +4,9 @@ import { describe, MembershipRejection } from "../model/Membership.ts"
 import { NodeId } from "../model/NodeId.ts"
 import { type Outcome, Temporary } from "./Reason.ts"
 
-/** The tags of the rejections that soon clear up on their own. */
+/**
+ * The tags of the rejections whose cause soon passes on its own, so that the same change is worth retrying.
+ */
 export const temporaryRejections: ReadonlySet<string> = new Set<MembershipRejection["_tag"]>([
   "NothingCommittedYet",
   "ChangeInFlight",
@@ -30,20 +32,22 @@ export class MembershipRejected extends Temporary<MembershipRejected>()("Members
 }
 
 /**
- * Leadership was not transferred to `to`. No command is affected.
+ * A leadership transfer was refused, or was not seen to succeed. No command is affected.
  *
  * @since 0.1.0
  * @category errors
  */
 export class TransferFailed extends Temporary<TransferFailed>()("TransferFailed", {
+  /** The target of the transfer, or `null` if the choice was left to the leader and is not known. */
   to: Schema.NullOr(NodeId),
   detail: Schema.String,
   /**
-   * The transfer was not refused, so the leader may have changed or may still change: `outcome` is "unknown".
+   * True if the transfer failed without being refused, for example by timing out. The leader may then have
+   * changed or may still change, so `outcome` is "unknown".
    */
   hasBegun: Schema.optionalKey(Schema.Boolean),
   /**
-   * The transfer was refused because another one is in progress, or because no successor is currently
+   * True if the transfer was refused because another one is in progress, or because no successor is currently
    * reachable.
    */
   isTemporary: Schema.optionalKey(Schema.Boolean)

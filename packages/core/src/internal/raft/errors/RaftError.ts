@@ -1,4 +1,15 @@
-/** The error that all calls fail with, and the groups into which it sorts specific reasons. */
+/**
+ * The error that all public calls fail with, and the functions that create it.
+ *
+ * Inside a node, a call fails with a _specific reason_, such as `NoLeader` or `CommandTooLarge` (see
+ * `Reason.ts`). A public method wraps that reason in a `RaftError`. If the reason belongs to a _group_, it is
+ * first wrapped in that group, so that callers have fewer cases to handle:
+ *
+ *     RaftError { reason: NoLeader }
+ *     RaftError { reason: ReasonGroup { _tag: "InvalidInput", cause: CommandTooLarge } }
+ *
+ * In this file, the type parameter `R` is the union of the reasons and groups that one method declares.
+ */
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import { isStop, type Outcome, type Reason, type Stop } from "./Reason.ts"
@@ -14,7 +25,7 @@ export class ReasonGroup<Cause extends Reason<string>> extends Data.Error<{
   readonly _tag: Cause["group"]
   readonly cause: Cause
 }> {
-  /** Groups are not nested. */
+  /** A group is itself a `Reason`, but never belongs to another group. */
   declare readonly group: undefined
 
   override get name(): string {
@@ -49,8 +60,8 @@ export class RaftError<R extends Reason> extends Data.TaggedError("RaftError")<{
   }
 
   /**
-   * The value that a handler threw, with its stack trace. Available only in the process that ran the handler;
-   * it is never sent to another.
+   * The value that a handler threw, with its stack trace. It is available only in the process that ran the
+   * handler, and is never sent to another process.
    */
   override get cause(): unknown {
     return specificOf<Reason>(this.reason).cause
@@ -71,41 +82,49 @@ export class RaftError<R extends Reason> extends Data.TaggedError("RaftError")<{
   }
 }
 
-/**
- * Puts a specific reason into its group, if it has one. It must be one of `R`, or the cause of one. Every `R`
- * includes `NodeStopped`, whose causes depend on the node's application, so any `Stop` is accepted.
- */
-export const toGroup = <R extends Reason>(cause: CauseOf<R>): R =>
-  (cause.group === undefined
-    ? cause
-    : new ReasonGroup({ _tag: cause.group, cause: cause as Reason<string> })) as R
+/** The specific reasons in `R`: each group is replaced by its causes. */
+type Specific<R> = R extends ReasonGroup<infer Cause> ? Cause : R
 
-export const fromReason = <R extends Reason>(reason: CauseOf<R>): RaftError<R> =>
+/**
+ * The specific reasons that may be turned into a `RaftError<R>`. Any `Stop` is accepted, because every `R`
+ * includes the group `NodeStopped`, whose causes depend on the node's application.
+ */
+type AllowedReason<R extends Reason> = NoInfer<Specific<R>> | Stop
+
+/** Wraps a specific reason in its group. A reason that has no group is returned as it is. */
+export const toGroup = <R extends Reason>(reason: AllowedReason<R>): R =>
+  (reason.group === undefined
+    ? reason
+    : new ReasonGroup({ _tag: reason.group, cause: reason as Reason<string> })) as R
+
+export const fromReason = <R extends Reason>(reason: AllowedReason<R>): RaftError<R> =>
   new RaftError({ reason: toGroup<R>(reason) })
 
-/** Does not compile if the call can fail with a reason that is missing from `R`. */
+/**
+ * Makes a call fail with a `RaftError` instead of a specific reason. This does not compile if the call can
+ * fail with a reason that is missing from `R`.
+ */
 export const toRaftError = <A, R extends Reason>(
-  call: Effect.Effect<A, CauseOf<R>>
+  call: Effect.Effect<A, AllowedReason<R>>
 ): Effect.Effect<A, RaftError<R>> => Effect.mapErrorEager(call, fromReason<R>)
 
 /**
- * `toRaftError` for a proposal. The compiler cannot check its reasons, because proposals also carry the
- * application's reasons. An unlisted reason becomes a defect, which fails the fuzzer and any test that hits
- * it.
+ * Creates a variant of `toRaftError` that checks the reason at run time, for methods that propose a command.
+ * A proposal can also fail with the application's reasons, so its error type is just `Reason`, and the
+ * compiler cannot check it.
+ *
+ * A reason that is neither a `Stop` nor an instance of one of `declaredClasses` becomes a defect. So an
+ * incomplete `R` fails the fuzzer, and any test that meets the missing reason.
  */
 export const assertReasons = <R extends Reason>(
-  classes: ReadonlyArray<new (...args: never) => CauseOf<R>>
+  declaredClasses: ReadonlyArray<new (...args: never) => AllowedReason<R>>
 ) => {
-  const isDeclared = (reason: Reason): reason is CauseOf<R> =>
-    isStop(reason) || classes.some((Class) => reason instanceof Class)
-  const check = (reason: Reason) =>
+  const isDeclared = (reason: Reason): reason is AllowedReason<R> =>
+    isStop(reason) || declaredClasses.some((Class) => reason instanceof Class)
+  const failOrDie = (reason: Reason) =>
     isDeclared(reason) ? Effect.fail(fromReason<R>(reason)) : Effect.die(reason)
-  return <A>(call: Effect.Effect<A, Reason>): Effect.Effect<A, RaftError<R>> => Effect.catch(call, check)
+  return <A>(call: Effect.Effect<A, Reason>): Effect.Effect<A, RaftError<R>> => Effect.catch(call, failOrDie)
 }
-
-type CauseOf<R extends Reason> = NoInfer<Specific<R>> | Stop
-
-type Specific<R> = R extends ReasonGroup<infer Cause> ? Cause : R
 
 /**
  * Returns the `cause` if the reason is a group, and otherwise the reason itself. Use it to distinguish all

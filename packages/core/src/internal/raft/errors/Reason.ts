@@ -1,23 +1,27 @@
 /**
  * What all reasons of a `RaftError` have in common, and their base classes.
  *
- * Inside a node and on the wire, a failure is one specific reason, such as `StorageFailure`. Raft defines
- * only the reasons that it creates itself, and passes the application's through without inspecting them.
- * `RaftError.ts` sorts them into groups for a caller.
+ * Inside a node and on the wire, a failure is one specific _reason_, such as `StorageFailure`. Raft defines
+ * only the reasons that it creates itself. Its _application_, the code that applies the committed entries,
+ * defines further reasons, which Raft passes through without inspecting them.
+ *
+ * Reasons that callers handle in the same way belong to a _group_, such as `NodeStopped`. Before a reason
+ * reaches a caller, `RaftError.ts` wraps it in its group.
  */
 import type { YieldableError } from "effect/Cause"
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 
 /**
- * Whether a command may have taken effect. `none`: it has not and will not. `unknown`: it may have, or may
- * still.
+ * Whether a command may have taken effect. With `none`, it has not and never will. With `unknown`, it may
+ * have taken effect, or may still do so.
  *
  * @since 0.1.0
  * @category models
  */
 export type Outcome = "none" | "unknown"
 
+/** What every reason tells its caller. These are not Schema fields, so they are not sent with the reason. */
 export interface Traits<Group> {
   /** Whether the command may have taken effect. */
   readonly outcome: Outcome
@@ -34,6 +38,7 @@ export interface Reason<Group = string | undefined> extends Traits<Group> {
   readonly cause?: unknown
 }
 
+/** A `Schema.TaggedError` class whose instances have the `Traits`. */
 type Class<Self, Tag extends string, Fields extends Schema.Struct.Fields, Group> = Schema.Class<
   Self,
   Schema.TaggedStruct<Tag, Fields>,
@@ -41,8 +46,13 @@ type Class<Self, Tag extends string, Fields extends Schema.Struct.Fields, Group>
 >
 
 /**
- * Creates a base class that is used like `Schema.TaggedError`. By default a reason claims that the call had
- * no effect, so a subclass that cannot guarantee this must override `outcome`.
+ * Creates a family of reasons that share a group and a default for `isRetryable`. The result is used like
+ * `Schema.TaggedError`:
+ *
+ *     class NotLeader extends Temporary<NotLeader>()("NotLeader", { leader: Schema.NullOr(NodeId) }) {}
+ *
+ * By default a reason claims that the call had no effect, so a subclass that cannot guarantee this must
+ * override `outcome`.
  */
 export const makeBase =
   <const Group extends string | undefined>(
@@ -55,6 +65,7 @@ export const makeBase =
     fields: Fields
   ): Class<Self, Tag, Fields, Group> => {
     const Base = Schema.TaggedError<Self, Traits<Group>>()(tag, fields) as Class<Self, Tag, Fields, Group>
+    // The defaults are on the prototype, so that a subclass can override them with getters.
     Object.defineProperties(Base.prototype, {
       outcome: { value: "none", writable: true },
       isRetryable: { value: isRetryable },
@@ -63,20 +74,27 @@ export const makeBase =
     return Base
   }
 
-/** The same call may succeed later or on another node. */
+/** The base of reasons after which the same call may succeed later or on another node. */
 export const Temporary = makeBase(undefined, { isRetryable: true })
 
-/** The same call would fail again. */
+/** The base of reasons after which the same call would fail again. */
 export const Permanent = makeBase(undefined, { isRetryable: false })
 
-/** The caller has to correct its call. */
+/** The base of reasons that the caller has to fix by correcting its call. */
 export const Invalid = makeBase("InvalidInput", { isRetryable: false })
 
-/** A node has stopped. Its calls are retryable, because another node may serve them. */
+/**
+ * The base of the reasons why a node has stopped. They are retryable, because another node may serve the
+ * call.
+ */
 export const Stop = makeBase("NodeStopped", { isRetryable: true })
 
+/** Any reason why a node has stopped, whether Raft or its application defines it. */
 export interface Stop extends Reason<"NodeStopped"> {
-  /** The node's layer fails with this reason, and its caller reports it, so the node does not log it. */
+  /**
+   * True if the node stops while it is starting, and its layer fails with this reason. Whoever builds the
+   * layer then reports the failure, so the node does not log it as well.
+   */
   readonly failsStart?: boolean
 }
 

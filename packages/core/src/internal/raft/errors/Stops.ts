@@ -1,11 +1,16 @@
-/** The reasons why Raft stops a node. The node's calls fail with the same reason. */
+/**
+ * The reasons why Raft stops a node. Calls to a stopped node fail with the reason for the stop, wrapped in
+ * the group `NodeStopped`. The message of a failure also tells the operator what to do, in a list of steps.
+ */
 import * as Schema from "effect/Schema"
 import { replaceNodeSteps, withSteps } from "../../util/ErrorText.ts"
 import { LogIndex } from "../model/LogIndex.ts"
 import type { ReasonGroup } from "./RaftError.ts"
 import { type Outcome, Stop } from "./Reason.ts"
 
-/** Set if `detail` already says what to do, so that the general advice is left out. */
+/**
+ * A field that is true if `detail` already says what to do. The message then leaves out the general steps.
+ */
 const hasAdvice = Schema.optionalKey(Schema.Boolean)
 
 /**
@@ -31,10 +36,9 @@ export class StorageFailure extends Stop<StorageFailure>()("StorageFailure", {
   hasAdvice
 }) {
   override get message() {
-    const cause = `The node stopped because its storage failed: ${this.detail}`
-    return this.hasAdvice === true
-      ? cause
-      : withSteps(cause, "Fix the cause, and keep the directory as it is", "Start the node again")
+    const summary = `The node stopped because its storage failed: ${this.detail}`
+    if (this.hasAdvice === true) return summary
+    return withSteps(summary, "Fix the cause, and keep the directory as it is", "Start the node again")
   }
 }
 
@@ -51,10 +55,10 @@ export class MachineFailure extends Stop<MachineFailure>()("MachineFailure", {
   hasAdvice
 }) {
   override get message() {
-    const cause = `The state machine failed on the entry at index ${this.index}: ${this.detail}`
-    if (this.hasAdvice === true) return cause
+    const summary = `The state machine failed on the entry at index ${this.index}: ${this.detail}`
+    if (this.hasAdvice === true) return summary
     return withSteps(
-      cause,
+      summary,
       "Keep all directories as they are, and leave any running nodes alone",
       "If the cause is on this server, such as a full disk, a locked file or too little memory, fix it and start this node again",
       "If the cause is in the code, every node stops at this entry, and no node can skip it: start them with a build that can apply it"

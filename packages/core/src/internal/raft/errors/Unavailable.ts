@@ -16,6 +16,7 @@ import { type Outcome, Temporary } from "./Reason.ts"
 export class NotLeader extends Temporary<NotLeader>()("NotLeader", {
   /** The leader, or the target of the transfer; `null` if this node does not know it. */
   leader: Schema.NullOr(NodeId),
+  /** True if this node is the leader, but is transferring its leadership to `leader`. */
   isTransferring: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {
@@ -34,8 +35,9 @@ export class NotLeader extends Temporary<NotLeader>()("NotLeader", {
  * @category errors
  */
 export class NoLeader extends Temporary<NoLeader>()("NoLeader", {
+  /** How long the call waited for a leader. It is 0 if the call failed without waiting. */
   waitedMillis: Schema.Finite,
-  /** This node was removed from its cluster, so only another node can serve the call. */
+  /** True if this node was removed from its cluster, so that only another node can serve the call. */
   isRemoved: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message() {
@@ -47,12 +49,16 @@ export class NoLeader extends Temporary<NoLeader>()("NoLeader", {
   }
 }
 
+/** The reason with which calls fail on a node that was removed from its cluster. */
 export const removed = new NoLeader({ waitedMillis: 0, isRemoved: true })
 
 /**
- * A stream ended because its node, although in contact with a leader, has not applied entries that were
- * committed four election timeouts ago. Resume on another node, or later. `ready` also fails with this reason
- * while the node is being rebuilt.
+ * This node's state is too far behind, or is not usable at the moment. Try another node, or try again later.
+ *
+ * A stream ends with this reason if its node, although in contact with a leader, has not applied entries that
+ * were committed four election timeouts ago. The reason is also used if something other than lag keeps the
+ * node from serving, and `detail` then says what: for example, `ready` fails with it while the node is being
+ * rebuilt, and `OnDiskRaft.read` while the node installs a snapshot.
  *
  * @since 0.1.0
  * @category errors
@@ -82,7 +88,7 @@ export class OutcomeUnknown extends Temporary<OutcomeUnknown>()("OutcomeUnknown"
   index: Schema.optionalKey(LogIndex),
   term: Schema.optionalKey(Term),
   detail: Schema.String,
-  /** The long-running work that the command was waiting for. */
+  /** The long-running work, such as a migration, that the command was waiting for. */
   maintenance: Schema.optionalKey(Maintenance)
 }) {
   override get message() {
@@ -123,7 +129,9 @@ export class Overloaded extends Temporary<Overloaded>()("Overloaded", {
   ]).pipe(Schema.withConstructorDefault(Effect.succeed("Limit" as const))),
   /** The name of the limit, for messages and metric labels. In code, branch on `kind` instead. */
   bound: Schema.String,
+  /** The value of the limit. Its unit depends on `kind` and `bound`. */
   limit: Schema.Finite,
+  /** The long-running work, such as a migration, that writes are waiting for. */
   maintenance: Schema.optionalKey(Maintenance)
 }) {
   override get message() {

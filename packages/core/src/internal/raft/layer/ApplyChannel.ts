@@ -1,10 +1,11 @@
 /**
  * The `applyCh` of the `Raft` service: an `Application` that applies nothing itself, and hands each committed
- * entry and each restored snapshot to the user's service.
+ * entry and each restored snapshot to the user's code, which this file calls the _service_. When the node
+ * stops, the queue fails with the reason.
  *
- * The queue has no buffer, and the applier waits until each message is taken. So for the rest of the node, an
- * entry is applied when the service has read it, and a service that stops reading hits the same limits as a
- * slow state machine.
+ * The queue has no buffer, and the node's applier fiber waits until each message is taken. So for the rest of
+ * the node, an entry is applied when the service has read it, and a service that stops reading hits the same
+ * limits as a slow state machine.
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -38,22 +39,30 @@ export type ApplyMsg =
 
 export const make = Effect.gen(function* () {
   const queue = yield* Queue.bounded<ApplyMsg, RaftError<NodeStopped>>(0)
-  /** The entries of the applier's current batch. */
+  /**
+   * The entries of the applier's current batch. `apply` is synchronous and cannot wait for the service, so it
+   * only collects them here. They are delivered when the batch ends.
+   */
   const batch: Array<LogEntry> = []
+  /** The index of the last message that was offered, whether or not the service has taken it. */
   let offeredIndex = 0
 
   const deliver = (message: ApplyMsg): Effect.Effect<void> => {
     offeredIndex = message.index
-    // The offer fails only if the node is stopping, in which case the applier is about to be interrupted.
+    // The queue refuses a message only if the node is stopping. The entry must then not count as applied, so
+    // the applier waits here until it is interrupted.
     return Effect.flatMap(Queue.offer(queue, message), (isTaken) => (isTaken ? Effect.void : Effect.never))
   }
   const deliverBatch = () =>
     Effect.forEach(batch.splice(0), (entry) => deliver(toMessage(entry)), { discard: true })
 
   const application: Application = {
-    apply: (entry) => void batch.push(entry),
+    apply: (entry) => {
+      batch.push(entry)
+    },
     withBatch: (applyBatch) => Effect.tap(applyBatch, deliverBatch),
-    // The service gets a snapshot in one piece, so chunks are not kept as they arrive.
+    // The service gets a snapshot in one piece. So `add` ignores the chunks as they arrive, and `install`
+    // reads the whole snapshot from the node's store.
     restore: ({ lastIndex: index, lastTerm: term }) => ({
       neededBytes: () => 0,
       add: constVoid,
@@ -64,19 +73,24 @@ export const make = Effect.gen(function* () {
           return deliver({ _tag: "Snapshot", index, term, snapshot })
         })
     }),
-    onStop: (reason) => void Queue.failCauseUnsafe(queue, Cause.fail(fromReason<NodeStopped>(reason)))
+    onStop: (reason) => {
+      Queue.failCauseUnsafe(queue, Cause.fail(fromReason<NodeStopped>(reason)))
+    }
   }
 
-  return {
-    queue,
-    application,
-    /**
-     * The highest index that the service may have applied. It is computed from the messages that are still
-     * waiting, because a reader can continue before the applier learns that its message was taken.
-     */
-    deliveredIndex: (): number =>
-      offeredIndex - Queue.sizeUnsafe(queue) - (queue.state._tag === "Done" ? 0 : queue.state.offers.size)
+  /**
+   * The highest index that the service may have applied: `offeredIndex`, minus the messages that it has not
+   * taken yet.
+   *
+   * It would be too late to record this index after the offer has returned, because the service can take a
+   * message and call `snapshot` with its index before the applier runs again.
+   */
+  const deliveredIndex = (): number => {
+    const suspendedOffers = queue.state._tag === "Done" ? 0 : queue.state.offers.size
+    return offeredIndex - Queue.sizeUnsafe(queue) - suspendedOffers
   }
+
+  return { queue, application, deliveredIndex }
 })
 
 /**

@@ -1,6 +1,11 @@
 /**
- * What `Raft` and `OnDiskRaft` share: a bare Raft node, without state machines. They differ in their
- * `Application`.
+ * Starts a _bare_ node: one that replicates opaque bytes, and has none of this library's state machines. The
+ * public services `Raft` and `OnDiskRaft` are both bare nodes. They differ in their `Application`, the code
+ * that receives the committed entries, and in their methods. `RaftService` and `OnDiskService` each describe
+ * that difference with a `NodeKind`.
+ *
+ * If the options are invalid, or the node's store was written by another kind of node, the start fails with
+ * `InvalidOptions`.
  */
 import * as Effect from "effect/Effect"
 import * as Scope from "effect/Scope"
@@ -19,16 +24,25 @@ import * as NodeMetrics from "./NodeMetrics.ts"
 import * as NodeOptions from "./NodeOptions.ts"
 import * as GracefulStop from "./GracefulStop.ts"
 
-export interface Kind<Found extends number | undefined, Reply, Methods> {
+/** What distinguishes one kind of bare node. `Reply` is what its application returns for a command. */
+export interface NodeKind<StartIndex extends number | undefined, Reply, Methods> {
+  /**
+   * Whether a linearizable read waits only until its read index is confirmed, or until this node has applied
+   * that index.
+   */
   readonly readsWaitUntil: Reads.ReadsWait
   /**
-   * Refuses a store that does not match the application. Returns an index that the application has applied,
-   * if it knows one.
+   * Runs before the node starts, and fails if the store does not match the application. Returns the index up
+   * to which the application has already applied the log, or `undefined` if it knows of none.
    */
-  readonly checkStore: (recovered: RecoveredState) => Effect.Effect<Found, InvalidOptions | StorageError>
+  readonly checkStore: (recovered: RecoveredState) => Effect.Effect<StartIndex, InvalidOptions | StorageError>
+  /**
+   * Creates the application, and the public methods that the node has in addition to `Administration`. It
+   * runs before the node applies any entry. `startIndex` is the result of `checkStore`.
+   */
   readonly make: (
     raft: Raft.Raft,
-    found: Found
+    startIndex: StartIndex
   ) => Effect.Effect<
     { readonly application: Application<Reply>; readonly methods: Methods },
     never,
@@ -39,30 +53,51 @@ export interface Kind<Found extends number | undefined, Reply, Methods> {
 export const checkOptions = (given: NodeOptions.NumericOptions) =>
   NodeOptions.check(given, (config) => ResolvedConfig.makeEffect(config))
 
-/** Starts a node, which runs until the Scope closes or the node fails. */
-export const start = Effect.fnUntraced(function* <Found extends number | undefined, Reply, Methods>(
+/**
+ * Starts a node, which runs until the Scope closes or the node fails.
+ *
+ * The store and the application live in the supervisor's Scope, which also closes when the node fails. The
+ * metrics live in the caller's Scope, so that they still show a node that has failed.
+ */
+export const start = Effect.fnUntraced(function* <StartIndex extends number | undefined, Reply, Methods>(
   given: NodeOptions.NumericOptions,
-  { checkStore, make, readsWaitUntil }: Kind<Found, Reply, Methods>
+  kind: NodeKind<StartIndex, Reply, Methods>
 ) {
   const options = yield* checkOptions(given)
-  const run = Effect.gen(function* () {
+  const startNode = Effect.gen(function* () {
     const supervisor = yield* Supervisor.make(options.nodeId)
     const store = yield* Scope.provide(openStore(options), supervisor.scope)
-    const found = yield* checkStore(store.recovered)
-    const { snapshot } = store.recovered
-    const prepared = { snapshot, committed: found ?? 0, identity: { machines: [] }, needsCheck: false }
-    const raft = yield* Raft.make({ ...options, store, prepared, machines: [], readsWaitUntil }, supervisor)
-    const { application, methods } = yield* Scope.provide(make(raft, found), supervisor.scope)
+    const startIndex = yield* kind.checkStore(store.recovered)
+
+    const prepared: Recovery.Prepared = {
+      snapshot: store.recovered.snapshot,
+      // What the application has applied is committed, even if the log has not recorded that yet.
+      committed: startIndex ?? 0,
+      // The empty list is how `findWriter` recognizes the store of a bare node.
+      identity: { machines: [] },
+      needsCheck: false
+    }
+    const raft = yield* Raft.make(
+      { ...options, store, prepared, machines: [], readsWaitUntil: kind.readsWaitUntil },
+      supervisor
+    )
+    const { application, methods } = yield* Scope.provide(kind.make(raft, startIndex), supervisor.scope)
     yield* Raft.start(raft, application)
-    // The applier's own index would include messages in the current batch that the service has not taken yet.
-    const appliedIndex = () => SubscriptionRef.getUnsafe(raft.node.applied)
-    const queued = () => raft.calls.admission.queue.size
-    const metrics = { appliedIndex, snapshotBytes: raft.snapshotter.sizeBytes, queued }
-    yield* NodeMetrics.register(raft, metrics)
+
+    const sources: NodeMetrics.Sources = {
+      // This index is published after each batch. The applier's own index advances within a batch, so it
+      // would include entries that the reader of `applyCh` has not taken yet.
+      appliedIndex: () => SubscriptionRef.getUnsafe(raft.node.applied),
+      snapshotBytes: raft.snapshotter.sizeBytes,
+      queued: () => raft.calls.admission.queue.size
+    }
+    yield* NodeMetrics.register(raft, sources)
+    // Finalizers run in reverse order, so this one runs while the node is still working.
     yield* Effect.addFinalizer((exit) => GracefulStop.transferLeadership(raft, exit))
-    return { ...Administration.make(raft, metrics, options.attributes, yield* Effect.context()), ...methods }
+    const context = yield* Effect.context()
+    return { ...Administration.make(raft, sources, options.attributes, context), ...methods }
   })
-  return yield* NodeMetrics.withAttributes(options, run)
+  return yield* NodeMetrics.withAttributes(options, startNode)
 })
 
 export const refuseDirectory = (detail: string) => new InvalidOptions({ option: "directory", detail })
@@ -70,6 +105,7 @@ export const refuseDirectory = (detail: string) => new InvalidOptions({ option: 
 /** Whether `OnDiskRaft.seed` started writing the store but did not finish. */
 export const isSeeding = ({ identity }: RecoveredState): boolean => identity?.isSeeding === true
 
+/** Opens the store, and refuses it if no kind of bare node could start on it. */
 const openStore = Effect.fnUntraced(function* ({ clusterName, groupId, nodeId }: StoreOwner) {
   const store = yield* Recovery.openStore({ clusterName, groupId, nodeId })
   if (findWriter(store.recovered) === "Machines") {
@@ -86,6 +122,7 @@ const openStore = Effect.fnUntraced(function* ({ clusterName, groupId, nodeId }:
   return store
 })
 
+/** Returns the reason for refusing a command that exceeds `maxCommandBytes`, or `undefined` if it fits. */
 export const checkSize = (
   { node }: Raft.Raft,
   { byteLength: bytes }: Uint8Array
@@ -94,7 +131,10 @@ export const checkSize = (
   return bytes > maxBytes ? new CommandTooLarge({ bytes, maxBytes }) : undefined
 }
 
-/** The view of a node that calls need in order to wait for a leader. */
+/**
+ * The parts of a node that `Reads` and `Proposals` need to find the leader, to wait for one, and to confirm a
+ * read.
+ */
 export const observe = ({ calls, node, statusWatch }: Raft.Raft) => ({
   state: node.state,
   nowMillis: node.nowMillis,

@@ -1,16 +1,16 @@
 /**
- * What a node does before it stops, so that no call fails.
+ * The two phases with which a node's finalizer prepares an orderly stop, so that no call fails. Neither phase
+ * can fail: if it does not finish in time, the node stops anyway.
  *
- * A leader transfers its leadership first, so that the other nodes do not wait for an election timeout
- * (thesis, section 3.10).
+ * 1. A leader transfers its leadership, so that the other nodes do not wait for an election timeout (thesis,
+ *    section 3.10).
+ * 2. A node with state machines refuses new commands, and waits for those that are in its log or on their way to
+ *    the leader. Otherwise its clients could not know whether it is safe to send them to another node.
  *
  * The successor may be stopping too, as when a whole cluster is closed. If it has not begun its election, it
- * declines, and the leader tries the next one. If it has, it finishes that election and then transfers
- * leadership in turn. So the remaining nodes have a leader for as long as they form a quorum, and no step
- * waits for a timer.
- *
- * A node with state machines then refuses new commands, and waits for those that are in its log or on their
- * way to the leader. Otherwise its clients could not know whether it is safe to send them to another node.
+ * declines, and the leader tries the next successor. If it has begun, it finishes that election and then
+ * transfers leadership in turn. So the remaining nodes have a leader for as long as they form a quorum, and
+ * none of them waits for a timer (docs/decisions/still-clock.md).
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -18,59 +18,73 @@ import * as LeadershipTransfer from "../consensus/LeadershipTransfer.ts"
 import * as NodeState from "../consensus/NodeState.ts"
 import type { Raft } from "../Raft.ts"
 
+/** The first phase, on every kind of node. `exit` is the result with which the node's Scope is closing. */
+export const transferLeadership = (raft: Raft, exit: Exit.Exit<unknown, unknown>) =>
+  runPhase(raft, exit, tryTransfer(raft))
+
 /**
- * A step of a node's finalizer. It takes at most one election timeout, and ends as soon as the node is no
- * longer connected to a quorum. A Scope that closes with a defect stops the node like a crash.
+ * The second phase. `Raft` and `OnDiskRaft` do not call it, because their commands wait for the user's code.
+ * In a test, that code may be sleeping on a `TestClock` that nobody advances, and the stop would hang.
+ * In-memory storage suggests such a test, so a node with that storage skips this phase too.
  */
-const bounded = (
+export const finishCommands = (raft: Raft, exit: Exit.Exit<unknown, unknown>) =>
+  raft.node.store.isVolatile === true ? Effect.void : runPhase(raft, exit, raft.calls.finishProposals)
+
+/**
+ * Runs a phase for at most one election timeout, and gives up as soon as the node is no longer connected to a
+ * quorum. If the Scope closes with a defect, the phase is skipped, and the node stops as if it had crashed.
+ */
+const runPhase = (
   { node, peers }: Raft,
   exit: Exit.Exit<unknown, unknown>,
-  step: Effect.Effect<void>
+  phase: Effect.Effect<void>
 ): Effect.Effect<void> =>
   Exit.hasDies(exit)
     ? Effect.void
-    : step.pipe(
+    : phase.pipe(
         Effect.raceFirst(peers.reachability.unavailable),
         Effect.timeoutOption(node.config.electionTimeoutMillis),
         Effect.asVoid
       )
 
-/** The first step, on every kind of node. */
-export const transferLeadership = (raft: Raft, exit: Exit.Exit<unknown, unknown>) =>
-  bounded(raft, exit, tryTransfer(raft))
-
 /**
- * The second step. It is not for `Raft` and `OnDiskRaft`, whose commands wait for the application's code:
- * that may be sleeping on a `TestClock` that stands still. Storage in memory suggests such a test, too.
+ * The steps that may come before this node's own attempts to transfer: waiting for its election, for its
+ * first commit, and for a transfer that is already under way.
  */
-export const finishCommands = (raft: Raft, exit: Exit.Exit<unknown, unknown>) =>
-  raft.node.store.isVolatile === true ? Effect.void : bounded(raft, exit, raft.calls.finishProposals)
+const maxPreparatorySteps = 3
 
 const tryTransfer = Effect.fnUntraced(function* (raft: Raft) {
   const { state, supervisor } = raft.node
+  // From now on, this node declines if a leader asks it to take over.
   supervisor.beginStop()
-  // One step each for an election, a first commit and a transfer already under way, plus one attempt per
-  // successor.
-  const maxSteps = 3 + NodeState.otherVoters(state()).length
+  // Each other voter may decline, so allow one attempt for each.
+  const maxSteps = maxPreparatorySteps + NodeState.otherVoters(state()).length
   for (let steps = 0; steps < maxSteps; steps++) {
-    const step = supervisor.stopped() === undefined ? nextStep(raft) : undefined
+    if (supervisor.stopped() !== undefined) return
+    const step = nextStep(raft)
     if (step === undefined) return
-    // Even after a failure, the state tells us what is left to do.
+    // The result of a step does not matter, because `nextStep` sees from the node's state what is left to do.
     yield* Effect.ignore(step)
   }
 })
 
-/** `undefined` if this node has no leadership to transfer, or no successor. */
+/**
+ * The next step towards handing over the leadership, or `undefined` if this node has no leadership to
+ * transfer, or no successor.
+ */
 const nextStep = ({ calls, node, statusWatch }: Raft): Effect.Effect<unknown, unknown> | undefined => {
   const state = node.state()
   const { config, role } = state
-  const awaitChange = () => statusWatch.next(node.nowMillis() + config.electionTimeoutMillis)
-  if (role._tag === "Candidate" && role.leadershipTransfer) return awaitChange()
+  const awaitStatusChange = () => statusWatch.next(node.nowMillis() + config.electionTimeoutMillis)
+  // This node has begun to take over from a leader. Stopping now would leave the others without one.
+  if (role._tag === "Candidate" && role.leadershipTransfer) return awaitStatusChange()
   if (role._tag !== "Leader" || NodeState.otherVoters(state).length === 0) return undefined
-  if (role.transfer !== undefined) return awaitChange()
-  // A new leader learns from the first replies which voters could succeed it.
+  if (role.transfer !== undefined) return awaitStatusChange()
+  // A new leader does not know which voters could succeed it until they have replied. A read without a lease
+  // waits for the replies of a quorum.
   if (state.commitIndex < role.termStartIndex) return calls.confirmRead({ mayUseLease: false })
-  return LeadershipTransfer.bestSuccessor(state, NodeState.readClocks(node)) === undefined
-    ? undefined
-    : calls.admin.transferLeadership(null, "Drain")
+  const successor = LeadershipTransfer.bestSuccessor(state, NodeState.readClocks(node))
+  if (successor === undefined) return undefined
+  // With `null`, the leader picks the best successor when it handles the request.
+  return calls.admin.transferLeadership(null, "Drain")
 }

@@ -2,7 +2,11 @@
  * An in-memory `RaftStorage`, for applications that can afford to lose their data: demos, caches, tests.
  *
  * The data exists as long as the layer, so a node that is closed and opened again finds its log. It is lost
- * when the process exits. Operations never fail. `testing/disk/MemoryDisk` simulates crashes and failures.
+ * when the process exits. There are no I/O errors: an operation fails only if it opens a store that is
+ * already open, or uses one that is closed.
+ *
+ * `MemoryDisk` in `@effect-raft/testing` simulates crashes and failures. It shares the second half of this
+ * file, which stores snapshots.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -20,15 +24,18 @@ import type { StoredIdentity } from "../model/ClusterIdentity.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as MemoryEntries from "./MemoryEntries.ts"
 
+/** The data of one node of one group. It remains when the node closes the store. */
 interface Store {
+  /** The term, the vote and the log. Only `entries.apply` changes them. */
   readonly state: RaftStorage.StoredState
   readonly entries: MemoryEntries.MemoryEntries
   readonly snapshots: StoredBytes
   identity: StoredIdentity | undefined
+  /** Serves as the lock that keeps a second node from opening the store. */
   isOpen: boolean
 }
 
-/** Creates an empty storage. Every owner has its own store in it. */
+/** Creates an empty storage. Each combination of cluster, group and node gets its own store in it. */
 export const make = (): RaftStorage.RaftStorage["Service"] => {
   const stores = new Map<string, Store>()
 
@@ -70,16 +77,18 @@ const unlock = (store: Store) =>
     store.entries.release()
   })
 
+/** The interface through which a node uses a store that it has just opened. */
 const toLogStore = (store: Store): RaftStorage.LogStore => {
-  const closed = { operation: "write", location: "memory", detail: "the store is closed" }
+  const closedError = { operation: "write", location: "memory", detail: "the store is closed" }
   const expectOpen = Effect.suspend(() =>
-    store.isOpen ? Effect.void : fail(new RaftStorage.IoFailed(closed))
+    store.isOpen ? Effect.void : fail(new RaftStorage.IoFailed(closedError))
   )
   const persist = (change: () => void) => Effect.andThen(expectOpen, Effect.sync(change))
   return {
     isVolatile: true,
     recovered: {
       ...store.state,
+      // Later writes change the store's array in place.
       blocks: store.state.blocks.slice(),
       snapshot: store.snapshots.newest?.meta,
       identity: store.identity,
@@ -87,11 +96,15 @@ const toLogStore = (store: Store): RaftStorage.LogStore => {
     },
     write: (batch) => persist(() => applyBatch(store, batch)),
     entries: store.entries,
-    saveIdentity: (identity) => persist(() => void (store.identity = identity)),
+    saveIdentity: (identity) =>
+      persist(() => {
+        store.identity = identity
+      }),
     snapshots: open(store.snapshots, { expectOpen, persist })
   }
 }
 
+/** A batch that does not fit the log is a bug in the node, so it is a defect and not a `StorageError`. */
 const applyBatch = ({ entries, snapshots, state }: Store, batch: RaftStorage.WriteBatch): void => {
   const problem =
     RaftStorage.validateBatch(RaftStorage.extentOf(state), batch) ??
@@ -114,8 +127,8 @@ const locationOf = ({ clusterName, groupId, nodeId }: StoreOwner): string =>
  */
 export const layer: Layer.Layer<RaftStorage.RaftStorage> = Layer.sync(RaftStorage.RaftStorage, make)
 
-/** An unfinished snapshot. */
-interface Part {
+/** A snapshot that is being written, or whose writer was closed before its commit. */
+interface PartialSnapshot {
   readonly meta: SnapshotMeta
   chunks: Array<Uint8Array>
   sizeBytes: number
@@ -132,9 +145,11 @@ interface WholeSnapshot {
  */
 export interface StoredBytes {
   newest: WholeSnapshot | undefined
-  readonly parts: Map<SnapshotPurpose, Part>
+  /** At most one snapshot that the node is taking, and one that it is receiving from a leader. */
+  readonly parts: Map<SnapshotPurpose, PartialSnapshot>
 }
 
+/** The snapshots of a new store. */
 export const emptyStore = (): StoredBytes => ({ newest: undefined, parts: new Map() })
 
 /**
@@ -144,31 +159,41 @@ export const emptyStore = (): StoredBytes => ({ newest: undefined, parts: new Ma
 export interface Disk {
   /** Fails if the store must not be used any more. */
   readonly expectOpen: Effect.Effect<void, StorageError>
-  /** Runs `change` when it is durable. If this fails or is interrupted, `change` may run later or never. */
+  /**
+   * Runs `change` at the moment when the write becomes durable. If this fails or is interrupted, `change` may
+   * run later or never.
+   */
   readonly persist: (change: () => void) => Effect.Effect<void, StorageError>
 }
 
-/** The snapshots of an open store. */
+/** Creates the `SnapshotStore` through which an open store reads and writes `snapshots`. */
 export const open = (snapshots: StoredBytes, disk: Disk): SnapshotStore => {
-  const writing = new Set<SnapshotPurpose>()
+  /** The purposes for which a writer is open. Each may have only one. */
+  const busyPurposes = new Set<SnapshotPurpose>()
 
   return {
     writer: Effect.fnUntraced(function* ({ meta, purpose, resume = false }) {
       yield* disk.expectOpen
       const claim = Effect.sync(() => {
-        if (writing.has(purpose)) throw new Error(`A snapshot writer for "${purpose}" is already open`)
-        writing.add(purpose)
+        if (busyPurposes.has(purpose)) throw new Error(`A snapshot writer for "${purpose}" is already open`)
+        busyPurposes.add(purpose)
       })
-      yield* Effect.acquireRelease(claim, () => Effect.sync(() => writing.delete(purpose)))
-      const left = snapshots.parts.get(purpose)
-      const part: Part = resume && left?.meta.id === meta.id ? left : { meta, chunks: [], sizeBytes: 0 }
+      yield* Effect.acquireRelease(claim, () => Effect.sync(() => busyPurposes.delete(purpose)))
+      const leftover = snapshots.parts.get(purpose)
+      const canResume = resume && leftover?.meta.id === meta.id
+      const part: PartialSnapshot = canResume ? leftover : { meta, chunks: [], sizeBytes: 0 }
       snapshots.parts.set(purpose, part)
       return toWriter(snapshots, disk, purpose, part)
     }),
+    // A spooled snapshot is a temporary copy for a peer, so only its reader refers to it.
     spool: Effect.fnUntraced(function* (meta, fill) {
       yield* disk.expectOpen
       const chunks: Array<Uint8Array> = []
-      yield* fill((chunk) => Effect.map(disk.expectOpen, () => void chunks.push(new Uint8Array(chunk))))
+      const write = (chunk: Uint8Array) =>
+        Effect.map(disk.expectOpen, () => {
+          chunks.push(new Uint8Array(chunk))
+        })
+      yield* fill(write)
       return toReader({ meta, bytes: Bytes.concat(chunks) })
     }),
     reader: Effect.map(disk.expectOpen, () => snapshots.newest && toReader(snapshots.newest))
@@ -179,10 +204,12 @@ const toWriter = (
   snapshots: StoredBytes,
   disk: Disk,
   purpose: SnapshotPurpose,
-  part: Part
+  part: PartialSnapshot
 ): SnapshotWriter => {
+  /** Set as soon as `commit` begins, even if the snapshot never becomes durable. */
   let isCommitted = false
-  const unlessCommitted = <A>(operation: Effect.Effect<A, StorageError>) =>
+  /** Runs an operation of this writer. It dies after the commit, and fails if the store is closed. */
+  const ifUsable = <A>(operation: Effect.Effect<A, StorageError>) =>
     Effect.suspend(() =>
       isCommitted
         ? Effect.die(new Error(`The writer of snapshot ${part.meta.id} was used after its commit`))
@@ -192,13 +219,13 @@ const toWriter = (
   return {
     offset: () => part.sizeBytes,
     write: (chunk) =>
-      unlessCommitted(
+      ifUsable(
         Effect.sync(() => {
           part.chunks.push(chunk.slice())
           part.sizeBytes += chunk.byteLength
         })
       ),
-    commit: unlessCommitted(
+    commit: ifUsable(
       Effect.suspend(() => {
         isCommitted = true
         return disk.persist(() => replaceNewest(snapshots, purpose, part))
@@ -207,7 +234,9 @@ const toWriter = (
   }
 }
 
-const replaceNewest = (snapshots: StoredBytes, purpose: SnapshotPurpose, part: Part): void => {
+/** Makes a committed snapshot the newest one, unless the store already has one that ends later. */
+const replaceNewest = (snapshots: StoredBytes, purpose: SnapshotPurpose, part: PartialSnapshot): void => {
+  // On a simulated disk this may run late, when another writer has already begun a different snapshot.
   if (snapshots.parts.get(purpose) === part) snapshots.parts.delete(purpose)
   if (snapshots.newest !== undefined && part.meta.lastIndex < snapshots.newest.meta.lastIndex) return
   snapshots.newest = { meta: part.meta, bytes: Bytes.concat(part.chunks) }

@@ -1,12 +1,15 @@
 /**
- * An in-process transport.
+ * A `RaftTransport` for nodes that run in one process.
  *
  * Nodes of the same cluster and group that use the same transport can reach each other. A {@link Delivery}
- * determines what happens to a message: the default one delivers it immediately; the one for tests
- * (`testing/network/MemoryNetwork`) delays, loses, duplicates and reorders messages.
+ * determines what happens to a message. The default one delivers it immediately: the receiver's handler runs
+ * within `send`, and a reply that it sends synchronously arrives before `send` returns. The one for tests
+ * (`MemoryNetwork` in `@effect-raft/testing`) delays, loses, duplicates and reorders messages.
  *
- * With immediate delivery, the receiver's handler runs within `send`, and a reply that it sends synchronously
- * arrives before `send` returns.
+ * The transport imitates sockets. Two nodes are _linked_ if at least one of them lists the other as a peer,
+ * so that it would dial it. They are _connected_ once each has accepted the other's _introduction_: the text
+ * in which a node describes itself, for example by naming its store and its cluster. Only connected nodes
+ * exchange messages.
  */
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -26,6 +29,7 @@ import type { RaftMessage } from "../model/RaftMessage.ts"
 
 /** The nodes of one group, which can reach each other. */
 export interface MemoryPeers {
+  /** The names of the cluster and the group. */
   readonly name: string
   /** The open nodes. */
   readonly nodes: Map<NodeId, MemoryPeer>
@@ -33,14 +37,18 @@ export interface MemoryPeers {
   readonly attributes: Map<NodeId, Readonly<Record<string, string>>>
 }
 
-/** An open node. */
+/** A node that has opened the transport. If it is closed and opened again, it gets a new record. */
 export interface MemoryPeer {
   readonly nodeId: NodeId
   readonly group: MemoryPeers
   readonly handler: TransportHandler
+  /**
+   * The nodes that it wants to reach, as last set by `setPeers`. They are found by id, so the addresses are
+   * not used.
+   */
   peers: ReadonlyMap<NodeId, PeerAddress>
   isOpen: boolean
-  /** The nodes to which it is connected. */
+  /** The nodes to which it is connected. A connection is recorded at both of its ends. */
   readonly connected: Set<MemoryPeer>
   /** Logs why this node refuses a peer, unless its previous refusal of that peer had the same reason. */
   readonly logRefusal: (peer: NodeId, detail: string) => void
@@ -65,30 +73,48 @@ export interface Delivery {
 export const linked = (from: MemoryPeer, to: MemoryPeer): boolean =>
   from !== to && (from.peers.has(to.nodeId) || to.peers.has(from.nodeId))
 
-/** Connects two nodes if they are not connected yet. Returns whether they are connected afterwards. */
+/**
+ * Connects two nodes, unless they are already connected or either refuses the other's introduction. Returns
+ * whether they are connected afterwards.
+ */
 export const connect = (one: MemoryPeer, other: MemoryPeer): boolean => {
   if (one.connected.has(other)) return true
-  // Connect before the introductions, because a node may send a new introduction immediately.
+  // The connection is recorded first, because a node may react to an introduction by calling `reintroduce` at
+  // once, which reaches only connected nodes.
   one.connected.add(other)
   other.connected.add(one)
-  const refusals = [introduce(one, other), introduce(other, one)]
-  if (refusals.every((refusal) => refusal === undefined)) return true
-  one.connected.delete(other)
-  other.connected.delete(one)
+  const refusalByOther = introduce(one, other)
+  const refusalByOne = introduce(other, one)
+  if (refusalByOther === undefined && refusalByOne === undefined) return true
+  disconnect(one, other)
   return false
 }
 
-const introduce = (one: MemoryPeer, to: MemoryPeer): HandshakeRefusal | undefined => {
-  const refusal = to.handler.onIntroduced?.(one.nodeId, one.handler.introduce?.(to.nodeId) ?? "")
-  if (refusal?.isTemporary === false) to.logRefusal(one.nodeId, refusal.detail)
+const disconnect = (one: MemoryPeer, other: MemoryPeer): void => {
+  one.connected.delete(other)
+  other.connected.delete(one)
+}
+
+/**
+ * Passes the introduction of `from` to `to`, and returns the refusal if `to` does not accept it. A temporary
+ * refusal is not an error, so it is not logged.
+ */
+const introduce = (from: MemoryPeer, to: MemoryPeer): HandshakeRefusal | undefined => {
+  const refusal = to.handler.onIntroduced?.(from.nodeId, from.handler.introduce?.(to.nodeId) ?? "")
+  if (refusal?.isTemporary === false) to.logRefusal(from.nodeId, refusal.detail)
   return refusal
 }
 
+/**
+ * Each message to a node that is not connected tries to connect again, so the same refusal recurs often and
+ * is logged only once. Refusals happen in plain callbacks, so the warning is logged in a new fiber, with the
+ * `context` in which the node was opened.
+ */
 const makeRefusalLog = (nodeId: NodeId, context: Context.Context<never>): MemoryPeer["logRefusal"] => {
-  const logged = new Map<NodeId, string>()
+  const lastDetailByPeer = new Map<NodeId, string>()
   return (peer, detail) => {
-    if (logged.get(peer) === detail) return
-    logged.set(peer, detail)
+    if (lastDetailByPeer.get(peer) === detail) return
+    lastDetailByPeer.set(peer, detail)
     const warning = Effect.logWarning(`Refused a connection from ${peer}: ${detail}`)
     Effect.runForkWith(context)(Effect.annotateLogs(warning, { nodeId }))
   }
@@ -102,23 +128,28 @@ const reportPeerLost = (peer: MemoryPeer): void => {
 }
 
 /** Connects a node to all nodes that are linked to it, and reports each new connection at both ends. */
-const reportPeerFound = (peer: MemoryPeer): void => {
+const connectToLinked = (peer: MemoryPeer): void => {
   for (const other of peer.group.nodes.values()) {
-    if (!linked(other, peer) || peer.connected.has(other) || !connect(other, peer)) continue
+    if (!linked(other, peer) || peer.connected.has(other)) continue
+    const isConnected = connect(other, peer)
+    if (!isConnected) continue
     other.handler.onPeerFound?.(peer.nodeId)
     peer.handler.onPeerFound?.(other.nodeId)
   }
 }
 
-const immediate: Delivery = {
+const immediateDelivery: Delivery = {
   carry: (from, to, message) => {
     const receiver = from.group.nodes.get(to)
-    if (receiver === undefined || !linked(from, receiver) || !connect(from, receiver)) return false
+    if (receiver === undefined || !linked(from, receiver)) return false
+    // If an earlier introduction was refused, this tries again.
+    const isConnected = connect(from, receiver)
+    if (!isConnected) return false
     receiver.handler.onMessage(from.nodeId, message)
     return true
   },
-  opened: reportPeerFound,
-  peersChanged: reportPeerFound,
+  opened: connectToLinked,
+  peersChanged: connectToLinked,
   closed: reportPeerLost
 }
 
@@ -167,11 +198,11 @@ export const makeWith = (delivery: Delivery): RaftTransport["Service"] => {
 
   return RaftTransport.of({
     open: (options) =>
-      Effect.map(Effect.acquireRelease(openPeer(options), closePeer), (peer) => endpoint(peer, delivery))
+      Effect.map(Effect.acquireRelease(openPeer(options), closePeer), (peer) => toEndpoint(peer, delivery))
   })
 }
 
-const endpoint = (peer: MemoryPeer, delivery: Delivery): Endpoint => ({
+const toEndpoint = (peer: MemoryPeer, delivery: Delivery): Endpoint => ({
   send: (to, message) => peer.isOpen && delivery.carry(peer, to, message),
   setPeers: (peers) =>
     Effect.sync(() => {
@@ -181,10 +212,10 @@ const endpoint = (peer: MemoryPeer, delivery: Delivery): Endpoint => ({
   validateAddress: (address) => (address === "" ? "it is empty" : undefined),
   attributesOf: (id) => peer.group.attributes.get(id) ?? {},
   reintroduce: Effect.sync(() => {
+    // The set is copied, because the handlers of the introductions may change it.
     for (const other of Array.from(peer.connected)) {
-      if (introduce(peer, other) === undefined) continue
-      peer.connected.delete(other)
-      other.connected.delete(peer)
+      const refusal = introduce(peer, other)
+      if (refusal !== undefined) disconnect(peer, other)
     }
   })
 })
@@ -198,7 +229,7 @@ const idInUse = (nodeId: NodeId): TransportError =>
   })
 
 /** A perfect network: messages to open nodes arrive immediately and in order. */
-export const make: Effect.Effect<RaftTransport["Service"]> = Effect.sync(() => makeWith(immediate))
+export const make: Effect.Effect<RaftTransport["Service"]> = Effect.sync(() => makeWith(immediateDelivery))
 
 /**
  * A perfect network for all nodes that share this layer.
