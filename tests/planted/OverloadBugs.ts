@@ -66,7 +66,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a leader rests for a member that stays slow",
     claim: "a slow member does not slow the cluster (docs/concepts/overload.md)",
     file: "raft/node/WriteThrottle.ts",
-    find: "speed > 1 / tolerance && ",
+    find: "relativeSpeed > 1 / tolerance && ",
     replace: "",
     aim: Aims.overloaded("a slow follower during a spike")
   },

@@ -1,10 +1,16 @@
 /**
- * Free space reserved for the log and the state. A failed log write stops the node, so anything nonessential,
- * such as a query's sort, a copy or an archive, fails before it can fill the disk even briefly.
+ * The _disk reserve_: free space that is kept for the log and the state.
+ *
+ * A failed write to the log stops the node, so the disk must not be full even for a moment. Work that the
+ * node can do without therefore fails before it uses up this space. Examples are the temporary files with
+ * which a query sorts, a copy of the database, and an archive in a directory.
  */
 export const diskReserveBytes = 64 * 1024 * 1024
 
-/** Takes the result of `statfs`. Some network file systems report no size at all. */
+/**
+ * The free space of a file system, from the result of `statfs`. Some network file systems report a size of
+ * zero blocks. Their space counts as unlimited, because they would otherwise always appear to be full.
+ */
 export const freeBytesOf = (stats: {
   readonly bavail: number
   readonly blocks: number

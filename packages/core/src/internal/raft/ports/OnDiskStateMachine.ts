@@ -15,7 +15,10 @@ import type { StorageError } from "./RaftStorage.ts"
  * @category models
  */
 export interface CommandEntry {
-  /** The command's index in the log. Indexes increase, with gaps. They start over in a seeded cluster. */
+  /**
+   * The command's index in the log. Indexes increase, with gaps. They start over in a new cluster that is
+   * seeded with an export of the state.
+   */
   readonly index: number
   /** The leader's time when it appended the command, in milliseconds since 1970. It never decreases. */
   readonly timestampMillis: number
@@ -25,6 +28,9 @@ export interface CommandEntry {
  * A state machine that manages its own state on disk. You implement it for your storage engine, and
  * `OnDiskRaft.layer` calls it. `OnDiskStateMachineContract` from `@effect-raft/testing` checks an
  * implementation.
+ *
+ * With each batch of commands, the engine stores a _position_: a short string from Raft that identifies the
+ * node's store and the last applied entry. After a restart, Raft reads it to learn where to continue.
  *
  * Raft makes one call at a time. Only your own reads and `export` streams run concurrently with those calls.
  * If `apply`, `flush` or `install` fails, the node stops with `MachineFailure`.
@@ -57,8 +63,8 @@ export class OnDiskStateMachine extends Context.Service<
     /**
      * Applies committed commands in order, and returns one result for each. It must store their effects and
      * `position` in **one atomic write**, which need not be durable. `position` is an ASCII string of at most
-     * 64 characters, which tells Raft after a restart whose state this is and where to continue. The list may
-     * be empty; store the position even then. `entries[i]` has the index and the timestamp of `commands[i]`.
+     * 64 characters. `commands` may be empty; store the position even then. `entries[i]` has the index and
+     * the timestamp of `commands[i]`.
      *
      * The effects and results must be the same on every node, however the commands are batched into calls. So
      * each command must see the effects of those before it in the list. Return a result even for an invalid
@@ -83,9 +89,9 @@ export class OnDiskStateMachine extends Context.Service<
     /**
      * Pins the current state until the Scope closes, and returns it as a stream of bytes, in a format of your
      * choice. The pin must be taken before this effect completes: commands continue to be applied while the
-     * stream is read, and must not appear in it. Several exports may be open at once. If one fails, only that
-     * copy fails. It doesn't matter whether the bytes include the position. Don't reuse the buffer of a
-     * chunk: its reader may keep it while it reads later chunks.
+     * stream is read, and must not appear in it. Several exports may be open at once. If one fails, only the
+     * copy that was being made from it fails. It doesn't matter whether the bytes include the position. Don't
+     * reuse the buffer of a chunk: its reader may keep it while it reads later chunks.
      */
     readonly export: Effect.Effect<Stream.Stream<Uint8Array, unknown>, unknown, Scope.Scope>
 
@@ -99,8 +105,9 @@ export class OnDiskStateMachine extends Context.Service<
 
     /**
      * The approximate size of an export, in bytes. Raft asks after each `flush`, so this must be quick. The
-     * node retains about twice as much log on disk, so that a node that was away gets only what it has
-     * missed. Without this member, Raft assumes the size of the last export or install, and at least 64 MiB.
+     * node retains about twice as much log on disk, so that a peer that was away gets only the entries that
+     * it has missed, instead of a whole export. Without this member, Raft assumes the size of the last export
+     * or install, and at least 64 MiB.
      */
     readonly sizeBytes?: Effect.Effect<number, unknown> | undefined
   }
