@@ -136,8 +136,8 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     seed: 23,
     claim: "progress belongs to a store (docs/decisions/cluster-identity.md)",
     file: "raft/consensus/Reconfiguration.ts",
-    find: "? withProgress(next, [peer], context)",
-    replace: "? next",
+    find: "return resetProgress(next, [peer], context)",
+    replace: "return next",
     aim: Aims.emptied
   },
   {

@@ -53,7 +53,7 @@ export const messageBugs: ReadonlyArray<Bug> = [
     test: "core/test/raft/consensus/",
     claim: "of a peer that comes again the leader knows nothing (docs/decisions/membership.md)",
     file: "raft/consensus/Replication.ts",
-    find: " || round < known.firstRound",
+    find: " || round < before.firstRound",
     replace: "",
     unseen: "1,000 runs in which emptied nodes are added again did not meet an answer that was so late"
   }

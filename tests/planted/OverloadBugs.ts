@@ -107,7 +107,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a busy leader's heartbeats all wait for its followers' disks",
     claim: "evenly slow disks cause no election (docs/decisions/pauses-and-slow-disks.md)",
     file: "raft/consensus/Replication.ts",
-    find: "isDue && needsEmptyHeartbeat(state, progress) ? [] : ",
+    find: "isRoundDue && needsEmptyHeartbeat(state, progress) ? [] : ",
     replace: "",
     aim: Aims.overloaded("disks that get slow under a busy leader")
   },

@@ -196,7 +196,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     seed: 4,
     claim: "only entries of the leader's own term are committed by counting (paper, 5.4.2 and figure 8)",
     file: "raft/consensus/Quorum.ts",
-    find: " || RaftLog.termAt(state.log, held) !== state.currentTerm",
+    find: "if (RaftLog.termAt(state.log, quorumIndex) !== state.currentTerm) return state",
     replace: ""
   },
   {

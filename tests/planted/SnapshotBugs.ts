@@ -48,16 +48,16 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "only what a snapshot on disk covers may go (paper, 7)",
     file: "raft/consensus/Snapshotting.ts",
-    find: "const index = Compaction.lastToDrop(known, taken)",
-    replace: "const index = LogIndex.min(known.log.lastIndex, LogIndex.plus(snapshot.lastIndex, 1))"
+    find: "const index = Compaction.lastToDrop(withSnapshot, taken)",
+    replace: "const index = LogIndex.min(withSnapshot.log.lastIndex, LogIndex.plus(snapshot.lastIndex, 1))"
   },
   {
     name: "what is not on disk is said to be installed",
     seed: 44,
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "raft/consensus/Snapshotting.ts",
-    find: "const matchIndex = LogIndex.min(lastIndex, following.durability.durableIndex)",
-    replace: "const matchIndex = lastIndex",
+    find: "const isDurable = lastIndex <= following.durability.durableIndex",
+    replace: "const isDurable = true",
     aim: Aims.all(Aims.laggards, Aims.busy, Aims.slowDisks)
   },
   {

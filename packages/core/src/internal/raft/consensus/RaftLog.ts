@@ -1,9 +1,14 @@
 /**
  * The log in memory: entries by index, with the term of each (paper, section 5.3).
  *
- * A `RaftLog` is an immutable view of append-only blocks. Appending to the newest view pushes onto the shared
- * arrays without a copy; older views ignore anything past their own end. All other changes (an append to an
- * older view, a truncation) copy the list of blocks, never the entries.
+ * The entries are kept in _blocks_, which are runs of consecutive entries in their encoded form (see
+ * `LogEntry.EntryBlock`). In this file, an _index_ is the log index of an entry, and a _position_ is the
+ * place of a block in the array `blocks`.
+ *
+ * A `RaftLog` is immutable, but appending to it must not copy the log. So successive versions share their
+ * arrays, and each is a _view_ of the first `blockCount` elements. Appending to the newest view pushes onto
+ * the shared arrays, which older views don't notice. Any other change (an append to an older view, a
+ * truncation, a compaction) copies the arrays, but never the entries.
  *
  * A log begins after its `base`. A snapshot covers the entries up to the base (section 7).
  */
@@ -17,9 +22,15 @@ type EntryBlock = LogEntry.EntryBlock
 export interface RaftLog {
   /** Index and term of the entry before the first one. It is committed, and the newest snapshot covers it. */
   readonly base: EntryId
-  /** In order; only the first `blockCount` belong to this view. Shared and append-only. */
+  /**
+   * The blocks, oldest first. The array is shared and only grows; its first `blockCount` elements belong to
+   * this view.
+   */
   readonly blocks: Array<EntryBlock>
-  /** `blockEnds[i]`: bytes of all blocks up to and including `i`. Shared and append-only. */
+  /**
+   * `blockEnds[i]` is the total size in bytes of the blocks 0 to `i`, so that {@link bytesBetween} need not
+   * add them up. It is shared like `blocks`.
+   */
   readonly blockEnds: Array<number>
   readonly blockCount: number
   /** Index of the last entry, or of the base if the log is empty. */
@@ -28,10 +39,11 @@ export interface RaftLog {
   readonly lastTerm: Term.Term
 }
 
-const beginning: EntryId = { index: LogIndex.zero, term: Term.zero }
+/** The base of a log that has never been compacted. */
+const beforeFirstEntry: EntryId = { index: LogIndex.zero, term: Term.zero }
 
 /** An empty log that begins after `base`. */
-export const empty = (base: EntryId = beginning): RaftLog => ({
+export const empty = (base: EntryId = beforeFirstEntry): RaftLog => ({
   base,
   blocks: [],
   blockEnds: [],
@@ -41,7 +53,7 @@ export const empty = (base: EntryId = beginning): RaftLog => ({
 })
 
 /** A log of consecutive blocks, the first of which begins right after `base`. */
-export const fromBlocks = (blocks: ReadonlyArray<EntryBlock>, base: EntryId = beginning): RaftLog =>
+export const fromBlocks = (blocks: ReadonlyArray<EntryBlock>, base: EntryId = beforeFirstEntry): RaftLog =>
   blocks.reduce(append, empty(base))
 
 /** The log with one more block, which must begin right after the last entry. */
@@ -49,10 +61,12 @@ export const append = (log: RaftLog, block: EntryBlock): RaftLog => {
   if (block.firstIndex !== log.lastIndex + 1) {
     throw new Error(`Cannot append a block that begins at ${block.firstIndex} after index ${log.lastIndex}`)
   }
-  const isNewest = log.blocks.length === log.blockCount
-  const blocks = isNewest ? log.blocks : log.blocks.slice(0, log.blockCount)
-  const blockEnds = isNewest ? log.blockEnds : log.blockEnds.slice(0, log.blockCount)
-  blockEnds.push((log.blockCount === 0 ? 0 : blockEnds[log.blockCount - 1]!) + block.bytes.byteLength)
+  // If another view has already appended to the shared arrays, this one needs copies of its own.
+  const isNewestView = log.blocks.length === log.blockCount
+  const blocks = isNewestView ? log.blocks : log.blocks.slice(0, log.blockCount)
+  const blockEnds = isNewestView ? log.blockEnds : log.blockEnds.slice(0, log.blockCount)
+  const bytesBefore = log.blockCount === 0 ? 0 : blockEnds[log.blockCount - 1]!
+  blockEnds.push(bytesBefore + block.bytes.byteLength)
   blocks.push(block)
   return {
     base: log.base,
@@ -69,23 +83,28 @@ export const truncateFrom = (log: RaftLog, index: LogIndex.LogIndex): RaftLog =>
   if (index > log.lastIndex) return log
   const position = positionOf(log, index)
   const kept = log.blocks.slice(0, position)
-  const cut = log.blocks[position]!
-  if (cut.firstIndex < index) kept.push(LogEntry.slice(cut, cut.firstIndex, LogIndex.plus(index, -1)))
+  // The block that contains `index` may begin with entries that stay.
+  const block = log.blocks[position]!
+  if (block.firstIndex < index) kept.push(LogEntry.slice(block, block.firstIndex, LogIndex.plus(index, -1)))
   return fromBlocks(kept, log.base)
 }
 
 /**
- * The log without the entries up to `index`, which must be in the log or its base. Only the first remaining
- * block is sliced: there can be a hundred thousand blocks, and this runs in a turn of the actor.
+ * The log without the entries up to `index`, which must not be after the last entry.
+ *
+ * There can be a hundred thousand blocks, and the node handles no events while this runs. So only the first
+ * remaining block is sliced, and the others are reused as they are.
  */
 export const compactTo = (log: RaftLog, index: LogIndex.LogIndex): RaftLog => {
   if (index <= log.base.index) return log
   const base: EntryId = { index, term: termAt(log, index)! }
   if (index === log.lastIndex) return empty(base)
-  const position = positionOf(log, LogIndex.plus(index, 1))
+  const firstKeptIndex = LogIndex.plus(index, 1)
+  const position = positionOf(log, firstKeptIndex)
   const blocks = log.blocks.slice(position, log.blockCount)
-  const cut = blocks[0]!
-  blocks[0] = LogEntry.slice(cut, LogIndex.plus(index, 1), LogEntry.lastIndex(cut))
+  const firstBlock = blocks[0]!
+  blocks[0] = LogEntry.slice(firstBlock, firstKeptIndex, LogEntry.lastIndex(firstBlock))
+  // Everything up to the end of the first remaining block is dropped, except for what is left of that block.
   const droppedBytes = log.blockEnds[position]! - blocks[0].bytes.byteLength
   const blockEnds = log.blockEnds.slice(position, log.blockCount).map((end) => end - droppedBytes)
   return { ...log, base, blocks, blockEnds, blockCount: blocks.length }
@@ -96,6 +115,7 @@ export const compactTo = (log: RaftLog, index: LogIndex.LogIndex): RaftLog => {
  * so the search starts at the end with doubling steps, followed by a binary search.
  */
 const positionOf = (log: RaftLog, index: LogIndex.LogIndex): number => {
+  // The block is never after `high`. Once the first loop has ended, it is not before `low` either.
   let high = log.blockCount - 1
   let low = high
   for (let step = 1; low > 0 && log.blocks[low]!.firstIndex > index; step *= 2) {
@@ -122,7 +142,10 @@ export const termAt = (log: RaftLog, index: LogIndex.LogIndex): Term.Term | unde
 export const entryAt = (log: RaftLog, index: LogIndex.LogIndex): LogEntry.LogEntry =>
   LogEntry.entryAt(log.blocks[positionOf(log, index)]!, index)
 
-/** The size in bytes of the entries from `from` to `to` inclusive; 0 when there are none. */
+/**
+ * The size in bytes of the entries from `from` to `to` inclusive; 0 when there are none. Entries up to the
+ * base are no longer in the log, and count as 0 bytes.
+ */
 export const bytesBetween = (log: RaftLog, from: LogIndex.LogIndex, to: LogIndex.LogIndex): number =>
   from > to ? 0 : bytesUpTo(log, to) - bytesUpTo(log, LogIndex.plus(from, -1))
 
@@ -130,13 +153,14 @@ const bytesUpTo = (log: RaftLog, index: LogIndex.LogIndex): number => {
   if (index <= log.base.index) return 0
   const position = positionOf(log, index)
   const block = log.blocks[position]!
-  const before = position === 0 ? 0 : log.blockEnds[position - 1]!
-  return before + LogEntry.bytesBetween(block, block.firstIndex, index)
+  const bytesBeforeBlock = position === 0 ? 0 : log.blockEnds[position - 1]!
+  return bytesBeforeBlock + LogEntry.bytesBetween(block, block.firstIndex, index)
 }
 
 /**
- * Blocks starting at `from`, with as many whole entries as fit into `maxBytes` and `maxEntries`, but at least
- * one entry. Empty when `from` is past the end.
+ * The entries from `from` on, as blocks: as many as fit into `maxBytes` and `maxEntries`. The first entry is
+ * included even if it is larger than `maxBytes`, because it could otherwise never be sent. The result is
+ * empty if `from` is past the end of the log.
  */
 export const blocksFrom = (
   log: RaftLog,
@@ -145,46 +169,50 @@ export const blocksFrom = (
 ): ReadonlyArray<EntryBlock> => {
   const blocks: Array<EntryBlock> = []
   if (from > log.lastIndex) return blocks
-  let bytes = 0
-  let next = from
-  const lastAllowed = Math.min(log.lastIndex, from + bounds.maxEntries - 1)
-  for (let position = positionOf(log, from); position < log.blockCount && next <= lastAllowed; position++) {
+  let takenBytes = 0
+  let nextIndex = from
+  const lastAllowedIndex = Math.min(log.lastIndex, from + bounds.maxEntries - 1)
+  for (
+    let position = positionOf(log, from);
+    position < log.blockCount && nextIndex <= lastAllowedIndex;
+    position++
+  ) {
     const block = log.blocks[position]!
-    const last = fittingIndex(
-      block,
-      next,
-      Math.min(LogEntry.lastIndex(block), lastAllowed),
-      bounds.maxBytes - bytes
-    )
-    if (last < next && blocks.length > 0) break
-    const taken = LogEntry.slice(block, next, LogIndex.max(next, last))
+    const lastWantedIndex = Math.min(LogEntry.lastIndex(block), lastAllowedIndex) as LogIndex.LogIndex
+    const fittingIndex = lastFittingIndex(block, nextIndex, lastWantedIndex, bounds.maxBytes - takenBytes)
+    const doesNothingFit = fittingIndex < nextIndex
+    if (doesNothingFit && blocks.length > 0) break
+    // If not even the very first entry fits, it is taken anyway.
+    const taken = LogEntry.slice(block, nextIndex, LogIndex.max(nextIndex, fittingIndex))
     blocks.push(taken)
-    bytes += taken.bytes.byteLength
-    next = LogIndex.plus(LogEntry.lastIndex(taken), 1)
-    if (last < LogEntry.lastIndex(block)) break
+    takenBytes += taken.bytes.byteLength
+    nextIndex = LogIndex.plus(LogEntry.lastIndex(taken), 1)
+    // A limit was reached within this block.
+    if (fittingIndex < LogEntry.lastIndex(block)) break
   }
   return blocks
 }
 
 /**
- * The last index up to `to` such that the entries of `block` from `from` on fit into `maxBytes`; `from - 1`
- * if not even the first one fits.
+ * The last index up to `to` such that the entries of `block` from `from` to that index fit into `maxBytes`;
+ * `from - 1` if not even the first one fits.
  */
-const fittingIndex = (
+const lastFittingIndex = (
   block: EntryBlock,
   from: LogIndex.LogIndex,
-  to: number,
+  to: LogIndex.LogIndex,
   maxBytes: number
 ): LogIndex.LogIndex => {
-  let last = to as LogIndex.LogIndex
-  if (LogEntry.bytesBetween(block, from, last) <= maxBytes) return last
+  if (LogEntry.bytesBetween(block, from, to) <= maxBytes) return to
+  // A binary search. The entries up to `low` fit, and the result is at most `high`.
   let low = from - 1
-  while (low < last) {
-    const middle = LogIndex.plus(LogIndex.zero, Math.ceil((low + last) / 2))
+  let high = to
+  while (low < high) {
+    const middle = Math.ceil((low + high) / 2) as LogIndex.LogIndex
     if (LogEntry.bytesBetween(block, from, middle) <= maxBytes) low = middle
-    else last = LogIndex.plus(middle, -1)
+    else high = LogIndex.plus(middle, -1)
   }
-  return last
+  return high
 }
 
 /** The blocks of the entries from `from` to `to` inclusive. Both must be in the log. */
@@ -201,7 +229,8 @@ export const firstIndexOfTermAt = (log: RaftLog, index: LogIndex.LogIndex): LogI
   let first = index
   while (first > log.base.index + 1 && termAt(log, LogIndex.plus(first, -1)) === term) {
     const block = log.blocks[positionOf(log, LogIndex.plus(first, -1))]!
-    // A block with a single term is skipped in one step.
+    // If the block begins in this term, its entries up to here are all of this term, and are skipped in one
+    // step.
     first = block.firstTerm === term ? block.firstIndex : LogIndex.plus(first, -1)
   }
   return first
@@ -215,9 +244,9 @@ export const lastIndexUpToTerm = (
 ): LogIndex.LogIndex => {
   let low: number = log.base.index
   let high = LogIndex.max(log.base.index, LogIndex.min(from, log.lastIndex))
-  // Terms never decrease along a log, so the entries up to this term are a prefix of the log.
+  // Terms never decrease along a log, so a binary search between `low` and `high` finds the index.
   while (low < high) {
-    const middle = LogIndex.plus(LogIndex.zero, Math.ceil((low + high) / 2))
+    const middle = Math.ceil((low + high) / 2) as LogIndex.LogIndex
     if (termAt(log, middle)! <= term) low = middle
     else high = LogIndex.plus(middle, -1)
   }

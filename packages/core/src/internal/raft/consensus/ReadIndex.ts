@@ -1,13 +1,18 @@
 /**
  * Linearizable reads without a log entry (paper, section 8; thesis, section 6.4).
  *
- * The leader records its commit index as the read index, confirms that it is still the leader, and then the
- * read can run on any node that has applied the log up to that index. To confirm its leadership it uses a
- * round: every append carries the number of the newest round, every reply echoes it, and once a quorum has
- * replied to a round, no other leader was elected before that round began. Reads that arrive together share a
- * round. A follower requests a read index from the leader and reads its own state.
+ * The leader records its commit index as the read's _read index_, and then confirms that it is still the
+ * leader. After that, the read can run on any node that has applied the log up to that index. A follower
+ * requests a read index from the leader, and then reads its own state.
  *
- * With a valid lease (see Lease) the leader confirms reads without a round.
+ * The leader confirms its leadership with a _round_. It increments a counter, which every append carries and
+ * every reply echoes. Once a quorum has echoed the new value, no other leader can have been elected before
+ * the round began. Reads that arrive together share a round. With a valid lease (see `Lease`), the leader
+ * needs no round for the reads that allow it.
+ *
+ * This module runs no reads. It ends each one with the action `ReadsConfirmed` or `ReadsRefused`. A read is
+ * refused if the node knows no leader, has been removed or changes its role, or if the request timeout
+ * passes.
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
@@ -27,7 +32,10 @@ import * as Lease from "./Lease.ts"
 import * as Quorum from "./Quorum.ts"
 import * as Removal from "./Removal.ts"
 
-/** Read requests from clients of this node. */
+/**
+ * Handles reads that callers on this node have made. A leader confirms them itself, and a follower asks its
+ * leader.
+ */
 export const onReadsRequested = (
   state: NodeState,
   { readIds, byLease }: Omit<ReadsRequested, "_tag">,
@@ -38,13 +46,13 @@ export const onReadsRequested = (
     context.emit({ _tag: "ReadsConfirmed", readIds, readIndex: state.commitIndex, byLease })
     return state
   }
-  if (role._tag === "Leader") return begin(state, role, { _tag: "Local", readIds }, context)
+  if (role._tag === "Leader") return addRead(state, role, { _tag: "Local", readIds }, context)
   if (role._tag !== "Follower" || role.leader === null || Removal.isRemoved(state)) {
     context.emit({ _tag: "ReadsRefused", readIds })
     return state
   }
   const request: ReadRequest = { requestId: state.nextRequestId, askedMillis: context.nowMillis, readIds }
-  ask(state, role.leader, request, context.emit)
+  requestReadIndex(state, role.leader, request, context.emit)
   return {
     ...state,
     nextRequestId: state.nextRequestId + 1,
@@ -52,45 +60,53 @@ export const onReadsRequested = (
   }
 }
 
-const ask = (state: NodeState, leader: NodeId, request: ReadRequest, emit: Emit): void =>
+const requestReadIndex = (state: NodeState, leader: NodeId, request: ReadRequest, emit: Emit): void =>
   emit({
     _tag: "SendNow",
     to: leader,
     message: { _tag: "ReadIndex", term: state.currentTerm, requestId: request.requestId }
   })
 
-/** The request or the reply may have been lost. Requests are retried until the request timeout. */
+/**
+ * Repeats a follower's requests for read indexes, because a request or its reply may have been lost. Reads
+ * that have waited for the request timeout are refused instead.
+ */
 export const onRetryDue = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Follower" || role.leader === null) return state
-  const reads = role.reads.filter((read) => !isOverdue(state, read, context))
-  for (const read of role.reads)
-    if (!reads.includes(read)) context.emit({ _tag: "ReadsRefused", readIds: read.readIds })
-  for (const read of reads) ask(state, role.leader, read, context.emit)
-  return { ...state, role: { ...role, reads } }
+  const waiting = role.reads.filter((read) => !isOverdue(state, read, context))
+  for (const read of role.reads) {
+    if (!waiting.includes(read)) context.emit({ _tag: "ReadsRefused", readIds: read.readIds })
+  }
+  for (const read of waiting) requestReadIndex(state, role.leader, read, context.emit)
+  return { ...state, role: { ...role, reads: waiting } }
 }
 
 /**
- * A leader refuses reads that no quorum confirms in time. Without `checkQuorum` they would otherwise wait
- * forever.
+ * Drops a leader's reads that no quorum has confirmed within the request timeout. Without `checkQuorum`, a
+ * leader that is cut off never steps down, so they would otherwise wait forever. A follower is not told that
+ * its request was dropped, because it has a timeout of its own.
  */
 export const dropOverdue = (state: NodeState, context: StepContext): NodeState => {
   const { role } = state
   if (role._tag !== "Leader") return state
-  const reads = role.reads.filter((read) => !isOverdue(state, read, context))
-  if (reads.length === role.reads.length) return state
+  const waiting = role.reads.filter((read) => !isOverdue(state, read, context))
+  if (waiting.length === role.reads.length) return state
   for (const read of role.reads) {
-    if (read.reader._tag === "Local" && !reads.includes(read)) {
+    if (read.reader._tag === "Local" && !waiting.includes(read)) {
       context.emit({ _tag: "ReadsRefused", readIds: read.reader.readIds })
     }
   }
-  return { ...state, role: { ...role, reads } }
+  return { ...state, role: { ...role, reads: waiting } }
 }
 
 const isOverdue = (state: NodeState, read: { readonly askedMillis: number }, context: Readings): boolean =>
   context.nowMillis - read.askedMillis >= state.config.requestTimeoutMillis
 
-/** A read index request from a follower. Only the leader of the request's term answers it. */
+/**
+ * Handles a follower's request for a read index. Only the leader of the request's term answers it. A retry of
+ * a request that is still pending is ignored.
+ */
 export const onReadIndex = (
   state: NodeState,
   from: NodeId,
@@ -99,17 +115,19 @@ export const onReadIndex = (
 ): NodeState => {
   const { role } = state
   if (role._tag !== "Leader") return state
-  const isAsked = role.reads.some(
+  const isAlreadyPending = role.reads.some(
     ({ reader }) => reader._tag === "Remote" && reader.from === from && reader.requestId === message.requestId
   )
   const reader: Reader = { _tag: "Remote", from, requestId: message.requestId }
-  return isAsked ? state : begin(state, role, reader, context)
+  return isAlreadyPending ? state : addRead(state, role, reader, context)
 }
 
-const begin = (state: NodeState, role: Leader, reader: Reader, context: StepContext): NodeState => {
+/** Adds a read to the leader's pending ones, and confirms it at once if that is possible. */
+const addRead = (state: NodeState, role: Leader, reader: Reader, context: StepContext): NodeState => {
   const read: PendingRead = {
     reader,
     askedMillis: context.nowMillis,
+    // `assignRoundToNewReads` fills in these two fields.
     readIndex: LogIndex.zero,
     round: undefined
   }
@@ -117,26 +135,32 @@ const begin = (state: NodeState, role: Leader, reader: Reader, context: StepCont
 }
 
 /**
- * Answers all reads that can be confirmed. Call it when the commit index or a confirmed round has advanced.
+ * Begins a round for a leader's new reads, and answers all reads that are confirmed. Call it whenever the
+ * commit index or a peer's confirmed round has advanced.
  */
 export const confirmReads = (state: NodeState, emit: Emit): NodeState => {
   const { role } = state
-  return role._tag !== "Leader" || role.reads.length === 0
-    ? state
-    : answerConfirmed(startRound(state, role), emit)
+  if (role._tag !== "Leader" || role.reads.length === 0) return state
+  return answerConfirmed(assignRoundToNewReads(state, role), emit)
 }
 
 /**
- * Gives new reads their read index and begins a round for them. A new leader does not know the commit index
- * until an entry of its own term is committed (section 8), so its first reads wait for that.
+ * Gives new reads their read index, and the round that will confirm them. A new leader does not know the
+ * commit index until an entry of its own term is committed (section 8), so its first reads wait for that.
+ *
+ * Incrementing `role.round` is enough to begin a round: `Replication.sendAppends` then sends an append to
+ * every peer.
  */
-const startRound = (state: NodeState, role: Leader): NodeState => {
+const assignRoundToNewReads = (state: NodeState, role: Leader): NodeState => {
   const isNew = (read: PendingRead) => read.round === undefined
   if (state.commitIndex < role.termStartIndex || !role.reads.some(isNew)) return state
-  // With three voters, the leader and the requesting follower are a quorum, and no round is needed.
-  const needsAnswers = (read: PendingRead) =>
+  // A read needs no replies if the leader is a quorum by itself, or together with the follower that has
+  // requested the read, as with three voters. If that goes for all new reads, they get the current round, and
+  // no append is sent for them.
+  const needsReplies = (read: PendingRead) =>
     roundConfirmedByQuorum(state, role, askerOf(read)) < Number.POSITIVE_INFINITY
-  const round = role.reads.some((read) => isNew(read) && needsAnswers(read)) ? role.round + 1 : role.round
+  const needsNewRound = role.reads.some((read) => isNew(read) && needsReplies(read))
+  const round = needsNewRound ? role.round + 1 : role.round
   const reads = role.reads.map((read) =>
     isNew(read) ? { ...read, readIndex: state.commitIndex, round } : read
   )
@@ -149,15 +173,17 @@ const answerConfirmed = (state: NodeState, emit: Emit): NodeState => {
   if (role._tag !== "Leader") return state
   const isConfirmed = (read: PendingRead) =>
     read.round !== undefined && read.round <= roundConfirmedByQuorum(state, role, askerOf(read))
-  const reads = role.reads.filter((read) => !isConfirmed(read))
-  if (reads.length === role.reads.length) return state
-  for (const read of role.reads) if (isConfirmed(read)) answer(state, read, emit)
-  return { ...state, role: { ...role, reads } }
+  const waiting = role.reads.filter((read) => !isConfirmed(read))
+  if (waiting.length === role.reads.length) return state
+  for (const read of role.reads) {
+    if (isConfirmed(read)) answerRead(state, read, emit)
+  }
+  return { ...state, role: { ...role, reads: waiting } }
 }
 
 /**
- * The newest round that a quorum has confirmed. The leader and the requesting follower always count as
- * confirming.
+ * The newest round that a quorum has confirmed. The leader and `asker` (see {@link askerOf}) count as having
+ * confirmed every round, so the result is `Infinity` if they need no other voter for a quorum.
  */
 const roundConfirmedByQuorum = (state: NodeState, role: Leader, asker?: NodeId): number =>
   Quorum.reachedByMajority(state, (voter) =>
@@ -167,13 +193,16 @@ const roundConfirmedByQuorum = (state: NodeState, role: Leader, asker?: NodeId):
   )
 
 /**
- * The follower that requested the read. The request proves that the follower still had this leader after the
- * read began. It proves nothing for other reads, because it may have been sent before they began.
+ * The follower that has requested the read; `undefined` for the leader's own reads.
+ *
+ * That follower need not reply to the round, because its request proves that it still followed this leader
+ * after the read began. The request proves nothing for other reads, because it may have been sent before they
+ * began.
  */
 const askerOf = ({ reader }: PendingRead): NodeId | undefined =>
   reader._tag === "Remote" ? reader.from : undefined
 
-const answer = (state: NodeState, read: PendingRead, emit: Emit): void => {
+const answerRead = (state: NodeState, read: PendingRead, emit: Emit): void => {
   const { reader, readIndex } = read
   if (reader._tag === "Local") return emit({ _tag: "ReadsConfirmed", readIds: reader.readIds, readIndex })
   emit({
@@ -183,7 +212,10 @@ const answer = (state: NodeState, read: PendingRead, emit: Emit): void => {
   })
 }
 
-/** The read index from the leader. It is a commit index, so this node can also use it to advance its own. */
+/**
+ * Handles the leader's answer to a follower's request. The read index is a commit index of the leader, so the
+ * follower also uses it to advance its own.
+ */
 export const onReadIndexReply = (
   state: NodeState,
   from: NodeId,
@@ -202,14 +234,24 @@ export const onReadIndexReply = (
   return Quorum.followLeaderCommit(answered, message.readIndex, role.verifiedIndex)
 }
 
-/** The node is leaving its role, so its pending reads cannot be confirmed. Followers retry their requests. */
+/**
+ * Refuses all pending reads of this node's callers. Call it when the node leaves its role, after which it
+ * cannot confirm them. A leader's followers get no answer to their requests, which they retry or time out by
+ * themselves.
+ */
 export const refuseAll = (state: NodeState, emit: Emit): void => {
-  const { role } = state
-  const readIds =
-    role._tag === "Follower"
-      ? role.reads.flatMap((read) => read.readIds)
-      : role._tag === "Leader"
-        ? role.reads.flatMap((read) => (read.reader._tag === "Local" ? read.reader.readIds : []))
-        : []
+  const readIds = pendingLocalReadIds(state)
   if (readIds.length > 0) emit({ _tag: "ReadsRefused", readIds })
+}
+
+const pendingLocalReadIds = ({ role }: NodeState): ReadonlyArray<number> => {
+  switch (role._tag) {
+    case "Follower":
+      return role.reads.flatMap((read) => read.readIds)
+    case "Leader":
+      return role.reads.flatMap((read) => (read.reader._tag === "Local" ? read.reader.readIds : []))
+    case "PreCandidate":
+    case "Candidate":
+      return []
+  }
 }

@@ -2,11 +2,21 @@
  * Membership changes (paper, section 6; thesis, chapter 4): when a leader may begin one, what it appends, and
  * how a change ends.
  *
- * A change is a log entry that takes effect when it is appended. There is at most one uncommitted change, and
- * a leader does not begin one until an entry of its own term is committed; otherwise two leaders could rely
- * on majorities that do not overlap. When a joint membership is committed, the current leader appends the
- * final one, even if an earlier leader began the change. A leader that is no longer a voter stays in office
- * until its removal is committed, and then steps down.
+ * A _configuration_ is a log entry with a membership, which takes effect as soon as it is appended. There is
+ * at most one uncommitted configuration, and a leader does not begin a change until an entry of its own term
+ * is committed. Otherwise two leaders could rely on majorities that do not overlap. A change that is not
+ * allowed is refused with a reason, and appends nothing.
+ *
+ * If at most one voter is added or removed, every majority of the old voters overlaps with every majority of
+ * the new ones, so one configuration is enough (thesis, section 4.1). Any other change of voters first
+ * appends a _joint_ membership, in which both sets must agree (paper, section 6). When that is committed, the
+ * current leader appends the final one, even if an earlier leader began the change.
+ *
+ * A leader that is no longer a voter stays in office until its removal or demotion is committed, and then
+ * steps down.
+ *
+ * A voter is a node id together with a _store_, which is its data directory. A node that comes back with a
+ * different store has lost its votes and entries, and counts as a different server (see `countsAsVoter`).
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
@@ -30,7 +40,18 @@ import * as Quorum from "./Quorum.ts"
 import * as RaftLog from "./RaftLog.ts"
 import * as Replication from "./Replication.ts"
 
-/** A call requests a membership change. It begins immediately, or is refused with the reason. */
+/** The result of a change: the next membership, or the reason why the change is refused. */
+type ChangeResult = Membership.Membership | MembershipRejection
+
+/** A membership that is not joint. */
+type Simple = Extract<Membership.Membership, { readonly _tag: "Simple" }>
+
+type Stores = NodeState["stores"]
+
+const isMembership = (result: ChangeResult): result is Membership.Membership =>
+  result._tag === "Simple" || result._tag === "Joint"
+
+/** Handles a call that requests a membership change. The change begins immediately, or is refused. */
 export const onRequested = (
   state: NodeState,
   request: { readonly requestId: number; readonly change: MembershipChange },
@@ -51,42 +72,46 @@ export const onRequested = (
   return append(state, next, context)
 }
 
-const nextMembership = (
-  state: LeaderState,
-  change: MembershipChange,
-  context: Readings
-): Membership.Membership | MembershipRejection => {
+/** The membership that this leader would append for `change`, or the reason why it must not do so now. */
+const nextMembership = (state: LeaderState, change: MembershipChange, context: Readings): ChangeResult => {
   const { membership } = state
   if (state.role.transfer !== undefined) return { _tag: "TransferInProgress", to: state.role.transfer.to }
   // A leader must first commit an entry of its own term. The single-server change algorithm was first
   // published without this rule (thesis, section 4.1, and the 2015 fix).
   if (state.commitIndex < state.role.termStartIndex)
     return { _tag: "NothingCommittedYet", term: state.currentTerm }
-  const index = latestIndex(state)
+  const index = latestConfigurationIndex(state)
   if (index > state.commitIndex || membership._tag === "Joint") return { _tag: "ChangeInFlight", index }
   const next = applyChange(membership, change, state.stores)
-  return isMembership(next) ? (unsuitableVoters(state, next, context) ?? next) : next
+  if (!isMembership(next)) return next
+  return checkVoters(state, next, context) ?? next
 }
 
-const latestIndex = (state: NodeState): LogIndex.LogIndex => Configurations.latest(state.configurations).index
+const latestConfigurationIndex = (state: NodeState): LogIndex.LogIndex =>
+  Configurations.latest(state.configurations).index
 
-/** Why the next membership cannot have these voters now. */
-const unsuitableVoters = (
+/**
+ * Why the voters of `next` could not form a quorum right now, or `undefined` if they could. A change that
+ * leaves the voters as they are needs no check.
+ */
+const checkVoters = (
   state: LeaderState,
   next: Membership.Membership,
   context: Readings
 ): MembershipRejection | undefined => {
   const ids = next.voters.map(({ id }) => id)
-  const isSameSet = ids.every((id) => isVoter(state, id)) && ids.length === state.membership.voters.length
-  return isSameSet ? undefined : (laggingVoter(state, ids, context) ?? unreachable(state, next, context))
+  const hasSameVoters = ids.every((id) => isVoter(state, id)) && ids.length === state.membership.voters.length
+  if (hasSameVoters) return undefined
+  return checkNewVotersCaughtUp(state, ids, context) ?? checkMajorityReachable(state, next, context)
 }
 
 const isVoter = (state: NodeState, id: NodeId): boolean => Membership.isVoter(state.membership, id)
 
 /**
- * A new voter that is behind could leave the cluster without a quorum until it has caught up (thesis, 4.2.1).
+ * Refuses to make a learner a voter until it has caught up. A new voter that is behind could leave the
+ * cluster without a quorum in the meantime (thesis, section 4.2.1).
  */
-const laggingVoter = (
+const checkNewVotersCaughtUp = (
   state: LeaderState,
   voters: ReadonlyArray<NodeId>,
   context: Readings
@@ -98,27 +123,33 @@ const laggingVoter = (
 }
 
 /**
- * Whether a learner is responding, has the leader's latest configuration, and either is keeping up or is
- * missing at most `maxPromotionLagBytes` of the committed entries. Its state must also have passed the
- * startup check: a new voter that stops at that check may leave the cluster without a quorum. A full learner
- * accepts no entries (see Unapplied), so it could not help to form a quorum.
+ * Whether a learner is ready to become a voter. It must be healthy and have the latest configuration. It must
+ * also either be keeping up, or be missing at most `maxPromotionLagBytes` of the committed entries.
  */
 const hasCaughtUp = (state: LeaderState, learner: NodeId, context: Readings): boolean => {
   const progress = state.role.progress.get(learner)
-  if (progress === undefined || progress.mode === "Probe" || !isResponding(state, progress, context))
-    return false
-  if (progress.appliedIndex === LogIndex.zero || progress.isFull) return false
-  if (progress.matchIndex < latestIndex(state)) return false
+  if (progress === undefined || progress.mode === "Probe") return false
+  if (!isReachable(state, progress, context)) return false
+  // A learner reports 0 until its state has passed the start check (docs/decisions/start-check.md). A new
+  // voter that fails this check stops, and may leave the cluster without a quorum.
+  if (progress.appliedIndex === LogIndex.zero) return false
+  // A full learner gets no entries (see `Unapplied`), so it could not help to commit any.
+  if (progress.isFull) return false
+  if (progress.matchIndex < latestConfigurationIndex(state)) return false
   if (isKeepingUp(state, progress, context)) return true
+  // Some of the missing entries are compacted, so the log can't tell their size.
   if (progress.matchIndex < state.log.base.index) return false
-  const missing = LogIndex.plus(progress.matchIndex, 1)
-  return RaftLog.bytesBetween(state.log, missing, state.commitIndex) <= state.config.maxPromotionLagBytes
+  const firstMissingIndex = LogIndex.plus(progress.matchIndex, 1)
+  const missingBytes = RaftLog.bytesBetween(state.log, firstMissingIndex, state.commitIndex)
+  return missingBytes <= state.config.maxPromotionLagBytes
 }
 
 /**
  * Whether a peer has acknowledged all entries that the leader had at a heartbeat less than an election
- * timeout ago (thesis, section 4.2.1). A limit in bytes can't show that: however fast a peer is, the leader
- * is always waiting for it to acknowledge the writes of the last round trip.
+ * timeout ago (thesis, section 4.2.1).
+ *
+ * A limit in bytes alone would not do. However fast a peer is, the writes of the last round trip are always
+ * unacknowledged, and on a busy leader they can exceed that limit.
  */
 const isKeepingUp = (
   { config, role }: LeaderState,
@@ -131,10 +162,10 @@ const isKeepingUp = (
   )
 
 /**
- * If a majority of the new voters cannot be reached, nothing can be committed, not even a change that reverts
- * this one.
+ * Refuses a membership unless the leader can reach a majority of its voters. The membership would take effect
+ * at once, and then nothing could be committed, not even a change that reverts it.
  */
-const unreachable = (
+const checkMajorityReachable = (
   state: LeaderState,
   next: Membership.Membership,
   context: Readings
@@ -143,7 +174,7 @@ const unreachable = (
   const reachable = voters.filter((id) => {
     if (!countsAsVoter(state, id, next)) return false
     const progress = state.role.progress.get(id)
-    return id === state.self || (progress !== undefined && isResponding(state, progress, context))
+    return id === state.self || (progress !== undefined && isReachable(state, progress, context))
   })
   return reachable.length < Quorum.majority(voters.length)
     ? { _tag: "QuorumUnreachable", voters, reachable }
@@ -152,135 +183,149 @@ const unreachable = (
 
 /**
  * Whether a peer has acknowledged entries in this term, has replied within the last election timeout, and has
- * not disconnected since.
+ * not disconnected since. The first condition is needed because a new `Progress` counts as responding before
+ * the peer has ever replied.
  */
-const isResponding = ({ config }: NodeState, progress: Progress.Progress, context: Readings): boolean =>
+const isReachable = ({ config }: NodeState, progress: Progress.Progress, context: Readings): boolean =>
   progress.matchIndex > LogIndex.zero && Progress.isResponding(progress, config, context.nowMillis)
 
-/** Appends a configuration, which takes effect immediately. */
+/**
+ * Appends a configuration, which takes effect immediately, and starts to replicate to the members that it
+ * adds.
+ */
 const append = (state: LeaderState, membership: Membership.Membership, context: StepContext): NodeState => {
   const payload = Membership.toPayload(membership)
   const appended = Replication.appendToLog(state, [{ kind: "Configuration", payload }], context)
   const added = peersOf(appended).filter((peer) => !Membership.isMember(state.membership, peer))
-  return isLeader(appended) && added.length > 0 ? withProgress(appended, added, context) : appended
+  return isLeader(appended) && added.length > 0 ? resetProgress(appended, added, context) : appended
 }
 
 /**
- * Progress belongs to a store, so a leader forgets what a peer has acknowledged when the peer reconnects with
- * a different one.
+ * Records which store a peer has named in its _introduction_, the first thing that it sends on a connection.
+ * If the store differs from the peer's previous one, a leader forgets what the peer has acknowledged, because
+ * those entries are not in the new store.
  */
 export const onPeerIntroduced = (
   state: NodeState,
   { peer, storeId }: PeerIntroduced,
   context: Readings
 ): NodeState => {
-  const previous = state.stores.get(peer)
-  if (previous === storeId) return state
+  const previousStoreId = state.stores.get(peer)
+  if (previousStoreId === storeId) return state
   const next = { ...state, stores: new Map(state.stores).set(peer, storeId) }
-  return previous !== undefined && isLeader(next) && next.role.progress.get(peer) !== undefined
-    ? withProgress(next, [peer], context)
-    : next
+  // A peer that introduces itself for the first time has not acknowledged anything yet.
+  if (previousStoreId === undefined) return next
+  if (!isLeader(next) || next.role.progress.get(peer) === undefined) return next
+  return resetProgress(next, [peer], context)
 }
 
 /**
- * Tracks the progress of these peers from scratch. A new round distinguishes their replies from earlier ones,
- * which may still be in flight. Removed members keep their progress until {@link onHeartbeatDue}.
+ * Tracks the progress of these peers from scratch. Replies from their earlier membership or store may still
+ * be in flight. So the leader begins a new round, a number that appends carry and replies echo, and ignores
+ * their replies to earlier rounds.
  */
-const withProgress = (state: LeaderState, peers: ReadonlyArray<NodeId>, context: Readings): NodeState => {
+const resetProgress = (state: LeaderState, peers: ReadonlyArray<NodeId>, context: Readings): NodeState => {
   const round = state.role.round + 1
-  const unknown = Progress.initial({
+  const fresh = Progress.initial({
     nextIndex: LogIndex.plus(state.log.lastIndex, 1),
     firstRound: round,
     nowMillis: context.nowMillis
   })
-  const progress = peers.reduce((known, peer) => known.with(peer, unknown), state.role.progress)
+  const progress = peers.reduce((all, peer) => all.with(peer, fresh), state.role.progress)
   return { ...state, role: { ...state.role, progress, round } }
 }
 
 /**
- * The commit index has advanced from `before`. If that commits a configuration, its change continues or
- * completes. A new leader does the same for a configuration that was already committed, on the first commit
- * of its own term.
+ * Continues or completes a membership change after the commit index has advanced from `previousCommitIndex`.
+ *
+ * A leader acts when the latest configuration has just been committed. A new leader also acts on the first
+ * commit of its own term, because its predecessor may have committed a configuration, and then failed before
+ * the next step.
  */
-export const onCommitted = (before: LogIndex.LogIndex, state: NodeState, context: StepContext): NodeState => {
+export const onCommitted = (
+  previousCommitIndex: LogIndex.LogIndex,
+  state: NodeState,
+  context: StepContext
+): NodeState => {
   const { index, membership } = Configurations.latest(state.configurations)
   if (!isLeader(state) || index > state.commitIndex) return state
-  if (index <= before && before >= state.role.termStartIndex) return state
+  const isNewlyCommitted = index > previousCommitIndex
+  const isFirstCommitOfTerm = previousCommitIndex < state.role.termStartIndex
+  if (!isNewlyCommitted && !isFirstCommitOfTerm) return state
   if (membership._tag === "Joint") return append(state, leaveJoint(membership), context)
-  if (index > before) context.emit({ _tag: "MembershipSettled", index, membership })
+  if (isNewlyCommitted) context.emit({ _tag: "MembershipSettled", index, membership })
   if (countsAsVoter(state, state.self)) return state
+  // This leader has no vote in the committed membership, so it makes way for a voter.
   LeadershipTransfer.nominateSuccessor(state, context)
   return Election.stepDown(state, { _tag: "NotAVoter" }, context)
 }
 
-/** On each heartbeat: promotes learners that have caught up, and stops replicating to removed members. */
+/**
+ * Stops replicating to removed members that need nothing more, and promotes the first learner that has
+ * `autoPromote` and has caught up.
+ */
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   if (!isLeader(state)) return state
-  const staying = withoutRemovedPeers(state, context)
-  // Tries every learner, so that an unreachable one does not block those after it.
-  for (const { autoPromote, id } of staying.membership.learners) {
+  const pruned = forgetRemovedPeers(state, context)
+  // Every learner is tried, so that an unreachable one does not block those after it.
+  for (const { autoPromote, id } of pruned.membership.learners) {
     if (autoPromote !== true) continue
-    const next = nextMembership(staying, { _tag: "Promote", nodeId: id }, context)
-    if (isMembership(next)) return append(staying, next, context)
+    const next = nextMembership(pruned, { _tag: "Promote", nodeId: id }, context)
+    if (isMembership(next)) return append(pruned, next, context)
   }
-  return staying
+  return pruned
 }
 
 /**
- * A removed node receives the log up to its removal and the commit index, so that it starts no elections.
- * Replication to it stops one heartbeat later, or when it has not responded for an election timeout.
+ * Drops the progress of removed members, which ends the replication to them.
+ *
+ * That can't happen right at the removal. A removed node must first get the log up to its removal, and learn
+ * that this is committed, or it would start elections. So the leader waits until the node has acknowledged
+ * the latest configuration, and an earlier heartbeat has announced that configuration as committed. It gives
+ * up on a node that has been silent for an election timeout.
  */
-const withoutRemovedPeers = (state: LeaderState, context: Readings): LeaderState => {
-  const { progress, committedConfigurationIndex } = state.role
-  const index = latestIndex(state)
-  const isFinished = (peer: NodeId, { matchIndex, contactMillis }: Progress.Progress): boolean =>
-    !Membership.isMember(state.membership, peer) &&
-    (Math.min(committedConfigurationIndex, matchIndex) >= index ||
-      context.nowMillis - contactMillis >= state.config.electionTimeoutMillis)
-  const staying = progress.filter((known, peer) => !isFinished(peer, known))
-  const committedIndex = index <= state.commitIndex ? index : committedConfigurationIndex
-  if (staying.size === progress.size && committedIndex === committedConfigurationIndex) return state
-  return { ...state, role: { ...state.role, progress: staying, committedConfigurationIndex: committedIndex } }
-}
-
-// The membership that results from a change, or why the change is invalid. If at most one voter is added or
-// removed, every majority of the old voters overlaps with every majority of the new ones, and one step is
-// enough (thesis, section 4.1). Any other change of voters uses a joint membership, in which both sets must
-// agree (paper, section 6).
-
-/** A membership that is not joint. */
-export type Simple = Extract<Membership.Membership, { readonly _tag: "Simple" }>
-
-type Next = Membership.Membership | MembershipRejection
-
-type Stores = NodeState["stores"]
-
-/** The membership after `change`; joint if one step is not enough. */
-const applyChange = (now: Simple, change: MembershipChange, stores: Stores): Next => {
-  switch (change._tag) {
-    case "AddLearner": {
-      const { nodeId: id, address, autoPromote } = change
-      const learner = toLearner({ id, address }, autoPromote)
-      return Membership.isMember(now, id)
-        ? { _tag: "AlreadyMember", nodeId: id }
-        : (addressTaken(now, learner) ?? { ...now, learners: [...now.learners, learner] })
-    }
-    case "Promote":
-      return promote(now, change.nodeId, stores)
-    case "Demote":
-      return demote(now, change)
-    case "Remove":
-      return remove(now, change.nodeId)
-    case "ReplaceVoters":
-      return replaceVoters(now, change.voters, change.mayRemove ?? [], stores)
-    case "Move":
-      return move(now, { id: change.nodeId, address: change.address })
+const forgetRemovedPeers = (state: LeaderState, context: Readings): LeaderState => {
+  const { progress, committedConfigurationIndex: announcedIndex } = state.role
+  const latestIndex = latestConfigurationIndex(state)
+  const canForget = (peer: NodeId, { matchIndex, contactMillis }: Progress.Progress): boolean => {
+    if (Membership.isMember(state.membership, peer)) return false
+    const isInformed = matchIndex >= latestIndex && announcedIndex >= latestIndex
+    const isSilent = context.nowMillis - contactMillis >= state.config.electionTimeoutMillis
+    return isInformed || isSilent
+  }
+  const remaining = progress.filter((peerProgress, peer) => !canForget(peer, peerProgress))
+  // The heartbeat that is about to be sent carries the current commit index.
+  const nextAnnouncedIndex = latestIndex <= state.commitIndex ? latestIndex : announcedIndex
+  if (remaining.size === progress.size && nextAnnouncedIndex === announcedIndex) return state
+  return {
+    ...state,
+    role: { ...state.role, progress: remaining, committedConfigurationIndex: nextAnnouncedIndex }
   }
 }
 
-/** Whether {@link applyChange} returned a membership. */
-const isMembership = (next: Next): next is Membership.Membership =>
-  next._tag === "Simple" || next._tag === "Joint"
+// The rest of this file computes the membership that results from a change. It does not depend on the log, or
+// on how the peers are doing.
+
+/** The membership after `change`, which is joint if one step is not enough, or why the change is invalid. */
+const applyChange = (current: Simple, change: MembershipChange, stores: Stores): ChangeResult => {
+  switch (change._tag) {
+    case "AddLearner":
+      return addLearner(
+        current,
+        toLearner({ id: change.nodeId, address: change.address }, change.autoPromote)
+      )
+    case "Promote":
+      return promote(current, change.nodeId, stores)
+    case "Demote":
+      return demote(current, change)
+    case "Remove":
+      return remove(current, change.nodeId)
+    case "ReplaceVoters":
+      return replaceVoters(current, change.voters, change.mayRemove ?? [], stores)
+    case "Move":
+      return move(current, { id: change.nodeId, address: change.address })
+  }
+}
 
 /** The membership after a joint one: only the new voters (paper, section 6: C-new). */
 const leaveJoint = ({ voters, learners }: Membership.Membership): Simple => ({
@@ -289,45 +334,58 @@ const leaveJoint = ({ voters, learners }: Membership.Membership): Simple => ({
   learners
 })
 
-const promote = (now: Simple, nodeId: NodeId, stores: Stores): Next => {
-  if (Membership.isVoter(now, nodeId)) return { _tag: "AlreadyVoter", nodeId }
-  const learner = now.learners.find(({ id }) => id === nodeId)
+const addLearner = (current: Simple, learner: Learner): ChangeResult => {
+  if (Membership.isMember(current, learner.id)) return { _tag: "AlreadyMember", nodeId: learner.id }
+  return checkAddressIsFree(current, learner) ?? { ...current, learners: [...current.learners, learner] }
+}
+
+const promote = (current: Simple, nodeId: NodeId, stores: Stores): ChangeResult => {
+  if (Membership.isVoter(current, nodeId)) return { _tag: "AlreadyVoter", nodeId }
+  const learner = current.learners.find(({ id }) => id === nodeId)
   if (learner === undefined) return { _tag: "NotAMember", nodeId }
   return {
-    ...now,
-    voters: [...now.voters, toVoter(learner, stores)],
-    learners: without(now.learners, nodeId)
+    ...current,
+    voters: [...current.voters, toVoter(learner, stores)],
+    learners: without(current.learners, nodeId)
   }
 }
 
-const demote = (now: Simple, change: Extract<MembershipChange, { readonly _tag: "Demote" }>): Next => {
+const demote = (
+  current: Simple,
+  change: Extract<MembershipChange, { readonly _tag: "Demote" }>
+): ChangeResult => {
   const { autoPromote, nodeId, storeId } = change
-  if (!Membership.isMember(now, nodeId)) return { _tag: "NotAMember", nodeId }
-  const voter = now.voters.find(({ id }) => id === nodeId)
+  if (!Membership.isMember(current, nodeId)) return { _tag: "NotAMember", nodeId }
+  const voter = current.voters.find(({ id }) => id === nodeId)
   if (voter === undefined) return { _tag: "AlreadyLearner", nodeId }
+  // A change that names a store applies only as long as the voter has that store.
   if (storeId !== undefined && storeId !== voter.storeId) return { _tag: "NothingToChange" }
-  const voters = without(now.voters, nodeId)
+  const voters = without(current.voters, nodeId)
   return voters.length === 0
     ? { _tag: "NoVoterLeft" }
-    : { ...now, voters, learners: [...now.learners, toLearner(voter, autoPromote)] }
+    : { ...current, voters, learners: [...current.learners, toLearner(voter, autoPromote)] }
 }
 
-const remove = (now: Simple, nodeId: NodeId): Next => {
-  if (!Membership.isMember(now, nodeId)) return { _tag: "NotAMember", nodeId }
-  const voters = without(now.voters, nodeId)
+const remove = (current: Simple, nodeId: NodeId): ChangeResult => {
+  if (!Membership.isMember(current, nodeId)) return { _tag: "NotAMember", nodeId }
+  const voters = without(current.voters, nodeId)
   return voters.length === 0
     ? { _tag: "NoVoterLeft" }
-    : { ...now, voters, learners: without(now.learners, nodeId) }
+    : { ...current, voters, learners: without(current.learners, nodeId) }
 }
 
+/**
+ * Makes exactly the `named` members the voters. The other voters are removed, but only if `mayRemove` lists
+ * them all, so that a caller never removes a voter that it has forgotten, or that was added in the meantime.
+ */
 const replaceVoters = (
-  now: Simple,
+  current: Simple,
   named: ReadonlyArray<NodeId>,
   mayRemove: ReadonlyArray<NodeId>,
   stores: Stores
-): Next => {
+): ChangeResult => {
   if (named.length === 0) return { _tag: "NoVoterLeft" }
-  const members = [...now.voters, ...now.learners.map((learner) => toVoter(learner, stores))]
+  const members = [...current.voters, ...current.learners.map((learner) => toVoter(learner, stores))]
   const voters: Array<Voter> = []
   for (const nodeId of named) {
     const member = members.findLast(({ id }) => id === nodeId)
@@ -335,34 +393,39 @@ const replaceVoters = (
     if (voters.includes(member)) return { _tag: "NamedTwice", nodeId }
     voters.push(member)
   }
-  const nodeIds = now.voters
+  const unexpectedRemovals = current.voters
     .map(({ id }) => id)
     .filter((id) => !named.includes(id) && !mayRemove.includes(id))
-  if (nodeIds.length > 0) return { _tag: "RemovalNotNamed", nodeIds }
-  const learners = now.learners.filter(({ id }) => !named.includes(id))
-  const kept = now.voters.filter(({ id }) => named.includes(id)).length
-  // The number of voters that are added or removed.
-  switch (now.voters.length + voters.length - 2 * kept) {
+  if (unexpectedRemovals.length > 0) return { _tag: "RemovalNotNamed", nodeIds: unexpectedRemovals }
+  const learners = current.learners.filter(({ id }) => !named.includes(id))
+  const keptCount = current.voters.filter(({ id }) => named.includes(id)).length
+  const addedCount = voters.length - keptCount
+  const removedCount = current.voters.length - keptCount
+  switch (addedCount + removedCount) {
     case 0:
       return { _tag: "NothingToChange" }
     case 1:
       return { _tag: "Simple", voters, learners }
     default:
-      return { _tag: "Joint", voters, outgoing: now.voters, learners }
+      return { _tag: "Joint", voters, outgoing: current.voters, learners }
   }
 }
 
-const move = (now: Simple, moved: Member): Next => {
-  const member = Membership.allMembers(now).find(({ id }) => id === moved.id)
+const move = (current: Simple, moved: Member): ChangeResult => {
+  const member = Membership.allMembers(current).find(({ id }) => id === moved.id)
   if (member === undefined) return { _tag: "NotAMember", nodeId: moved.id }
   if (member.address === moved.address) return { _tag: "NothingToChange" }
-  const at = <A extends Member>(list: ReadonlyArray<A>): ReadonlyArray<A> =>
-    list.map((one) => (one.id === moved.id ? { ...one, address: moved.address } : one))
-  return addressTaken(now, moved) ?? { ...now, voters: at(now.voters), learners: at(now.learners) }
+  const withNewAddress = <A extends Member>(members: ReadonlyArray<A>): ReadonlyArray<A> =>
+    members.map((one) => (one.id === moved.id ? { ...one, address: moved.address } : one))
+  const rejection = checkAddressIsFree(current, moved)
+  if (rejection !== undefined) return rejection
+  return { ...current, voters: withNewAddress(current.voters), learners: withNewAddress(current.learners) }
 }
 
-const addressTaken = (now: Simple, { id, address }: Member): MembershipRejection | undefined => {
-  const other = Membership.allMembers(now).find((member) => member.address === address && member.id !== id)
+const checkAddressIsFree = (current: Simple, { id, address }: Member): MembershipRejection | undefined => {
+  const other = Membership.allMembers(current).find(
+    (member) => member.address === address && member.id !== id
+  )
   return other === undefined ? undefined : { _tag: "AddressTaken", address, by: other.id }
 }
 
@@ -370,8 +433,8 @@ const without = <A extends Member>(members: ReadonlyArray<A>, id: NodeId): Reado
   members.filter((member) => member.id !== id)
 
 /**
- * The voter is bound to the store whose progress the leader has been tracking. A learner with no known store
- * is rejected as lagging.
+ * Binds a new voter to the store that it last introduced, which is the one whose progress the leader has been
+ * tracking. A learner with no known store has never connected, so `checkVoters` then refuses it as lagging.
  */
 const toVoter = ({ id, address }: Learner, stores: Stores): Voter => {
   const storeId = stores.get(id)

@@ -1,9 +1,17 @@
 /**
- * What a node knows about its own removal (thesis, section 4.2.2).
+ * Tells whether this node has been removed from the cluster (thesis, section 4.2.2). Its calls then fail at
+ * once, instead of waiting for a leader that will never answer them, and the health check reports the
+ * removal.
  *
- * A configuration without the node is not enough. A node that joins has such configurations in its log, and
- * if its name was in use before, it even replays a removal of that name. A node that starts with its own
- * removal in its log may have been added again meanwhile.
+ * It is not enough that the node's latest configuration lacks it:
+ *
+ * - A node that is joining receives the configurations from before it was added. If its id was in use before,
+ *   it even receives the removal of that id.
+ * - A node that starts with its own removal in its log may have been added again in the meantime.
+ *
+ * So only a configuration after `addedIndex` counts as a removal. At startup, that is the index of the node's
+ * latest configuration. Later it is the index of a configuration that contains the node, which a leader
+ * attaches to its appends.
  */
 import * as Membership from "../model/Membership.ts"
 import * as Configurations from "./Configurations.ts"

@@ -1,16 +1,20 @@
 /**
- * A node whose state machine is still replaying the log or restoring a snapshot should not lead: a leader
- * cannot answer calls until it has applied the first entry of its term (paper, section 8).
+ * Moves the leadership away from a node whose state machine is behind. Such a node may still be _replaying_
+ * its log after a restart, or restoring a snapshot. It should not lead, because a leader cannot answer calls
+ * until it has applied the first entry of its term (paper, section 8).
  *
- * Three rules prefer a node that can serve. None affects safety, and none leaves the cluster without a
- * leader:
+ * Three rules prefer a node that can serve calls, of which the last is in this file. None affects safety, and
+ * none leaves the cluster without a leader:
  *
  * - A follower with unapplied entries lets the others start an election first
  *   (`ElectionTimeout.deadlineWhileReplaying`).
  * - A transfer without a target goes to a preferred leader that keeps up, or else to the voter that has applied
  *   the most (`LeadershipTransfer.bestSuccessor`).
  * - A node that becomes the leader anyway, because it alone had the newest entries, transfers leadership as
- *   soon as a voter can serve. A preferred leader that was elected by a transfer gets a grace period first.
+ *   soon as a voter can serve ({@link onHeartbeatDue}).
+ *
+ * A leader's state machine can also fall behind later, if its storage engine hangs or is slow.
+ * `EngineApplication` then uses {@link isStalled} and {@link findSuccessor} to move the leadership.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
@@ -18,8 +22,8 @@ import { isLeader, type LeaderState, type NodeState, type Readings, type StepCon
 import * as SlowDisk from "./SlowDisk.ts"
 
 /**
- * Transfers leadership if this leader has not applied the first entry of its term, and another voter has.
- * That voter reported it in a reply to a heartbeat, so this node is at least a round trip behind it.
+ * Transfers leadership if this leader has not applied the first entry of its term, and another voter has. The
+ * leader knows that from the voter's acknowledgements, so it is at least a round trip behind that voter.
  */
 export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeState => {
   if (!isLeader(state) || context.appliedIndex >= state.role.termStartIndex) return state
@@ -30,8 +34,12 @@ export const onHeartbeatDue = (state: NodeState, context: StepContext): NodeStat
 }
 
 /**
- * A preferred leader counts as keeping up while its state machine lags by up to two rounds of
- * `PreferredVoters`. It gets the same time after a transfer, or the leadership would go back and forth.
+ * Whether this node is a preferred leader (see `PreferredLeader`) that a transfer has elected less than two
+ * election timeouts ago.
+ *
+ * A preferred leader gets the leadership even if its state machine lags by up to two rounds of
+ * `PreferredVoters`, each of which may take an election timeout. If it didn't get the same time to catch up
+ * after the transfer, it would give the leadership away at once, and the leadership would go back and forth.
  */
 const isInGracePeriod = ({ config, role, self, succession }: LeaderState, { nowMillis }: Readings): boolean =>
   role.transferredMillis !== undefined &&
@@ -39,8 +47,8 @@ const isInGracePeriod = ({ config, role, self, succession }: LeaderState, { nowM
   nowMillis - role.transferredMillis < 2 * config.electionTimeoutMillis
 
 /**
- * A state machine counts as stalled after this many election timeouts. Storage engines occasionally delay a
- * write while they compact.
+ * A state machine counts as stalled after no fewer than this many election timeouts. A healthy storage engine
+ * occasionally delays a write while it compacts, which should not cause a transfer.
  */
 const stallInElectionTimeouts = 4
 
@@ -49,14 +57,26 @@ export const findSuccessor = (state: NodeState, index: number, context: Readings
   LeadershipTransfer.bestSuccessor(state, context, ({ appliedIndex }) => appliedIndex >= index)
 
 /**
- * Whether a leader whose state machine has fallen `stalledMillis` behind the others should transfer its
- * leadership (thesis, section 3.10). A command that is slow on every node must not make leadership bounce
- * between nodes, so each of this node's recent `transfers` doubles the wait.
+ * Whether a leader whose state machine has been behind the others for `stalledMillis` should transfer its
+ * leadership now (thesis, section 3.10).
+ *
+ * The limit is longer if this node's disk has been slow (see `SlowDisk`). And each of this node's
+ * `recentTransfers` doubles it, because a command that is slow on every node must not make the leadership
+ * bounce between them.
  */
-export const isStalled = (state: NodeState, stalledMillis: number, transfers: number, nowMillis: number) => {
+export const isStalled = (
+  state: NodeState,
+  stalledMillis: number,
+  recentTransfers: number,
+  nowMillis: number
+): boolean => {
   const limitMillis = Math.max(
     stallInElectionTimeouts * state.config.electionTimeoutMillis,
     SlowDisk.stallTimeoutMillis(state, nowMillis)
   )
-  return isLeader(state) && stalledMillis >= limitMillis * 2 ** transfers && !LeadershipTransfer.isBusy(state)
+  return (
+    isLeader(state) &&
+    stalledMillis >= limitMillis * 2 ** recentTransfers &&
+    !LeadershipTransfer.isBusy(state)
+  )
 }

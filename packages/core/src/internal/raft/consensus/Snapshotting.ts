@@ -1,12 +1,17 @@
 /**
- * Snapshots and log compaction (paper, section 7).
+ * The rules for snapshots and log compaction (paper, section 7).
  *
- * After a node has made a snapshot durable, it removes most of the log that the snapshot covers. A leader
- * that no longer has the entries that a peer needs sends its snapshot instead (see CatchUp). A follower
- * replaces its log with the snapshot, but never replaces committed entries.
+ * After a node has made a snapshot durable, it removes most of the log that the snapshot covers. The log then
+ * begins after its _base_, the last entry that was removed. A leader that no longer has the entries that a
+ * peer needs sends its snapshot instead (see `CatchUp`). A follower replaces its log with that snapshot, but
+ * never replaces committed entries.
  *
- * The rules do not send the chunks of a snapshot. One fiber per peer reads and sends them (see
- * `SnapshotSender`), and uses {@link transferProgressOf} to follow the peer's progress.
+ * This module neither reads nor writes snapshots. On the leader, one fiber per peer sends the chunks (see
+ * `SnapshotSender`), and follows the peer's progress with {@link transferProgressOf}. On the follower,
+ * `SnapshotReceiver` stores them, and reports the complete snapshot to {@link onSnapshotReceived}.
+ *
+ * A function here throws if going on would break State Machine Safety, and the node then stops or does not
+ * start.
  */
 import type { EntryId } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -26,16 +31,18 @@ import * as StableStorage from "./StableStorage.ts"
 
 /**
  * Makes the log consistent with the snapshot when a node starts. After a crash between writing a snapshot and
- * compacting the log, the log may end before the snapshot, may contain an entry that conflicts with it, or
- * may still have entries that the snapshot marks as obsolete.
+ * compacting the log, the log may end before the snapshot, or contain an entry that conflicts with it. It may
+ * also still have _obsolete_ entries: those up to the snapshot's `obsoleteIndex`, which a peer may be unable
+ * to apply, and so must not be sent.
  */
 export const reconcile = (recovered: NodeState, emit: Emit): NodeState => {
-  const state = emptyIfReplaced(recovered, emit)
-  const index = state.snapshot?.obsoleteIndex ?? LogIndex.zero
-  return index <= state.log.base.index ? state : compact(state, index, emit)
+  const state = discardLogIfSuperseded(recovered, emit)
+  const obsoleteIndex = state.snapshot?.obsoleteIndex ?? LogIndex.zero
+  return obsoleteIndex <= state.log.base.index ? state : compact(state, obsoleteIndex, emit)
 }
 
-const emptyIfReplaced = (state: NodeState, emit: Emit): NodeState => {
+/** Discards the whole log if it ends before the snapshot's last entry, or has another term at that index. */
+const discardLogIfSuperseded = (state: NodeState, emit: Emit): NodeState => {
   const { log, snapshot } = state
   if (snapshot === undefined || snapshot.lastIndex < log.base.index) return state
   const base: EntryId = { index: snapshot.lastIndex, term: snapshot.lastTerm }
@@ -43,11 +50,15 @@ const emptyIfReplaced = (state: NodeState, emit: Emit): NodeState => {
   if (state.commitIndex > base.index) {
     throw new Error(`The snapshot would replace the committed entry at ${base.index} (State Machine Safety)`)
   }
-  const emptied = StableStorage.setLogBase(state, RaftLog.empty(base), LogIndex.plus(log.base.index, 1), emit)
+  const firstIndex = LogIndex.plus(log.base.index, 1)
+  const emptied = StableStorage.setLogBase(state, RaftLog.empty(base), firstIndex, emit)
   return StableStorage.withConfigurations(emptied, Configurations.beginning(state.configurations.first))
 }
 
-/** A snapshot taken by this node is durable, so the log can be compacted (see Compaction). */
+/**
+ * Records a durable snapshot that this node has taken, and compacts the log as far as `Compaction` allows.
+ * The snapshot is ignored if the node already has one that is at least as new.
+ */
 export const onSnapshotTaken = (state: NodeState, taken: SnapshotTaken, context: StepContext): NodeState => {
   const { snapshot } = taken
   if (snapshot.lastIndex <= (state.snapshot?.lastIndex ?? LogIndex.zero)) return state
@@ -56,15 +67,18 @@ export const onSnapshotTaken = (state: NodeState, taken: SnapshotTaken, context:
       `A snapshot covers index ${snapshot.lastIndex}, which is not committed (State Machine Safety)`
     )
   }
-  const known: NodeState = { ...state, snapshot }
-  const index = Compaction.lastToDrop(known, taken)
-  return index <= known.log.base.index ? known : compact(known, index, context.emit)
+  const withSnapshot: NodeState = { ...state, snapshot }
+  const index = Compaction.lastToDrop(withSnapshot, taken)
+  return index <= withSnapshot.log.base.index ? withSnapshot : compact(withSnapshot, index, context.emit)
 }
 
+/** Removes the entries up to `index` from the log, and the configurations that are no longer needed. */
 const compact = (state: NodeState, index: LogIndex.LogIndex, emit: Emit): NodeState => {
   const log = RaftLog.compactTo(state.log, index)
-  const based = StableStorage.setLogBase(CatchUp.beforeCompaction(state, index), log, undefined, emit)
-  return { ...based, configurations: Configurations.compactTo(based.configurations, index) }
+  // A leader must measure the entries that are in flight to its peers while they are still in its log.
+  const measured = CatchUp.beforeCompaction(state, index)
+  const compacted = StableStorage.setLogBase(measured, log, undefined, emit)
+  return { ...compacted, configurations: Configurations.compactTo(compacted.configurations, index) }
 }
 
 /** Whether a correct leader could have sent this chunk. */
@@ -74,7 +88,10 @@ export const isPossible = ({ data, offset, sizeBytes, snapshot, term }: InstallS
   snapshot.lastTerm <= term &&
   snapshot.membership.voters.length > 0
 
-/** A chunk of the leader's snapshot (figure 13). Like a heartbeat, it postpones elections. */
+/**
+ * Handles a chunk of the leader's snapshot (figure 13). Like a heartbeat, it postpones elections. The chunk
+ * is kept only if the snapshot ends after this node's commit index.
+ */
 export const onInstallSnapshot = (
   state: NodeState,
   from: NodeId,
@@ -87,18 +104,20 @@ export const onInstallSnapshot = (
     context.emit({ _tag: "KeepSnapshotChunk", from, chunk: message })
     return following
   }
-  // This node already has these entries. It acknowledges only what is durable.
-  const matchIndex = LogIndex.min(lastIndex, following.durability.durableIndex)
-  if (matchIndex === lastIndex) {
-    const reply = toReply(following, id, message.sizeBytes, matchIndex)
+  // This node already has all entries that the snapshot covers, so it reports the snapshot as installed. But
+  // committed entries need not be durable on this node yet, and until they are, the chunk gets no reply.
+  const isDurable = lastIndex <= following.durability.durableIndex
+  if (isDurable) {
+    const reply = toReply(following, id, message.sizeBytes, lastIndex)
     StableStorage.sendWhenTermAndVoteAreDurable(following, from, reply, context.emit)
   }
   return following
 }
 
 /**
- * The reply to a leader that is sending a snapshot: the next byte that this follower needs. `undefined` if
- * the term is not durable or the leader has changed, in which case the leader resends the chunk.
+ * The reply that tells a leader which byte of its snapshot this follower needs next. There is none if
+ * `leader` is no longer this node's leader, or if the term is not durable yet. A leader that is still in
+ * office then resends the chunk.
  */
 export const progressReply = (
   state: NodeState,
@@ -111,6 +130,7 @@ export const progressReply = (
   return toReply(state, snapshotId, offset, LogIndex.zero)
 }
 
+/** `matchIndex` is the snapshot's last index once it is installed, and 0 until then. */
 const toReply = (
   { currentTerm: term }: NodeState,
   snapshotId: string,
@@ -119,8 +139,11 @@ const toReply = (
 ): InstallSnapshotReply => ({ _tag: "InstallSnapshotReply", term, snapshotId, offset, matchIndex })
 
 /**
- * A received snapshot is complete and durable. It replaces the log, except for the entries after an entry
- * with the same index and term (figure 13, step 6). It never replaces committed entries.
+ * Installs a leader's snapshot, which is now complete and durable on this node.
+ *
+ * If the log has the snapshot's last entry, with the same index and term, the entries after it stay.
+ * Otherwise the whole log is discarded (figure 13, steps 6 and 7). The state machine is then restored from
+ * the snapshot, and the leader gets its reply once the change to the log is durable.
  */
 export const onSnapshotReceived = (
   state: NodeState,
@@ -129,37 +152,50 @@ export const onSnapshotReceived = (
   context: StepContext
 ): NodeState => {
   const { emit } = context
-  const { lastIndex, lastTerm, membership } = snapshot
+  const { lastIndex, lastTerm } = snapshot
   if (lastIndex <= (state.snapshot?.lastIndex ?? LogIndex.zero)) return state
+  // This node has committed all that the snapshot covers in the meantime, so its log and state machine stay.
   if (lastIndex <= state.commitIndex) return { ...state, snapshot }
+
   const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm
-  // A leader has all committed entries (Leader Completeness), so only a faulty peer could have sent it such a
-  // snapshot.
+  // This node may have become the leader since it received the chunks. A leader has all committed entries
+  // (Leader Completeness), so only a faulty peer can have sent a snapshot that is not in its log. A leader
+  // must never discard entries, so it steps down first.
   const mustStepDown = !isInLog && state.role._tag === "Leader"
   const current = mustStepDown ? Election.stepDown(state, { _tag: "SnapshotConflict" }, context) : state
+
   const log = isInLog
     ? RaftLog.compactTo(state.log, lastIndex)
     : RaftLog.empty({ index: lastIndex, term: lastTerm })
-  const cutFrom = isInLog ? undefined : LogIndex.plus(state.log.base.index, 1)
-  const based = StableStorage.setLogBase(current, log, cutFrom, emit)
-  // The snapshot that a cluster was restored from predates the cluster's stores, so the store ids come from
-  // the membership it was created with.
-  const first = Configurations.beginWith(
-    Configurations.beginning({ index: lastIndex, membership }),
-    state.configurations.first.membership
-  ).first
-  const kept = RaftLog.blocksBetween(log, LogIndex.plus(lastIndex, 1), log.lastIndex)
+  const discardFrom = isInLog ? undefined : LogIndex.plus(state.log.base.index, 1)
+  const withNewLog = StableStorage.setLogBase(current, log, discardFrom, emit)
   const installed = StableStorage.withConfigurations(
-    { ...based, snapshot, commitIndex: lastIndex },
-    Configurations.fromBlocks(first, kept)
+    { ...withNewLog, snapshot, commitIndex: lastIndex },
+    configurationsAfterInstall(state, snapshot, log)
   )
   emit({ _tag: "RestoreMachine", snapshot })
+  // The leader ignores the offset in a reply that has a match index.
   const reply = toReply(installed, snapshot.id, 0, lastIndex)
-  StableStorage.sendAfter(installed, based.durability.lastSeq, from, reply, emit)
+  StableStorage.sendAfter(installed, withNewLog.durability.lastSeq, from, reply, emit)
   return installed
 }
 
-/** A peer reports its progress with a snapshot. */
+/** The snapshot's configuration, followed by those in `log`, which begins right after the snapshot. */
+const configurationsAfterInstall = (
+  state: NodeState,
+  { lastIndex, membership }: SnapshotMeta,
+  log: RaftLog.RaftLog
+): Configurations.Configurations => {
+  const ofSnapshot = Configurations.beginning({ index: lastIndex, membership })
+  // If the cluster was restored from this snapshot, the snapshot is older than the members' data directories,
+  // and its voters have no store ids. `beginWith` then substitutes the membership with which the cluster was
+  // created.
+  const { first } = Configurations.beginWith(ofSnapshot, state.configurations.first.membership)
+  const keptBlocks = RaftLog.blocksBetween(log, LogIndex.plus(lastIndex, 1), log.lastIndex)
+  return Configurations.fromBlocks(first, keptBlocks)
+}
+
+/** Handles a peer's report of how much of a snapshot it has received, or that it has installed it. */
 export const onInstallReply = (
   state: NodeState,
   from: NodeId,
@@ -167,18 +203,20 @@ export const onInstallReply = (
   context: Readings
 ): NodeState => {
   const { role } = state
-  const known = role._tag === "Leader" ? role.progress.get(from) : undefined
-  if (role._tag !== "Leader" || known === undefined) return state
-  const contacted = Progress.contacted(known, context.nowMillis, known.confirmedRound)
+  if (role._tag !== "Leader") return state
+  const before = role.progress.get(from)
+  if (before === undefined) return state
+  // Unlike the reply to an append, this one echoes no round, so the confirmed round stays as it is.
+  const contacted = Progress.contacted(before, context.nowMillis, before.confirmedRound)
   const { matchIndex, offset, snapshotId } = message
-  const progress =
-    matchIndex > 0
-      ? {
-          ...Progress.installed(contacted, LogIndex.min(matchIndex, state.log.lastIndex)),
-          // If the peer needs the same snapshot again, it has lost it and starts from the beginning.
-          snapshotTransfer: { snapshotId, offset: 0 }
-        }
-      : { ...contacted, snapshotTransfer: { snapshotId, offset } }
+  const isInstalled = matchIndex > 0
+  const progress = isInstalled
+    ? {
+        ...Progress.installed(contacted, LogIndex.min(matchIndex, state.log.lastIndex)),
+        // If the peer ever needs the same snapshot again, it has lost it, and must start from the beginning.
+        snapshotTransfer: { snapshotId, offset: 0 }
+      }
+    : { ...contacted, snapshotTransfer: { snapshotId, offset } }
   return { ...state, role: { ...role, progress: role.progress.with(from, progress) } }
 }
 
@@ -202,7 +240,7 @@ export const transferProgressOf = (
 export interface TransferProgress {
   /** The next byte that the peer needs. */
   readonly offset: number
-  /** The highest round that the peer has answered. */
+  /** The highest round of heartbeats that the peer has answered (see `ReadIndex`). */
   readonly confirmedRound: number
   /** The connection broke, and the peer has not replied since. */
   readonly isLost: boolean

@@ -2,8 +2,13 @@
  * Changes to the persistent state, and the messages that wait until those changes are durable (paper, figure
  * 2: "updated on stable storage before responding to RPCs").
  *
- * The rules never wait for the disk. Every write gets a sequence number, and a message that depends on a
- * write is sent when that write is durable.
+ * Raft's rules never wait for the disk. A function here changes the state in memory at once, and emits a
+ * `Persist` action with the next sequence number. Writes become durable in that order, which the event
+ * `Persisted` reports. A message that depends on a write, such as a granted vote, is held back until then.
+ *
+ * `state.durability` records how far the disk has got. In particular, its `durableIndex` is the last entry of
+ * the _current_ log that is on disk. It must fall when entries are truncated, or their replacements would
+ * count as durable before they are written.
  */
 import type { EntryBlock } from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -42,9 +47,12 @@ export const setTermAndVote = (
 }
 
 /**
- * Appends blocks to the log, after truncating it at `truncateFrom` if given, and persists the change. The
- * write also contains the commit index: committed entries are already in the log and are never truncated
- * (Leader Completeness, section 5.4). The membership follows the configurations in the log.
+ * Appends blocks to the log, after truncating it at `truncateFrom` if that is given, and persists the change.
+ * If this adds or removes a configuration, the membership changes with it.
+ *
+ * The write also stores the commit index, so that a restarted node can apply entries before it has found a
+ * leader. That is safe because the committed entries are already in the log, and are never truncated (Leader
+ * Completeness, section 5.4).
  */
 export const appendBlocks = (
   state: NodeState,
@@ -74,9 +82,9 @@ export const appendBlocks = (
           durableIndex: LogIndex.min(state.durability.durableIndex, LogIndex.plus(truncateFrom, -1))
         }
   const { configurations } = state
-  const earlier =
+  const keptConfigurations =
     truncateFrom === undefined ? configurations : Configurations.truncateFrom(configurations, truncateFrom)
-  return withConfigurations({ ...state, log, durability }, Configurations.append(earlier, blocks))
+  return withConfigurations({ ...state, log, durability }, Configurations.append(keptConfigurations, blocks))
 }
 
 /** Uses the latest of these configurations from now on. */
@@ -86,8 +94,7 @@ export const withConfigurations = (
 ): NodeState => {
   if (configurations === state.configurations) return state
   const { membership } = Configurations.latest(configurations)
-  // Keeps the object if the membership is the same, so that others can detect a change by comparing
-  // references.
+  // An equal membership keeps its old object, so that others can detect a change by comparing references.
   return {
     ...state,
     configurations,
@@ -96,43 +103,48 @@ export const withConfigurations = (
 }
 
 /**
- * Replaces the log with `log`, which begins later and has no new entries, and persists that. `cutFrom` is
- * given if the old log ends before the snapshot or conflicts with it. Then no entry is kept, and `cutFrom` is
- * the index of the old log's first entry. The snapshot that covers the removed entries is already durable.
+ * Replaces the log with `log`, which begins later and has no new entries, and persists that. The snapshot
+ * that covers the entries up to the new base must already be durable.
+ *
+ * For a plain compaction, `discardFrom` is `undefined`. If the old log ends before the snapshot or conflicts
+ * with it, none of its entries is kept, and `discardFrom` is the index of its first entry.
  */
 export const setLogBase = (
   state: NodeState,
   log: RaftLog.RaftLog,
-  cutFrom: LogIndex.LogIndex | undefined,
+  discardFrom: LogIndex.LogIndex | undefined,
   emit: Emit
 ): NodeState => {
   const writeSeq = state.durability.lastSeq + 1
   emit({
     _tag: "Persist",
     writeSeq,
-    ...(cutFrom === undefined ? undefined : { truncateFrom: cutFrom }),
+    ...(discardFrom === undefined ? undefined : { truncateFrom: discardFrom }),
     base: log.base,
     blocks: [],
     lastIndex: log.lastIndex
   })
-  const durable = cutFrom === undefined ? state.durability.durableIndex : log.base.index
+  // The snapshot makes everything up to the new base durable. Later entries stay durable only if they are
+  // kept.
+  const keptDurableIndex = discardFrom === undefined ? state.durability.durableIndex : log.base.index
   return {
     ...state,
     log,
     durability: {
       ...state.durability,
       lastSeq: writeSeq,
-      truncationSeq: cutFrom === undefined ? state.durability.truncationSeq : writeSeq,
-      durableIndex: LogIndex.max(durable, log.base.index)
+      truncationSeq: discardFrom === undefined ? state.durability.truncationSeq : writeSeq,
+      durableIndex: LogIndex.max(keptDurableIndex, log.base.index)
     }
   }
 }
 
-/** All writes up to a sequence number are durable. */
+/** Records that all writes up to `event.writeSeq` are durable. */
 export const persisted = (state: NodeState, event: Persisted): NodeState => {
   const { durability } = state
   if (event.writeSeq <= durability.durableSeq) return state
-  // If the log was truncated after this write, its entries may have been replaced since.
+  // If the log was truncated after this write, the entries that it stored may have been replaced since. Its
+  // `lastIndex` then says nothing about the current log, so `durableIndex` waits for a later write.
   const isAfterLastTruncation = event.writeSeq >= durability.truncationSeq
   return {
     ...state,

@@ -1,18 +1,18 @@
 /**
- * Entry timestamps (the log's time). State machines see them as the current time, which is therefore the same
- * on every node (thesis, section 6.3).
+ * The _log's time_: the clock from which a leader takes the timestamps of its entries. State machines see an
+ * entry's timestamp as the current time, which is therefore the same on every node (thesis, section 6.3).
  *
- * They follow the leader's wall clock but never decrease, even when successive leaders' clocks differ. While
- * a leader is in office, the timestamps advance at 0.5 to 1.1 times the rate of its monotonic clock. So no
- * lease or timer expires early because a wall clock jumps ahead, and time does not stand still after a clock
- * jumps back.
+ * The log's time follows the leader's wall clock, but never decreases, even when successive leaders' clocks
+ * differ. While a leader is in office, it advances at 0.5 to 1.1 times the rate of that leader's monotonic
+ * clock. So a wall clock that jumps ahead doesn't expire all leases and timers at once, and time does not
+ * stand still after a wall clock jumps back.
  *
  * Monotonic clocks are assumed to run at most 1 % fast, so the log's time runs at most 10/9 as fast as true
  * time. Real clocks stay within 0.1 %, even while a time service is correcting them. `maxClockDriftPercent`
  * does not matter here: it is a separate, looser tolerance for lease reads.
  *
- * Only the first entry of a new leader may be far ahead of the entry before it, because the time without a
- * leader is unknown. An application can leave that gap out of its timeouts, and `ClockSkew` keeps a wrong
+ * The log's time can jump only at the first entry of a new leader, because that leader can't know for how
+ * long there was none. An application can leave that gap out of its timeouts, and `ClockSkew` keeps a wrong
  * clock from causing one.
  */
 import type { LogTime, NodeState, Readings } from "./NodeState.ts"
@@ -20,16 +20,24 @@ import * as RaftLog from "./RaftLog.ts"
 
 type Clocks = Pick<Readings, "nowMillis" | "wallMillis">
 
+/** The lowest rate of the log's time, relative to the monotonic clock, while the wall clock is behind it. */
 const slowest = 1 / 2
+
+/**
+ * The highest rate of the log's time, relative to the monotonic clock, while the wall clock is ahead of it.
+ */
 export const fastest = 11 / 10
 
-/** The log's time when a leader's term begins. */
+/** The log's time when a leader's term begins: its wall clock, unless the last entry is later than that. */
 export const atTermStart = (state: NodeState, { nowMillis, wallMillis }: Readings): LogTime => ({
   logMillis: Math.max(wallMillis, lastTimestampMillis(state)),
   nowMillis
 })
 
-/** The log's time for the leader's next entries. */
+/**
+ * The log's time for the leader's next entries. It is as close to the wall clock as it can get from `last` at
+ * the allowed rates.
+ */
 export const next = (last: LogTime, { nowMillis, wallMillis }: Clocks): LogTime => {
   const passedMillis = nowMillis - last.nowMillis
   const earliest = last.logMillis + passedMillis * slowest
@@ -38,13 +46,14 @@ export const next = (last: LogTime, { nowMillis, wallMillis }: Clocks): LogTime 
 }
 
 /**
- * The log's current time. Only the leader knows it; others estimate it from the majority's clock and their
- * last entry.
+ * The log's current time. Only the leader knows it. Another node estimates it as the wall clock of the
+ * majority, but no earlier than its own last entry.
  */
-export const current = (state: NodeState, clocks: Clocks): number =>
-  state.role._tag === "Leader"
-    ? next(state.role.logTime, clocks).logMillis
-    : Math.max(clocks.wallMillis - state.clockSkewSeconds * 1000, lastTimestampMillis(state))
+export const current = (state: NodeState, clocks: Clocks): number => {
+  if (state.role._tag === "Leader") return next(state.role.logTime, clocks).logMillis
+  const majorityWallMillis = clocks.wallMillis - state.clockSkewSeconds * 1000
+  return Math.max(majorityWallMillis, lastTimestampMillis(state))
+}
 
 /** The timestamp of the last entry, which may be covered by a snapshot. */
 export const lastTimestampMillis = (state: NodeState): number =>
