@@ -99,9 +99,9 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     seed: 8,
     claim: "a transfer that is not done within an election timeout is abandoned (thesis, 3.10)",
     file: "raft/consensus/LeadershipTransfer.ts",
-    find: "return isLast ? abort(state, role, role.transfer, context.emit) : state",
+    find: "return isLastHeartbeat ? abort(state, role, role.transfer, context.emit) : state",
     replace:
-      "return isLast && role.transfer.to === state.self ? abort(state, role, role.transfer, context.emit) : state",
+      "return isLastHeartbeat && role.transfer.to === state.self ? abort(state, role, role.transfer, context.emit) : state",
     aim: Aims.reconfigured
   },
   {

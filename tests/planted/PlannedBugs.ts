@@ -89,8 +89,8 @@ export const plannedBugs: ReadonlyArray<Bug> = [
     ...common,
     name: "planned: a leader gives up a transfer while its target stores its vote",
     file: "raft/consensus/LeadershipTransfer.ts",
-    find: "timeoutNowHeartbeat < 0 ?",
-    replace: "timeoutNowHeartbeat < -1 ?",
+    find: "const isFirstSend = timeoutNowHeartbeat === notSentYet",
+    replace: "const isFirstSend = timeoutNowHeartbeat < notSentYet",
     test: "core/test/raft/node/leadership-transfer",
     title: "disks that take 200 ms"
   },
@@ -107,8 +107,8 @@ export const plannedBugs: ReadonlyArray<Bug> = [
     ...common,
     name: "planned: a new leader transfers to a preferred voter that is replaying",
     file: "raft/consensus/LeadershipTransfer.ts",
-    find: "appliedIndex >= firstAppliedIndex",
-    replace: "appliedIndex >= 0 * firstAppliedIndex",
+    find: "appliedIndex >= voter.firstAppliedIndex",
+    replace: "appliedIndex >= 0 * voter.firstAppliedIndex",
     test: "core/test/raft/consensus/preferred-leader",
     title: "passes over a voter that is replaying"
   },

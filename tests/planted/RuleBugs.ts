@@ -11,7 +11,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     seed: 3,
     claim: "each server votes for at most one candidate in a term (paper, 5.2)",
     file: "raft/consensus/Election.ts",
-    find: " && (state.votedFor === null || isRepeated)",
+    find: " && isVoteAvailable",
     replace: ""
   },
   {
@@ -55,7 +55,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a vote is told before it is on disk",
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "raft/consensus/Election.ts",
-    find: "StableStorage.sendWhenTermAndVoteAreDurable(voted, from, reply, context.emit)",
+    find: "StableStorage.sendWhenTermAndVoteAreDurable(decided, from, reply, context.emit)",
     replace: 'context.emit({ _tag: "SendNow", to: from, message: reply })'
   },
   {
@@ -161,8 +161,8 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     seed: 24,
     claim: "the consistency check compares index and term (paper, 5.3)",
     file: "raft/consensus/LogMatching.ts",
-    find: "if (term === message.prevLogTerm) return undefined",
-    replace: "if (term !== undefined) return undefined"
+    find: "if (ownTerm === message.prevLogTerm) return undefined",
+    replace: "if (ownTerm !== undefined) return undefined"
   },
   {
     name: "a conflicting entry is not removed",

@@ -1,6 +1,12 @@
 /**
- * What a node may do with snapshots while its application checks the state with which it has started (see
- * docs/decisions/start-check.md).
+ * When a node may take and send snapshots during its _start check_.
+ *
+ * If a handler was edited between two runs, replaying the log gives a different state than before. To detect
+ * that, a starting node compares digests of its state, first with those that it has recorded itself, and then
+ * with its peers' (see docs/decisions/start-check.md). Until both comparisons have passed, the state is
+ * _unchecked_. A snapshot would make a wrong state permanent, and sending the snapshot would spread it.
+ *
+ * `machines/checks/StartCheck` runs the check and sets the phase.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import { progressOf } from "./CatchUp.ts"
@@ -8,25 +14,33 @@ import type { NodeState } from "./NodeState.ts"
 import { isResponding } from "./Progress.ts"
 import * as Quorum from "./Quorum.ts"
 
-/** A node may skip phases, but never returns to an earlier one. */
+/** How far the start check has got. A node may skip phases, but never returns to an earlier one. */
 export type CheckPhase =
-  /** It compares the replay of its log with its own record. Nothing is known about its snapshot yet. */
+  /**
+   * The node replays its log, and compares the result with its own record. It does not know yet whether an
+   * earlier run has saved an unchecked snapshot.
+   */
   | "Replaying"
-  /** It catches up, and compares its state with its peers. It has taken no unchecked snapshot. */
+  /** The node catches up, and compares its state with its peers'. It has taken no unchecked snapshot. */
   | "Comparing"
   /**
-   * Like `Comparing`, but its log has grown too long to wait for the result, in this run or an earlier one.
+   * Like `Comparing`, but the node may have unchecked snapshots. In this run or an earlier one, its log has
+   * grown too long to stay in memory until the result is known.
    */
   | "SavingEarly"
   | "Passed"
 
+/** Before the check has passed, only a follower takes snapshots, and only to keep its log from growing. */
 export const mayTakeSnapshot = (phase: CheckPhase, { role }: NodeState): boolean =>
   phase === "Passed" || (phase === "SavingEarly" && role._tag === "Follower")
 
 /**
- * A leader holds back a snapshot that may be unchecked, because the receiver would side with it even if its
- * state is wrong. But the check needs a committed entry, so the leader gives in when {@link canCommitWithout}
- * those receivers has been false for a request timeout.
+ * Whether a leader may send its snapshot to a peer. It holds back a snapshot that may be unchecked, because
+ * the receiver would get the same state, and so would agree with the leader even if that state is wrong.
+ *
+ * But the check can't finish until an entry is committed, and the quorum for that may need the peers that
+ * wait for the snapshot. `blockedMillis` is how long {@link canCommitWithout} has been false for those peers.
+ * When it reaches a request timeout, the leader sends the snapshot anyway.
  */
 export const maySendSnapshot = (phase: CheckPhase, { config }: NodeState, blockedMillis: number): boolean =>
   phase === "Passed" || phase === "Comparing" || blockedMillis >= config.requestTimeoutMillis
@@ -39,6 +53,7 @@ export const canCommitWithout = (
 ): boolean =>
   Quorum.isQuorum(state, (voter) => {
     const progress = progressOf(state, voter)
+    // The leader has no progress for itself, and always counts.
     if (progress === undefined) return voter === state.self
     return isResponding(progress, state.config, nowMillis) && !isWaiting(voter)
   })

@@ -1,14 +1,21 @@
 /**
- * How a new cluster gets its id, and which nodes may connect to each other.
+ * How a new cluster gets its id, and which nodes may connect to each other. `peers/Handshakes` applies these
+ * rules to the _introductions_ that two nodes exchange when they connect. An introduction names the sender's
+ * cluster, its state machines and its _store_, which is its data directory and has a random id.
  *
- * There is no coordinator. Each bootstrap member collects the store ids of all the others, computes the
- * cluster's id from them, stores it and sends it to the others. When it has received the same id from all of
- * them, the cluster is created and the node may vote and start elections. So no vote is granted while another
- * bootstrap member could still compute a different id. Once a cluster is created, a node without an id is
- * either new or has lost its data.
+ * The _bootstrap members_, the first nodes of a cluster, create it without a coordinator:
  *
- * Such a node takes the id from a leader whose membership includes its node id. That is safe even if the node
- * id belongs to a voter, because a voter counts only with the store that the membership names.
+ * 1. Each of them collects the store ids of all the others.
+ * 2. It computes the cluster's id from the store ids, saves it, and sends it to the others.
+ * 3. When it has received the same id from all of them, the cluster is _created_. Only then may the node vote
+ *    and start elections.
+ *
+ * So no vote is granted while another bootstrap member could still compute a different id. And once a cluster
+ * is created, a node without a cluster id is either new or has lost its data.
+ *
+ * Such a node takes the cluster id from a leader whose membership includes its node id. That is safe even if
+ * the node id belongs to a voter, because a voter counts only with the store that the membership names. See
+ * docs/decisions/cluster-identity.md.
  */
 import { clusterIdOf, hasJoined, short } from "../model/ClusterIdentity.ts"
 import type { Introduction, StoredCluster, StoredIdentity } from "../model/ClusterIdentity.ts"
@@ -25,69 +32,103 @@ export interface PeerIdentity {
 }
 
 const refuse = (detail: string): HandshakeRefusal => ({ detail, isTemporary: false })
+
+/** A refusal that is not an error: it may go away without an operator, for example after an election. */
 const refuseForNow = (detail: string): HandshakeRefusal => ({ detail, isTemporary: true })
 
-/** Why two nodes must not connect, or `undefined` if they may. Both nodes get the same result. */
-export const checkPeer = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
-  const mismatch = checkMachines(one, other)
-  if (mismatch !== undefined) return mismatch
-  if (one.introduction.cluster === null && other.introduction.cluster === null)
-    return checkBootstrap(one, other)
-  if (one.introduction.cluster === null) return toMember(one, other)
-  if (other.introduction.cluster === null) return toMember(other, one)
-  if (one.introduction.cluster.id === other.introduction.cluster.id) return undefined
+/**
+ * Why two nodes must not connect, or `undefined` if they may. The decision does not depend on the order of
+ * the arguments, so both nodes reach the same one.
+ */
+export const checkPeer = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined =>
+  checkMachines(one, other) ?? checkClusters(one, other)
+
+/**
+ * Nodes may connect if they have the same cluster id, can create a cluster together, or one may join the
+ * other's.
+ */
+const checkClusters = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
+  const oneCluster = one.introduction.cluster
+  const otherCluster = other.introduction.cluster
+  if (oneCluster === null)
+    return otherCluster === null ? checkBootstrap(one, other) : checkNewcomer(one, other, otherCluster)
+  if (otherCluster === null) return checkNewcomer(other, one, oneCluster)
+  if (oneCluster.id === otherCluster.id) return undefined
+
   // A node has neither voted nor stored entries before its cluster is created, so it can still join another
   // one.
-  if (one.introduction.cluster.isCreated !== other.introduction.cluster.isCreated)
-    return one.introduction.cluster.isCreated ? toMember(other, one) : toMember(one, other)
-  const clusters = `node ${one.nodeId} belongs to cluster ${one.introduction.cluster.id}, node ${other.nodeId} to cluster ${other.introduction.cluster.id}`
+  if (oneCluster.isCreated && !otherCluster.isCreated) return checkNewcomer(other, one, oneCluster)
+  if (otherCluster.isCreated && !oneCluster.isCreated) return checkNewcomer(one, other, otherCluster)
+
+  // Either both clusters are created, or neither is.
+  const clusters = `node ${one.nodeId} belongs to cluster ${oneCluster.id}, node ${other.nodeId} to cluster ${otherCluster.id}`
   return refuse(
-    one.introduction.cluster.isCreated
+    oneCluster.isCreated
       ? `${clusters}. Check the addresses of the members. To move a node to another cluster, start it with join on an empty directory`
       : `${clusters}, and neither cluster is created yet, because a directory was replaced during bootstrap. Nothing was written: empty the directories of all members and start them again`
   )
+}
+
+type Machine = Introduction["machines"][number]
+
+/**
+ * Checks that two nodes run compatible state machines. Their lists may differ while a state machine is being
+ * added or removed, so one in common is enough. But nodes that are about to create a cluster must have the
+ * same ones.
+ */
+const checkMachines = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
+  const ours = one.introduction.machines
+  const theirs = other.introduction.machines
+  if (ours.length === 0 && theirs.length === 0) return undefined
+  if (ours.length === 0) return refuseMixedLayers(one, other)
+  if (theirs.length === 0) return refuseMixedLayers(other, one)
+
+  const sharedPairs = ours.flatMap((ourMachine) =>
+    theirs
+      .filter(({ name }) => name === ourMachine.name)
+      .map((theirMachine) => ({ ourMachine, theirMachine }))
+  )
+  const areAllShared = sharedPairs.length >= Math.max(ours.length, theirs.length)
+  const mustShareAll = isBootstrapping(one) && isBootstrapping(other)
+  if (sharedPairs.length === 0 || (mustShareAll && !areAllShared))
+    return refuse(
+      `node ${one.nodeId} runs the state machine ${listNames(ours)}, but node ${other.nodeId} runs ${listNames(theirs)}. Start all members of a group with the same state machines, or check their groupId and addresses`
+    )
+
+  for (const { ourMachine, theirMachine } of sharedPairs) {
+    const version = findDifferingVersion(ourMachine, theirMachine)
+    if (version !== -1)
+      return refuse(
+        `node ${one.nodeId} and node ${other.nodeId} have different Schemas for version ${version} of ${ourMachine.name}. Start the changed node with the previous binary, and make the change in a new version`
+      )
+  }
+  return undefined
 }
 
 /**
  * A node of the `Raft` service has no state machines. Its entries and snapshots mean nothing to a node that
  * runs state machines.
  */
-const checkKinds = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
-  const [bare, typed] = one.introduction.machines.length === 0 ? [one, other] : [other, one]
-  const names = typed.introduction.machines.map(({ name }) => name)
-  return names.length === 0
-    ? undefined
-    : refuse(
-        `node ${bare.nodeId} runs its own service on Raft.layer, but node ${typed.nodeId} runs the state machine ${names.join(", ")}. Start all members of a group with the same layer, or check their groupId and addresses`
-      )
-}
+const refuseMixedLayers = (withoutMachines: PeerIdentity, withMachines: PeerIdentity): HandshakeRefusal =>
+  refuse(
+    `node ${withoutMachines.nodeId} runs its own service on Raft.layer, but node ${withMachines.nodeId} runs the state machine ${listNames(withMachines.introduction.machines)}. Start all members of a group with the same layer, or check their groupId and addresses`
+  )
 
-/** The lists may differ while a machine is being added or removed, but not when the cluster is created. */
-const checkMachines = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
-  const [ours, theirs] = [one.introduction.machines, other.introduction.machines]
-  if (ours.length === 0 || theirs.length === 0) return checkKinds(one, other)
-  const common = ours.flatMap((machine) =>
-    theirs.filter(({ name }) => name === machine.name).map((same) => [machine, same] as const)
-  )
-  const isBootstrap = [one, other].every(
-    ({ introduction }) => introduction.cluster === null && introduction.bootstrapMembers.length > 0
-  )
-  const names = (machines: typeof ours) => machines.map(({ name }) => name).join(", ")
-  if (common.length === 0 || (isBootstrap && common.length < Math.max(ours.length, theirs.length)))
-    return refuse(
-      `node ${one.nodeId} runs the state machine ${names(ours)}, but node ${other.nodeId} runs ${names(theirs)}. Start all members of a group with the same state machines, or check their groupId and addresses`
-    )
-  for (const [{ name, signatureHashes }, same] of common) {
-    const version = signatureHashes.findIndex(
-      (hash, at) => hash !== null && hash !== (same.signatureHashes[at] ?? hash)
-    )
-    if (version !== -1)
-      return refuse(
-        `node ${one.nodeId} and node ${other.nodeId} have different Schemas for version ${version} of ${name}. Start the changed node with the previous binary, and make the change in a new version`
-      )
-  }
-  return undefined
-}
+const listNames = (machines: ReadonlyArray<Machine>): string => machines.map(({ name }) => name).join(", ")
+
+/** Whether a node is a bootstrap member that has no cluster id yet. */
+const isBootstrapping = ({ introduction }: PeerIdentity): boolean =>
+  introduction.cluster === null && introduction.bootstrapMembers.length > 0
+
+/**
+ * The first version of a state machine for which two nodes have different Schemas, or -1. There is one hash
+ * for each version, and a version is compared only if both nodes have a hash for it.
+ */
+const findDifferingVersion = (ours: Machine, theirs: Machine): number =>
+  ours.signatureHashes.findIndex((ourHash, version) => {
+    const theirHash = theirs.signatureHashes[version] ?? null
+    return ourHash !== null && theirHash !== null && ourHash !== theirHash
+  })
 
 /**
  * The refusal for a process that has the same node id as one that is already connected. The two would
@@ -104,29 +145,42 @@ export const secondProcess = (connected: PeerIdentity, second: PeerIdentity): Ha
   return { detail, isTemporary: false, isSecondProcess: true }
 }
 
+/**
+ * Checks that two nodes can create a cluster together. They must expect the same bootstrap members, and must
+ * start from the same data: either both are empty, or both were restored from the same backup.
+ */
 const checkBootstrap = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal | undefined => {
-  const bootstrapMembers = [one.introduction.bootstrapMembers, other.introduction.bootstrapMembers] as const
-  if (bootstrapMembers.some((names) => names.length === 0))
+  const oneMembers = one.introduction.bootstrapMembers
+  const otherMembers = other.introduction.bootstrapMembers
+  // A node without bootstrap members wants to join an existing cluster, so it has to wait for one.
+  if (oneMembers.length === 0 || otherMembers.length === 0)
     return refuseForNow(`neither node ${one.nodeId} nor node ${other.nodeId} belongs to a cluster yet`)
-  if (bootstrapMembers[0].join() !== bootstrapMembers[1].join())
+  // Both lists are sorted.
+  if (oneMembers.join() !== otherMembers.join())
     return refuse(
-      `node ${one.nodeId} expects a new cluster of ${bootstrapMembers[0].join(", ")}, but node ${other.nodeId} expects one of ${bootstrapMembers[1].join(", ")}. Start all nodes with the same list of members`
+      `node ${one.nodeId} expects a new cluster of ${oneMembers.join(", ")}, but node ${other.nodeId} expects one of ${otherMembers.join(", ")}. Start all nodes with the same list of members`
     )
   if (one.introduction.restoredFrom === other.introduction.restoredFrom) return undefined
-  const origin = ({ nodeId, introduction }: PeerIdentity) =>
+  const describeOrigin = ({ nodeId, introduction }: PeerIdentity) =>
     introduction.restoredFrom === null
       ? `node ${nodeId} is empty`
       : `node ${nodeId} was restored from backup ${introduction.restoredFrom}`
   return refuse(
-    `${origin(one)}, but ${origin(other)}. Restore the same backup with the same continueAfter on all members, or restore one member alone and add the others to it (docs/guides/operate/restore.md)`
+    `${describeOrigin(one)}, but ${describeOrigin(other)}. Restore the same backup with the same continueAfter on all members, or restore one member alone and add the others to it (docs/guides/operate/restore.md)`
   )
 }
 
-/** Why a node without a cluster must not connect to a member of a cluster, or `undefined` if it may. */
-const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusal | undefined => {
-  const { cluster, isLeader, isPeerMember, peerAddress } = member.introduction
-  if (cluster?.isCreated === false) return checkBootstrap(newcomer, member)
-  const id = cluster === null ? "" : short(cluster.id)
+/**
+ * Why `newcomer`, which belongs to no created cluster, must not connect to `member` of `cluster`, or
+ * `undefined` if it may. If that cluster is created, connecting means joining it (see {@link next}).
+ */
+const checkNewcomer = (
+  newcomer: PeerIdentity,
+  member: PeerIdentity,
+  cluster: StoredCluster
+): HandshakeRefusal | undefined => {
+  if (!cluster.isCreated) return checkBootstrap(newcomer, member)
+  const id = short(cluster.id)
   const { nodeId, introduction } = newcomer
   if (introduction.restoredFrom !== null)
     return refuse(
@@ -134,32 +188,39 @@ const toMember = (newcomer: PeerIdentity, member: PeerIdentity): HandshakeRefusa
         `To continue with the backup, restore it on ${member.nodeId} too, in an empty directory. ` +
         `To continue with that cluster, add ${nodeId} to it: start it with join on an empty directory`
     )
-  // The same node id at a different address. Most likely the node belongs to a new cluster whose member list
-  // includes an address in this cluster.
-  const isElsewhere =
+
+  // In the member's introduction, "peer" means the newcomer.
+  const { isLeader, isPeerMember, peerAddress } = member.introduction
+  const expectsNewCluster = introduction.bootstrapMembers.length > 0
+  if (!isPeerMember) {
+    if (!expectsNewCluster) return refuseForNow(`node ${nodeId} is not a member of cluster ${id} yet`)
+    return refuse(
+      `node ${member.nodeId} belongs to cluster ${id}, and node ${nodeId} is not a member of it. ` +
+        `For a new cluster, correct the address of ${member.nodeId} in its member list. ` +
+        `To join the existing cluster, add the member ${nodeId}, unless the autopilot manages the members`
+    )
+  }
+
+  // The cluster has a member with the newcomer's node id. If that member has a different address, the ids
+  // most likely match by chance: the newcomer belongs to a new cluster whose member list wrongly includes an
+  // address in this one.
+  const isAtOtherAddress =
     peerAddress !== undefined && introduction.address !== null && introduction.address !== peerAddress
-  if (isPeerMember && isElsewhere && introduction.bootstrapMembers.length > 0)
+  if (isAtOtherAddress && expectsNewCluster)
     return refuse(
       `node ${member.nodeId} belongs to another cluster, ${id}, whose ${nodeId} is at ${peerAddress}, not at ${introduction.address}. ` +
         `Correct the address of ${member.nodeId} in the new cluster's member list. ` +
         `If this node replaces that ${nodeId}, move the member to its new address (docs/guides/operate/members.md)`
     )
-  // Without a leader the node stays empty, so that it can still join after a recovery or a restore.
-  if (isPeerMember)
-    return isLeader
-      ? undefined
-      : refuseForNow(
-          "wait for the leader, and if there is none, start the members that have data. If a majority has lost its data, recover a member that still has it (docs/guides/operate/repair.md). " +
-            "If all have lost it, restart all nodes together. " +
-            `Until it restarts, the empty node ${nodeId} remembers cluster ${id}, and can only join through the leader`
-        )
-  return introduction.bootstrapMembers.length === 0
-    ? refuseForNow(`node ${nodeId} is not a member of cluster ${id} yet`)
-    : refuse(
-        `node ${member.nodeId} belongs to cluster ${id}, and node ${nodeId} is not a member of it. ` +
-          `For a new cluster, correct the address of ${member.nodeId} in its member list. ` +
-          `To join the existing cluster, add the member ${nodeId}, unless the autopilot manages the members`
-      )
+
+  // A newcomer joins only through the leader. A cluster without one may have to be recovered or restored, and
+  // the newcomer can still join afterwards only if it has stayed empty.
+  if (isLeader) return undefined
+  return refuseForNow(
+    "wait for the leader, and if there is none, start the members that have data. If a majority has lost its data, recover a member that still has it (docs/guides/operate/repair.md). " +
+      "If all have lost it, restart all nodes together. " +
+      `Until it restarts, the empty node ${nodeId} remembers cluster ${id}, and can only join through the leader`
+  )
 }
 
 /** The state of a node that does not belong to a created cluster yet. */
@@ -168,13 +229,22 @@ export interface Creation {
   readonly identity: StoredIdentity
   /** The cluster's initial membership. It has no voters on a node that is joining an existing cluster. */
   readonly membership: Membership.Membership
-  /** The latest introduction from every peer that is connected and was not refused. */
+  /**
+   * The latest introduction from each peer that was not refused. Until this node has a cluster id,
+   * disconnected peers are left out, because they may return with a new store.
+   */
   readonly introductions: ReadonlyMap<NodeId, Introduction>
-  /** Whether, since it started, this node has met a member of a created cluster that it may join. */
+  /**
+   * Whether, since it started, this node has met a member of a created cluster that it may join, or that
+   * counts it as a member.
+   */
   readonly hasMetCluster: boolean
 }
 
-/** The bootstrap members from which this node still needs an introduction: all voters must exchange them. */
+/**
+ * The other bootstrap members for which this node is waiting. To compute the cluster id, it needs an
+ * introduction from each of them. Once it has the id, it needs an introduction with the same id from each.
+ */
 export const missingBootstrapMembers = ({
   introductions,
   identity,
@@ -189,20 +259,31 @@ export const missingBootstrapMembers = ({
       : introduction?.cluster?.id !== identity.cluster.id
   })
 
-/** What the node can store about its cluster now, or `undefined` while it has to wait. */
+/**
+ * Takes the next of the steps that the top of this file lists. Returns what the node can now save about its
+ * cluster, or `undefined` if it has to wait or the cluster is already created. The caller saves the result,
+ * sends it to the peers, and calls this function again.
+ */
 export const next = (creation: Creation): StoredCluster | undefined => {
   const { introductions, identity, membership, self } = creation
   const { cluster, storeId } = identity
   if (cluster?.isCreated === true) return undefined
-  // `checkPeer` accepts a member of a created cluster only if that is this node's own cluster, or if the
-  // member is a leader that this node may join.
-  const joined = Array.from(introductions.values()).find((peer) => peer.cluster?.isCreated === true)?.cluster
-  if (joined) return joined
-  // Otherwise members that have lost their data could create a second cluster alongside the members that
-  // still have theirs.
+
+  // Adopt the cluster of any peer that has a created one. `checkPeer` has accepted that peer, so either the
+  // cluster has this node's own cluster id, or the peer is a leader that this node may join.
+  const existing = Array.from(introductions.values()).find(
+    (peer) => peer.cluster?.isCreated === true
+  )?.cluster
+  if (existing) return existing
+  // A node that has met a created cluster waits to join it. Otherwise members that have lost their data could
+  // create a second cluster alongside the members that still have theirs.
   if (creation.hasMetCluster) return undefined
-  if (membership.voters.length === 0 || missingBootstrapMembers(creation).length > 0) return undefined
+
+  const isJoining = membership.voters.length === 0
+  if (isJoining || missingBootstrapMembers(creation).length > 0) return undefined
+  // Step 3: all bootstrap members have sent the cluster id that this node has saved.
   if (cluster !== null) return { ...cluster, isCreated: true }
+  // Step 2: all store ids are known. A sole member has nobody to wait for, so it skips step 3.
   const voters = membership.voters.map((voter) => ({
     ...voter,
     storeId: voter.id === self ? storeId : introductions.get(voter.id)!.storeId
@@ -211,17 +292,21 @@ export const next = (creation: Creation): StoredCluster | undefined => {
   return { id, isCreated: voters.length === 1, membership: { ...membership, voters } }
 }
 
-/** The node has become part of a cluster. */
+/** A running node has created or joined `cluster`, and may now take part in elections. */
 export const onClusterCreated = (state: NodeState, cluster: StoredCluster): NodeState => ({
   ...state,
   hasCluster: true,
-  // The node's log is still empty, and its previous membership may belong to a cluster that it has abandoned.
+  // The log is still empty, so the first configuration is the only one. It is replaced even if it has store
+  // ids, because those may belong to an unfinished cluster that the node has abandoned.
   configurations: Configurations.beginning({ ...state.configurations.first, membership: cluster.membership }),
   membership: cluster.membership,
   isClusterNew: !hasJoined({ storeId: state.storeId, cluster }) && state.currentTerm === 0
 })
 
-/** The state of a node that belongs to this created cluster. */
+/**
+ * Completes the initial state of a starting node that already belongs to the created `cluster`. Unlike
+ * {@link onClusterCreated}, it keeps the configurations from the node's log and snapshot.
+ */
 export const withCluster = (state: NodeState, cluster: StoredCluster): NodeState => {
   const configurations = Configurations.beginWith(state.configurations, cluster.membership)
   const { membership } = Configurations.latest(configurations)

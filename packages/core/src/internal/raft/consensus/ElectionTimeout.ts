@@ -1,11 +1,20 @@
 /**
- * The election timeouts of followers, ordered so that they rarely split the vote.
+ * When followers start their elections, in an order that rarely splits the vote. `Election` and
+ * `FirstElection` take their deadlines from here.
  *
  * The paper draws every timeout from [t, 2t), where t is the election timeout (section 5.2, thesis 9.3). With
  * random draws the first election starts t/3 late on average. Followers of the same leader know each other,
- * so they start elections in the order of `Succession` instead, one heartbeat interval apart. No follower
- * waits less than t or more than 2t. If nodes disagree about the order, or the first ones are down, the later
- * ones still time out; a node's second attempt uses a random timeout.
+ * so they take turns instead, in the order of `Succession`. A node's _rank_ is the number of voters before it
+ * in that order. There are two schedules:
+ *
+ * - If the leader goes silent, each follower waits t, plus one _slot_ for each voter before it. A slot is
+ *   normally a heartbeat interval long. This puts every voter's deadline between t and 2t after the leader's
+ *   last message.
+ * - If there is no reason to wait for t, because the connection to the leader has broken or the nodes have just
+ *   started, the voters are _staggered_ by a fifth of a heartbeat interval.
+ *
+ * If nodes disagree about the order, or the first ones are down, the later ones still time out. A node's
+ * second attempt uses a random timeout, as in the paper.
  */
 import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import * as Membership from "../model/Membership.ts"
@@ -14,11 +23,17 @@ import { type NodeState, otherVoters, type Readings, type StepContext } from "./
 import * as SlowDisk from "./SlowDisk.ts"
 import * as Succession from "./Succession.ts"
 
+/** Staggered elections are a fifth of a heartbeat interval apart. */
+const staggerStepsPerHeartbeat = 5
+
+/** How often in a heartbeat interval a follower that has timed out checks whether its replay has ended. */
+const replayChecksPerHeartbeat = 10
+
 /**
- * The number of voters ahead of this node in the order, not counting `leader`. A node that is not a voter
- * comes after all voters.
+ * The number of `voters` before this node in the order, not counting `leader`. A node that is not among
+ * `voters` comes after all of them.
  */
-const slotAmong = (
+const rankAmong = (
   voters: ReadonlyArray<NodeId>,
   { self, succession }: NodeState,
   leader: NodeId | null
@@ -29,26 +44,32 @@ const slotAmong = (
 
 /**
  * How long this node waits, in milliseconds, when all `candidates` may start an election at the same moment:
- * a fifth of a heartbeat interval for each candidate before it.
+ * a fifth of a heartbeat interval for each voter among them that comes before it.
  */
 export const delayAmong = (state: NodeState, candidates: ReadonlySet<NodeId>): number => {
   const voters = Membership.sortedVoterIds(state.membership).filter((voter) => candidates.has(voter))
-  return delayOf(slotAmong(voters, state, null), state.config)
+  return staggerMillis(rankAmong(voters, state, null), state.config)
 }
 
-/** How long a follower that has just lost `leader` waits before its election, in milliseconds. */
+/**
+ * How long a follower waits before its election, in milliseconds, when its connection to `leader` has just
+ * broken.
+ */
 export const delayAfter = (state: NodeState, leader: NodeId): number =>
-  delayOf(slotAmong(Membership.sortedVoterIds(state.membership), state, leader), state.config)
+  staggerMillis(rankAmong(Membership.sortedVoterIds(state.membership), state, leader), state.config)
 
 /** How long a node that has just started waits for a leader's heartbeat, in milliseconds. */
-export const heartbeatDelay = (config: ResolvedConfig): number => delayOf(1, config)
+export const heartbeatDelay = (config: ResolvedConfig): number => staggerMillis(1, config)
 
-const delayOf = (slots: number, { heartbeatIntervalMillis }: ResolvedConfig): number =>
-  Math.floor((slots * heartbeatIntervalMillis) / 5)
+const staggerMillis = (steps: number, { heartbeatIntervalMillis }: ResolvedConfig): number =>
+  Math.floor((steps * heartbeatIntervalMillis) / staggerStepsPerHeartbeat)
 
-/** The length of one slot: a heartbeat interval, or less if the slots of all voters would exceed [t, 2t). */
-const slotMillis = (voters: number, config: ResolvedConfig): number =>
-  Math.min(config.heartbeatIntervalMillis, config.electionTimeoutMillis / (voters || 1))
+/**
+ * The length of one slot: a heartbeat interval, or less if the slots of all voters would not fit between t
+ * and 2t. `voterCount` is 0 on a joining node that does not know the members yet.
+ */
+const slotMillis = (voterCount: number, config: ResolvedConfig): number =>
+  Math.min(config.heartbeatIntervalMillis, config.electionTimeoutMillis / (voterCount || 1))
 
 /**
  * The election deadline of a follower that has just heard from `leader`. It is drawn from the first half of
@@ -57,20 +78,14 @@ const slotMillis = (voters: number, config: ResolvedConfig): number =>
 export const deadlineAfter = (state: NodeState, leader: NodeId, { jitter, nowMillis }: Readings): number => {
   const { electionTimeoutMillis } = state.config
   const voters = Membership.sortedVoterIds(state.membership)
-  const slot = slotAmong(voters, state, leader)
-  return (
-    nowMillis +
-    electionTimeoutMillis +
-    Math.floor((slot + jitter / 2) * slotMillis(voters.length, state.config))
-  )
+  const slotsToWait = rankAmong(voters, state, leader) + jitter / 2
+  return nowMillis + electionTimeoutMillis + Math.floor(slotsToWait * slotMillis(voters.length, state.config))
 }
 
 /**
- * The new deadline of a follower that has granted a pre-vote. Its slot is counted from now, because an
- * election takes a few milliseconds and a second candidate would delay it. A node whose messages are being
- * lost may ask for pre-votes repeatedly, so the deadline is never postponed beyond 2t after the last message
- * from a leader. With slow disks the follower waits longer, because the candidate requests votes only once
- * its own vote is durable.
+ * The new deadline of a node that has granted a pre-vote; never earlier than its current `deadlineMillis`.
+ * The requester's election takes a few milliseconds, and a second candidate would delay it. So the slots
+ * start again now, with one extra slot in front for the requester.
  */
 export const deadlineAfterPreVote = (
   state: NodeState,
@@ -78,25 +93,38 @@ export const deadlineAfterPreVote = (
   { jitter, nowMillis }: Readings
 ): number => {
   const voters = Membership.sortedVoterIds(state.membership)
-  const slots = slotAmong(voters, state, null) + 1 + jitter / 2
-  const next = nowMillis + Math.floor(slots * slotMillis(voters.length, state.config))
-  const diskMillis = SlowDisk.electionTimeoutMillis(state, nowMillis) - state.config.electionTimeoutMillis
-  return Math.max(deadlineMillis, Math.min(next, latestDeadline(state)) + diskMillis)
+  const slotsToWait = rankAmong(voters, state, null) + 1 + jitter / 2
+  const ownSlotMillis = nowMillis + Math.floor(slotsToWait * slotMillis(voters.length, state.config))
+  // A requester that never receives the replies asks again and again. Without a limit, it could postpone this
+  // node's election forever.
+  const postponedMillis = Math.min(ownSlotMillis, latestDeadline(state))
+  // With slow disks the node waits longer, because the requester asks for votes only once its own vote is
+  // durable.
+  const slowDiskExtraMillis =
+    SlowDisk.electionTimeoutMillis(state, nowMillis) - state.config.electionTimeoutMillis
+  return Math.max(deadlineMillis, postponedMillis + slowDiskExtraMillis)
 }
 
 /**
  * The new deadline of a follower that has timed out but has not applied all committed entries. It waits so
- * that a node that can serve calls goes first (see `Replay`). The follower checks again after a tenth of a
- * heartbeat interval. `undefined` if it must not wait any longer: the others have had their slots, and may
- * need its log.
+ * that a node that can serve calls goes first (see `Replay`), and checks again after a tenth of a heartbeat
+ * interval.
+ *
+ * Returns `undefined` if the follower should campaign now. That is the case if it has applied everything, if
+ * there is no other voter, or if 2t have passed: the others have then had their slots, and may be unable to
+ * win because only this node has the newest entries.
  */
 export const deadlineWhileReplaying = (state: NodeState, context: StepContext): number | undefined => {
   if (context.appliedIndex >= state.commitIndex || otherVoters(state).length === 0) return undefined
-  const latest = latestDeadline(state)
-  const next = context.nowMillis + Math.ceil(state.config.heartbeatIntervalMillis / 10)
-  return context.nowMillis < latest ? Math.min(next, latest) : undefined
+  const latestMillis = latestDeadline(state)
+  const nextCheckMillis =
+    context.nowMillis + Math.ceil(state.config.heartbeatIntervalMillis / replayChecksPerHeartbeat)
+  return context.nowMillis < latestMillis ? Math.min(nextCheckMillis, latestMillis) : undefined
 }
 
-/** 2t after the last message from a leader, or after the node started. */
+/**
+ * The time until which a node lets others go first: 2t after the last message from a leader, or after the
+ * node's start if there was none.
+ */
 const latestDeadline = ({ config, lastLeaderContactMillis, startMillis }: NodeState): number =>
   Math.max(lastLeaderContactMillis, startMillis) + 2 * config.electionTimeoutMillis

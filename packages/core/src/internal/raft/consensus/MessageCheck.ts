@@ -1,14 +1,18 @@
 /**
- * Which messages a node accepts. All others are dropped before they can change a term, a vote or the log.
+ * Which messages a node accepts. `Transition` drops all others before they can change a term, a vote or the
+ * log (see docs/decisions/message-checks.md).
  *
- * Raft assumes that messages come from correct servers of the same cluster. A process outside the cluster, or
- * a faulty one, must not be able to stop the cluster. So a message is accepted if
+ * Raft assumes that messages come from correct servers of the same cluster. But a process outside the
+ * cluster, or a faulty member, must not be able to stop the cluster. So a message is accepted only if all of
+ * these hold:
  *
- * - the sender is a member in a configuration that is, or may again be, in effect on this node; or the message
- *   contains a newer configuration with both nodes, because the sender may have joined while this node was
- *   behind (thesis, section 4.1);
- * - its term is not implausibly high, because a term is durable and never decreases;
- * - a correct node could have sent it, and it leaves this node's committed entries intact (see Contradiction).
+ * - The sender is a member in a configuration that is, or may again be, in effect on this node. Alternatively,
+ *   the message contains a newer configuration with both nodes, because the sender may have joined while this
+ *   node was behind (thesis, section 4.1).
+ * - Its term is not implausibly high. A term is durable and never decreases, so a node that had stored one near
+ *   the largest safe integer could never start another election.
+ * - A correct node could have sent it.
+ * - It leaves this node's committed entries intact (see `Contradiction`).
  */
 import type { Configuration } from "../model/Membership.ts"
 import * as Membership from "../model/Membership.ts"
@@ -35,7 +39,10 @@ import * as Snapshotting from "./Snapshotting.ts"
  */
 const maxTermsAhead = 1_000_000_000
 
-/** The limit for a node that is still in term 0. It leaves half of all safe integers for later elections. */
+/**
+ * The highest term that a node accepts while it is still in term 0, and so has no term of its cluster to
+ * compare with. The limit leaves half of all safe integers for later elections.
+ */
 const maxFirstTerm = 2 ** 52
 
 /** Why `message` is dropped, or `undefined` if it is accepted. */
@@ -47,15 +54,18 @@ export const dropReasonOf = (
   if (!isMember(state, from) && !isMemberInNewerConfiguration(state, from, configurationIn(message)))
     return isReply(message._tag) ? "ReplyFromNonMember" : "NotAMember"
   if (isTooFarAhead(state.currentTerm, message.term)) return "TermTooFarAhead"
-  // A message from an old term is handled by the term check in Transition, and a pre-vote by
-  // `Election.onPreVote`.
+  // The remaining checks assume a message from the current term or a later one. An older message is rejected
+  // or ignored by the term check in `Transition`, or by `Election` if it belongs to a pre-vote.
   if (message.term < state.currentTerm) return undefined
   if (!isPossible(state, from, message)) return "Impossible"
-  if (!Contradiction.isShownBy(state, message))
-    return Contradiction.forbids(state, message) ? "Contradicted" : undefined
-  // After a crash, a node may have stored a snapshot but not the term in which it arrived. A leader of an
-  // earlier term need not have the snapshot's entries.
-  return message.term < RaftLog.termAt(state.log, state.commitIndex)! ? "Impossible" : "Contradicted"
+  if (Contradiction.isShownBy(state, message)) {
+    // After a crash, a node may have stored a snapshot but not the term in which it arrived, so that its
+    // committed entries are from a later term than its own. A leader of an earlier term need not have those
+    // entries. Its message is dropped as `Impossible`, so that no contradiction is recorded.
+    const committedTerm = RaftLog.termAt(state.log, state.commitIndex)!
+    return message.term < committedTerm ? "Impossible" : "Contradicted"
+  }
+  return Contradiction.forbids(state, message) ? "Contradicted" : undefined
 }
 
 /**
@@ -69,7 +79,10 @@ export const isMember = (state: NodeState, id: NodeId): boolean => {
   return leaderOf(state) === id || mayBeMember(state, id)
 }
 
-/** A peer counts as a member while any configuration that may stay in effect contains it. */
+/**
+ * Whether `id` is a member in the last committed configuration or in a later one. Any of these may end up in
+ * effect, because uncommitted configurations can still be truncated.
+ */
 export const mayBeMember = ({ commitIndex, configurations }: NodeState, id: NodeId): boolean =>
   Configurations.lastCommittedAndLater(configurations, commitIndex).some(({ membership }) =>
     Membership.isMember(membership, id)
@@ -79,8 +92,10 @@ const configurationIn = (message: RaftMessage): Configuration | undefined =>
   "configuration" in message ? message.configuration : undefined
 
 /**
- * Whether `attached` contains both nodes and is newer than the last configuration that is certainly committed
- * here. That is the one before the latest, because the latest may still be truncated.
+ * Whether the configuration that the sender has `attached` to its message proves that the sender is a member.
+ * It must contain both nodes, and be newer than the last configuration that is certainly committed here, or a
+ * removed node could use an old one. That is the configuration before the latest, because the latest may
+ * still be truncated.
  */
 const isMemberInNewerConfiguration = (
   state: NodeState,
@@ -113,11 +128,9 @@ const isPossible = (state: NodeState, from: NodeId, message: RaftMessage): boole
     case "AppendEntriesAccepted":
     case "AppendEntriesRejected":
     case "InstallSnapshotReply":
-      return (
-        state.role._tag !== "Leader" ||
-        message.term > state.currentTerm ||
-        isExpectedReply(state, state.role, message)
-      )
+      // Only a leader acts on the content of these replies, and only if they are from its own term.
+      if (state.role._tag !== "Leader" || message.term > state.currentTerm) return true
+      return isExpectedReply(state, state.role, message)
     default:
       return true
   }
@@ -130,7 +143,11 @@ const isPossible = (state: NodeState, from: NodeId, message: RaftMessage): boole
 const isSecondLeader = (state: NodeState, { term }: RaftMessage): boolean =>
   state.role._tag === "Leader" && term === state.currentTerm
 
-/** Whether a reply refers to a round that has begun, and to indexes in this leader's log. */
+/**
+ * Whether a reply could answer something that this leader has sent. Its indexes must be in the leader's log,
+ * and the heartbeat round that it echoes must have begun. A reply to a future round could otherwise confirm
+ * reads that arrive after it (see `ReadIndex`).
+ */
 const isExpectedReply = (
   { log }: NodeState,
   { round }: Leader,
