@@ -90,8 +90,8 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     seed: 7,
     claim: "a snapshot is durable before the log that it replaces goes (docs/ARCHITECTURE.md)",
     file: "raft/snapshots/SnapshotReceiver.ts",
-    find: "yield* writer.commit\n      yield* close",
-    replace: "yield* close"
+    find: "yield* writer.commit\n      yield* closeTransfer",
+    replace: "yield* closeTransfer"
   },
   {
     name: "a heartbeat below the log's beginning claims that nothing matches",

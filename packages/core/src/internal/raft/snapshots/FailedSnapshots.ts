@@ -1,7 +1,11 @@
 /**
- * What a node does when it cannot write a snapshot, for example because the disk is full: it logs and counts
- * the failure, and continues. The log still has all entries that the snapshot covers. Only a log failure
- * stops a node: all nodes have about the same data, so they would otherwise all stop at the same snapshot.
+ * What a node does when it cannot write a snapshot, for example because its disk is full: it logs and counts
+ * the failure, waits, and tries again. `Snapshotter`, `SnapshotReceiver` and `CatchUpFibers` each keep a
+ * backoff of their own.
+ *
+ * Continuing is safe, because no entries are removed from the log until a snapshot is durable. Stopping the
+ * node, as a failed write to the log does, would be dangerous: all nodes have about the same data, so they
+ * would all stop at the same snapshot.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -13,26 +17,30 @@ const initialBackoffMillis = 10_000
 
 const maxBackoffMillis = 300_000
 
-/** "Send" means copying the application's own files for a peer. */
+/**
+ * `Take` is for a snapshot of this node's state, `Receive` for one from the leader, and `Send` for a copy of
+ * the application's own files that is made for a peer.
+ */
 type Purpose = SnapshotPurpose | "Send"
 
 export const make = (purpose: Purpose) => {
   const failed = Metric.withAttributes(RaftMetrics.snapshotsFailed, { purpose })
-  let backoffMillis = initialBackoffMillis
+  /** How long the next failure will wait. */
+  let nextBackoffMillis = initialBackoffMillis
   return {
     /** Counts and logs a failure. Completes when the next attempt may begin. */
     onFailure: Effect.fnUntraced(function* (error: Error) {
-      const thisMillis = backoffMillis
-      backoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
+      const backoffMillis = nextBackoffMillis
+      nextBackoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
       yield* Metric.update(failed, 1)
       yield* Effect.logWarning(
-        `${consequence[purpose]}: ${error.message}. The node keeps running and will try again in ${thisMillis / 1000} s`
+        `${consequence[purpose]}: ${error.message}. The node keeps running and will try again in ${backoffMillis / 1000} s`
       )
-      yield* Effect.sleep(thisMillis)
+      yield* Effect.sleep(backoffMillis)
     }),
     /** A snapshot was written, so the backoff is reset. */
     onSuccess: () => {
-      backoffMillis = initialBackoffMillis
+      nextBackoffMillis = initialBackoffMillis
     }
   }
 }

@@ -1,10 +1,15 @@
 /**
  * Restores the state machine from a snapshot, chunk by chunk, so that a large snapshot neither blocks the
- * event loop nor sits in memory twice.
+ * event loop nor sits in memory twice. The application does the decoding: it returns a _restoration_, which
+ * builds a new state from the chunks while the current state stays in use.
  *
- * The chunks of a leader's snapshot are decoded as they arrive. The result replaces the state only when the
- * snapshot is complete, durable and installed. The newest snapshot is read from disk instead at startup, and
- * after a resumed transfer, whose first chunks were not decoded.
+ * The chunks of a leader's snapshot are decoded as they arrive (`addChunk` and `decodeAdded`). The result
+ * replaces the state only when the applier calls `restore`, after the snapshot is durable and the actor has
+ * installed it. If no such result is ready, `restore` reads the snapshot from disk. That happens at startup,
+ * and after a resumed transfer, whose first chunks were not decoded.
+ *
+ * An error while decoding chunks that are still arriving is ignored, because that snapshot may never be
+ * installed. An error in `restore` stops the node.
  */
 import * as Effect from "effect/Effect"
 import { isStop, type Stop } from "../errors/Reason.ts"
@@ -22,13 +27,20 @@ export interface ReceivedChunk {
   readonly data: Uint8Array
 }
 
-/** The optional members are for a state machine that copies the end of a snapshot into files of its own. */
+/**
+ * The optional members are for a state machine that keeps files of its own, such as a database. Their
+ * contents are at the end of the snapshot, and are copied to disk by `install` instead of being decoded.
+ */
 export interface SnapshotRestoration extends Restoration {
   /**
-   * How many bytes of the snapshot `add` needs, as far as that is known from the chunks so far. Default: all.
+   * How many bytes from the beginning of the snapshot `add` needs. The answer may change as chunks are added.
+   * Default: all of them.
    */
   readonly neededBytes?: () => number
-  /** Reads the rest, and calls `finish` with the number of bytes that stay in the store. */
+  /**
+   * Reads the part of the snapshot that `add` did not need. It must then call `finish`, which replaces the
+   * state, with the number of the snapshot's bytes that stay in the snapshot store.
+   */
   readonly install?: (
     snapshot: SnapshotReader,
     finish: (storedBytes: number) => void
@@ -42,54 +54,45 @@ export interface Restored {
   readonly sizeBytes: number
 }
 
-/** A state that is being restored. */
-interface Prepared {
+/** A new state that is being built from a snapshot, and has not replaced the current state yet. */
+interface PendingState {
   readonly meta: SnapshotMeta
   readonly restoration: SnapshotRestoration
-  /** The number of bytes that were added. */
-  bytes: number
+  /** How many bytes of the snapshot have been added to `restoration`. */
+  addedBytes: number
 }
 
 /**
- * Snapshots are read and written in pieces of this size, so that their checksums do not block the event loop.
+ * Snapshots are read and written in chunks of this size, so that computing a checksum does not block the
+ * event loop for long.
  */
 export const chunkBytes = 512 * 1024
 
 export type SnapshotRestorer = ReturnType<typeof make>
 
 export const make = (
-  begin: (meta: SnapshotMeta) => SnapshotRestoration,
+  beginRestoration: (meta: SnapshotMeta) => SnapshotRestoration,
   snapshots: Pick<SnapshotStore, "reader">
 ) => {
-  let arriving: Prepared | undefined
+  /**
+   * The state that is being built from the chunks of a leader's snapshot. It is dropped if a chunk does not
+   * continue it or can't be decoded, if the applier gets past its index, or when `restore` goes ahead with
+   * any snapshot.
+   */
+  let arriving: PendingState | undefined
 
-  const prepare = (meta: SnapshotMeta): Prepared => ({ meta, restoration: begin(meta), bytes: 0 })
-
-  const take = ({ data, offset, snapshot }: ReceivedChunk): Prepared | undefined => {
-    const isNext = arriving?.meta.id === snapshot.id && arriving.bytes === offset
-    const prepared = isNext ? arriving : offset === 0 ? prepare(snapshot) : undefined
-    if (prepared !== undefined) add(prepared, data)
-    return prepared
-  }
-
-  const read = Effect.fnUntraced(function* (reader: SnapshotReader) {
-    const { meta, sizeBytes } = reader
-    const prepared = yield* attempt(meta, () => prepare(meta))
-    const end = () => Math.min(sizeBytes, prepared.restoration.neededBytes?.() ?? Infinity)
-    while (prepared.bytes < end()) {
-      const chunk = yield* reader.read(prepared.bytes, chunkBytes)
-      yield* attempt(meta, () => add(prepared, chunk))
-      while (yield* attempt(meta, () => step(prepared))) yield* Effect.yieldNow
-      if (prepared.bytes < end()) yield* Effect.yieldNow
-    }
-    return prepared
+  const begin = (meta: SnapshotMeta): PendingState => ({
+    meta,
+    restoration: beginRestoration(meta),
+    addedBytes: 0
   })
 
   /**
    * Replaces the state with the newest snapshot on disk, which must cover `index`. `onReplaced` is called in
-   * the same step, so no other fiber sees the new state with the previous index. It does nothing if that
-   * snapshot ends after `commitIndex`: the snapshot has only just arrived, and the actor has yet to install
-   * it.
+   * the same step, so that no other fiber sees the new state together with the previous applied index.
+   *
+   * Does nothing if the snapshot ends after `commitIndex`. Such a snapshot has only just arrived, and the
+   * actor has yet to install it.
    */
   const restore = Effect.fnUntraced(function* (
     index: LogIndex.LogIndex,
@@ -101,63 +104,100 @@ export const make = (
       return yield* new MachineFailure({ index, detail: "there is no snapshot on disk that covers it" })
     const { meta, sizeBytes } = reader
     if (meta.lastIndex > commitIndex()) return
-    const hasArrived = arriving?.meta.id === meta.id && arriving.bytes === sizeBytes
-    const arrived = hasArrived ? arriving : undefined
+
+    const hasFullyArrived = arriving?.meta.id === meta.id && arriving.addedBytes === sizeBytes
+    const arrived = hasFullyArrived ? arriving : undefined
     arriving = undefined
-    const { restoration } = arrived ?? (yield* read(reader))
+    const { restoration } = arrived ?? (yield* readFromDisk(reader))
+
     const finish = (storedBytes: number): void => {
       restoration.finish()
       onReplaced({ index: meta.lastIndex, sizeBytes: storedBytes })
     }
-    yield* restoration.install?.(reader, finish) ?? attempt(meta, () => finish(sizeBytes))
+    if (restoration.install === undefined) yield* attempt(meta, () => finish(sizeBytes))
+    else yield* restoration.install(reader, finish)
   }, Effect.scoped)
 
-  const orForget = <A>(use: () => A): A | undefined => {
+  /**
+   * Reads and decodes as much of a stored snapshot as its restoration needs, letting other fibers run in
+   * between.
+   */
+  const readFromDisk = Effect.fnUntraced(function* (reader: SnapshotReader) {
+    const { meta, sizeBytes } = reader
+    const pending = yield* attempt(meta, () => begin(meta))
+    const needsMore = () =>
+      pending.addedBytes < Math.min(sizeBytes, pending.restoration.neededBytes?.() ?? Infinity)
+    while (needsMore()) {
+      const chunk = yield* reader.read(pending.addedBytes, chunkBytes)
+      yield* attempt(meta, () => add(pending, chunk))
+      while (yield* attempt(meta, () => decodeSome(pending))) yield* Effect.yieldNow
+      if (needsMore()) yield* Effect.yieldNow
+    }
+    return pending
+  })
+
+  /**
+   * Calls `use`, and drops the arriving state if it throws. If that snapshot is installed later, `restore`
+   * reads it from disk, and reports the error then.
+   */
+  const dropArrivingOnError = <A>(use: () => A): A | undefined => {
     try {
       return use()
     } catch {
-      // If this snapshot is installed later, it is read from disk, and the error is reported then.
-      return (arriving = undefined)
+      arriving = undefined
+      return undefined
     }
   }
 
-  /** Decodes the data that `addChunk` queued, letting other fibers run in between. */
-  const decodeAdded: Effect.Effect<void> = Effect.suspend(() =>
-    orForget(() => arriving && step(arriving)) === true
-      ? Effect.andThen(Effect.yieldNow, decodeAdded)
-      : Effect.void
-  )
+  /** Adds a chunk of a leader's snapshot, which may never be completed. */
+  const addChunk = ({ data, offset, snapshot }: ReceivedChunk): void =>
+    dropArrivingOnError(() => {
+      const continuesArriving = arriving?.meta.id === snapshot.id && arriving.addedBytes === offset
+      // A snapshot can only be decoded from its beginning, so the chunks of a resumed transfer are ignored.
+      if (!continuesArriving) arriving = offset === 0 ? begin(snapshot) : undefined
+      if (arriving !== undefined) add(arriving, data)
+    })
+
+  /** Decodes the data that `addChunk` has queued, letting other fibers run in between. */
+  const decodeAdded: Effect.Effect<void> = Effect.suspend(() => {
+    const hasMore = dropArrivingOnError(() => arriving !== undefined && decodeSome(arriving))
+    return hasMore === true ? Effect.andThen(Effect.yieldNow, decodeAdded) : Effect.void
+  })
 
   return {
-    /** Adds a chunk of a leader's snapshot, which may never be completed. */
-    addChunk: (arrival: ReceivedChunk) => {
-      arriving = orForget(() => take(arrival))
-    },
+    addChunk,
     decodeAdded,
     restore,
-    /** Everything up to `index` is applied, so a received snapshot that ends there is not needed. */
+    /**
+     * Everything up to `index` has been applied, so an arriving snapshot that ends there or earlier is not
+     * needed.
+     */
     forget: (index: LogIndex.LogIndex) => {
       if (arriving !== undefined && arriving.meta.lastIndex <= index) arriving = undefined
     }
   }
 }
 
-const add = (prepared: Prepared, chunk: Uint8Array): void => {
-  prepared.restoration.add(chunk)
-  prepared.bytes += chunk.byteLength
+const add = (pending: PendingState, chunk: Uint8Array): void => {
+  pending.restoration.add(chunk)
+  pending.addedBytes += chunk.byteLength
 }
 
-const step = ({ restoration }: Prepared): boolean => restoration.step?.() ?? false
+/**
+ * Some restorations only queue a chunk when it is added. This lets them decode for a few milliseconds, and
+ * returns whether more is queued.
+ */
+const decodeSome = ({ restoration }: PendingState): boolean => restoration.step?.() ?? false
 
-/** Runs one step of restoring the given snapshot. */
+/** Runs one step of restoring the given snapshot, and turns an exception into a {@link failure}. */
 export const attempt = <A>({ lastIndex }: SnapshotMeta, use: () => A) =>
   Effect.try({ try: use, catch: (cause) => failure(lastIndex, cause) })
 
 export type Failure = Stop | StorageError
 
 /**
- * The reason for stopping a node after its state machine threw at `index`. The application may throw a reason
- * of its own.
+ * The reason for stopping a node whose state machine has thrown `cause` at `index`. If the application has
+ * thrown a reason of its own, that is passed on unchanged.
  */
 export const failure = (index: LogIndex.LogIndex, cause: unknown): Failure =>
   isStop(cause) || cause instanceof StorageError

@@ -1,11 +1,15 @@
 /**
- * Whether a node is up to date, and whether its disk and its clock are working. Streams, the status and the
- * metrics all rely on this module.
+ * Monitors whether a node is up to date, and whether its disk and its clock are working. The status and the
+ * metrics show the result, and changes are logged. A node that is not up to date also ends its streams, such
+ * as live queries, so that subscribers don't keep relying on an old state.
  *
  * The _lag_ is the age of the applied state: the time since the last contact with a leader whose commit index
- * this node has applied. So it grows without a leader, and also while a follower hears from the leader but
- * does not keep up, for whatever reason. The limits exclude process pauses, after which the leader's messages
- * are still waiting in a socket.
+ * this node has applied. So it grows while there is no leader, and also while a follower hears from the
+ * leader but does not keep up, for whatever reason. A node whose lag is above the limit is _outdated_.
+ *
+ * Time in which the process was paused does not count towards the limits. After a pause, the leader's
+ * messages are still waiting in a socket, and the node would seem outdated only because it has not read them
+ * yet.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -25,13 +29,14 @@ import * as Slowness from "./Slowness.ts"
 
 /**
  * The limit for the lag and for the age of a write that is waiting for fsync, in election timeouts. An
- * election takes less time than this.
+ * election takes less time than this, so a change of leader does not make the nodes outdated.
  */
 const limitInElectionTimeouts = 4
 
 /** How often the warning about a wrong clock is repeated. */
 const clockWarningIntervalMillis = 3_600_000
 
+/** What the monitor reads from its node. */
 export interface Sources {
   readonly state: () => NodeState
   readonly appliedIndex: () => number
@@ -40,19 +45,22 @@ export interface Sources {
    * has postponed.
    */
   readonly readableIndex: () => number
+  /** Whether the node has passed the start check, which verifies the state with which it started. */
   readonly isChecked: () => boolean
+  /** The monotonic clock. */
   readonly nowMillis: () => number
   readonly wallMillis: () => number
   readonly pauses: PauseDetector
 }
 
 /**
- * Returns the node's health state and a description, which is logged whenever the state changes. If it
- * returns `undefined`, nothing is logged.
+ * Turns Raft's view of the node's health into the name of a state, and a description that is logged whenever
+ * that name changes. An application can supply this function to add states of its own. If it returns
+ * `undefined`, nothing is logged.
  */
 export type Report = (health: Health) => { readonly state: string; readonly text: string } | undefined
 
-const reportOfRaft: Report = (health) => ({ state: health.state, text: describeHealth(health) })
+const defaultReport: Report = (health) => ({ state: health.state, text: describeHealth(health) })
 
 export type HealthMonitor = ReturnType<typeof make>
 
@@ -60,172 +68,241 @@ export const make = (node: Sources) => {
   const { commitIndex, config, durability, startMillis } = node.state()
   const { electionTimeoutMillis } = config
   const limitMillis = limitInElectionTimeouts * electionTimeoutMillis
+  /** The precision with which the two backlogs measure an age. */
   const resolutionMillis = electionTimeoutMillis / 10
-  /** Entries that a leader has reported as committed. */
+
+  /** The entries that are known to be committed, but not yet applied, by log index. */
   const unapplied = new Backlog(resolutionMillis, node.readableIndex)
+  // The entries that were committed before the node started may be of any age.
   unapplied.add(commitIndex, Number.NEGATIVE_INFINITY)
-  /** Writes to the log, by sequence number. */
+  /** The writes to the log that are not yet durable, by sequence number. */
   const unflushed = new Backlog(resolutionMillis, () => node.state().durability.durableSeq)
   unflushed.add(durability.lastSeq, startMillis)
+
   /**
-   * When this node last had contact with a quorum as the leader of an earlier term. `NodeState` does not keep
-   * this.
+   * When this node last had contact with a quorum as the leader of an earlier term. It is set when the node
+   * steps down, because `NodeState` forgets it then.
    */
-  let quorumContactMillis = Number.NEGATIVE_INFINITY
-  let wasOutdated = false
-  let outdated = Deferred.makeUnsafe<never, NoLeader | Lagging>()
+  let formerQuorumContactMillis = Number.NEGATIVE_INFINITY
+  /** Whether the lag was above the limit when `checkLag` last measured it. */
+  let isOutdated = false
+  /** What `untilOutdated` waits for. `run` fails and replaces it each time it finds the node outdated. */
+  let outdatedSignal = Deferred.makeUnsafe<never, NoLeader | Lagging>()
   /** The duration of the last write to the log, including its fsync. */
   let fsyncMillis = 0
-  /** The duration of the slowest write since the last check. */
+  /** The duration of the slowest write since `run` last checked. */
   let slowestWriteMillis = 0
-  /** The state differs from a voter's, and no majority shares it. The consistency check sets this flag. */
+  /**
+   * Whether the state differs from a voter's, and no majority shares it. The consistency check sets this
+   * flag.
+   */
   let isDiverged = false
-  /** Whether the node may be ready although it has not been checked yet. Set by the startup check. */
+  /**
+   * Whether the start check is waiting for something that may take hours, such as a migration. The node may
+   * then be ready although it is unchecked. The start check supplies this function.
+   */
   let isCheckHeldUp = (): boolean => false
 
   const isChecking = (): boolean => !node.isChecked() && !isCheckHeldUp()
 
-  const ranSince = (sinceMillis: number, nowMillis: number): number =>
+  /** The time since `sinceMillis`, less the time for which the process was paused. */
+  const unpausedMillisSince = (sinceMillis: number, nowMillis: number): number =>
     nowMillis - sinceMillis - node.pauses.pausedSince(sinceMillis, nowMillis)
 
-  const contactMillis = (state: NodeState, nowMillis: number): number =>
-    Math.max(quorumContactMillis, StepDown.lastContactMillis(state, nowMillis))
+  /** When this node last heard from a leader or, as a leader, had contact with a quorum. */
+  const lastContactMillis = (state: NodeState, nowMillis: number): number =>
+    Math.max(formerQuorumContactMillis, StepDown.lastContactMillis(state, nowMillis))
 
   /** The latest time for which this node has applied everything that was committed by then. */
   const upToDateMillis = (nowMillis: number): number =>
-    unapplied.sinceMillis() ?? contactMillis(node.state(), nowMillis)
+    unapplied.sinceMillis() ?? lastContactMillis(node.state(), nowMillis)
 
-  const hasContact = (): boolean => {
+  const hasRecentContact = (): boolean => {
     const nowMillis = node.nowMillis()
-    return ranSince(contactMillis(node.state(), nowMillis), nowMillis) <= limitMillis
+    return unpausedMillisSince(lastContactMillis(node.state(), nowMillis), nowMillis) <= limitMillis
   }
 
-  const lagProblem = (): NoLeader | Lagging | undefined => {
+  /**
+   * Updates `isOutdated`, and returns why the node is outdated, if it is. A removed node always counts as
+   * outdated.
+   */
+  const checkLag = (): NoLeader | Lagging | undefined => {
     if (Removal.isRemoved(node.state())) return removed
     const nowMillis = node.nowMillis()
-    const ageMillis = ranSince(upToDateMillis(nowMillis), nowMillis)
-    // Hysteresis: otherwise a node whose lag is near the limit would keep accepting streams and then closing
-    // them.
-    wasOutdated = ageMillis > (wasOutdated ? limitMillis / 2 : limitMillis)
-    if (!wasOutdated) return undefined
-    return unapplied.sinceMillis() === undefined || !hasContact()
-      ? new NoLeader({ waitedMillis: limitMillis })
-      : new Lagging({ appliedIndex: node.appliedIndex(), commitIndex: unapplied.end })
+    const ageMillis = unpausedMillisSince(upToDateMillis(nowMillis), nowMillis)
+    // An outdated node recovers only at half the limit. Otherwise a node whose lag is near the limit would
+    // keep accepting streams and then closing them.
+    const thresholdMillis = isOutdated ? limitMillis / 2 : limitMillis
+    isOutdated = ageMillis > thresholdMillis
+    if (!isOutdated) return undefined
+    // If the node has applied all that it knows of, its lag can only come from not hearing from a leader.
+    const hasAppliedAll = unapplied.sinceMillis() === undefined
+    if (hasAppliedAll || !hasRecentContact()) return new NoLeader({ waitedMillis: limitMillis })
+    return new Lagging({ appliedIndex: node.appliedIndex(), commitIndex: unapplied.end })
   }
 
   /** The total duration of process pauses that were not caused by the disk. */
   const pausedMillis = (): number => node.pauses.ownTotalAt(node.nowMillis())
 
-  /** The age of the applied state; infinite if the node has not been up to date since it started. */
+  /**
+   * The age of the applied state, including pauses; infinite if the node has not been up to date since it
+   * started.
+   */
   const lagMillis = (): number => {
     const nowMillis = node.nowMillis()
     return nowMillis - upToDateMillis(nowMillis)
   }
 
-  /** Why the node must not serve streams now. A node that has just started has `limitMillis` to catch up. */
+  /**
+   * Why the node must not serve streams now, or `undefined` if it may. A node that has just started has
+   * `limitMillis` to catch up.
+   */
   const whyOutdated = (): NoLeader | Lagging | undefined =>
-    node.nowMillis() - startMillis > limitMillis ? lagProblem() : undefined
+    node.nowMillis() - startMillis > limitMillis ? checkLag() : undefined
 
+  /** The health state that applies unless the node's log, disk or lag has a problem. */
+  const stateIfUpToDate = (state: NodeState): Health["state"] => {
+    if (isDiverged) return "Diverged"
+    if (isChecking()) return "Checking"
+    return whyNotVoting(state) ?? "Healthy"
+  }
+
+  /**
+   * The most urgent problem of the node's log, disk or lag, if there is one. A contradiction (committed
+   * entries that a leader lacks) and a stalled disk come first, because they cause the other problems.
+   */
+  const urgentProblem = (state: NodeState, isDiskStalled: boolean): Health["state"] | undefined => {
+    if (state.contradiction !== undefined) return "Contradicted"
+    if (isDiskStalled) return "DiskStalled"
+    return checkLag()?._tag
+  }
+
+  /** The node's health at this moment, as the status shows it. */
   const current = (): Health => {
     const nowMillis = node.nowMillis()
     const ageMillis = lagMillis()
-    const unflushedMillis = ranSince(unflushed.sinceMillis() ?? nowMillis, nowMillis)
+    const unflushedMillis = unpausedMillisSince(unflushed.sinceMillis() ?? nowMillis, nowMillis)
     const state = node.state()
-    const ready = whyNotVoting(state) ?? "Healthy"
-    const upToDate = isDiverged ? "Diverged" : isChecking() ? "Checking" : ready
+    const upToDateState = stateIfUpToDate(state)
     const wallMillis = node.wallMillis()
-    const aheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
-    const isStalled = unflushedMillis > Math.max(limitMillis, SlowDisk.stallTimeoutMillis(state, nowMillis))
+    const logAheadOfOwnClockMillis = Timestamps.current(state, { nowMillis, wallMillis }) - wallMillis
+    // A disk whose recent writes were slow gets more time before it counts as stalled.
+    const stallLimitMillis = Math.max(limitMillis, SlowDisk.stallTimeoutMillis(state, nowMillis))
     return {
-      // A contradiction and a stalled disk are reported first, because they cause the other problems.
-      state: state.contradiction
-        ? "Contradicted"
-        : isStalled
-          ? "DiskStalled"
-          : (lagProblem()?._tag ?? upToDate),
+      state: urgentProblem(state, unflushedMillis > stallLimitMillis) ?? upToDateState,
       lagMillis: Number.isFinite(ageMillis) ? Math.round(ageMillis) : null,
       unflushedMillis: Math.round(unflushedMillis),
       fsyncMillis: Math.round(fsyncMillis * 1000) / 1000,
       clockSkewSeconds: state.clockSkewSeconds,
-      logAheadSeconds: Math.trunc(aheadOfOwnClockMillis / 1000) + state.clockSkewSeconds
+      // Adding this node's skew makes the figure relative to the median of the voters' clocks.
+      logAheadSeconds: Math.trunc(logAheadOfOwnClockMillis / 1000) + state.clockSkewSeconds
     }
   }
 
   /**
-   * Fails the fibers waiting in {@link untilOutdated}. Logs when the node falls behind or its disk stalls, and
-   * when it recovers.
+   * The monitor's fiber. It gives a starting node `limitMillis` to catch up, and then checks the node once
+   * every election timeout.
    */
-  const run = Effect.fnUntraced(function* (report: Report = reportOfRaft) {
+  const run = Effect.fnUntraced(function* (report: Report = defaultReport) {
     const warnOfClock = makeClockWarning(node.nowMillis)
-    let logged = "Healthy"
+    /** The health state that was logged last. A node that is healthy from the start logs nothing. */
+    let loggedState = "Healthy"
     yield* Effect.sleep(limitMillis)
     const warnOfSlowness = Slowness.makeWarnings(electionTimeoutMillis, pausedMillis)
     while (true) {
       yield* Effect.sleep(electionTimeoutMillis)
+
+      // Fail the fibers that wait in `untilOutdated`. The signal is replaced first, so that later callers
+      // wait for a fresh one.
       const reason = whyOutdated()
       if (reason !== undefined) {
-        const waiting = outdated
-        outdated = Deferred.makeUnsafe()
-        yield* Deferred.fail(waiting, reason)
+        const signal = outdatedSignal
+        outdatedSignal = Deferred.makeUnsafe()
+        yield* Deferred.fail(signal, reason)
       }
+
+      // Warn of a wrong clock, of pauses and of a slow disk. The slowest write is reset before the warning
+      // runs, so that a write which ends meanwhile counts in the next check.
       const health = current()
       yield* warnOfClock(health)
-      const warning = warnOfSlowness(slowestWriteMillis)
+      const slownessWarning = warnOfSlowness(slowestWriteMillis)
       slowestWriteMillis = 0
-      yield* warning
+      yield* slownessWarning
+
+      // Log a change of the health state. `NoLeader` is left out, because lost connections and elections have
+      // their own log lines.
       const reported = report(health)
-      // Lost connections and elections have their own log lines.
-      if (reported === undefined || reported.state === logged || health.state === "NoLeader") continue
-      logged = reported.state
+      if (reported === undefined || reported.state === loggedState || health.state === "NoLeader") continue
+      loggedState = reported.state
       const indexes = `applied index ${node.appliedIndex()}, the leader's commit index ${unapplied.end}`
-      yield* reported.state === "Healthy"
-        ? Effect.logInfo(`This node is healthy again (${indexes})`)
-        : logProblem(health, `${reported.text} (${indexes})`)
+      if (reported.state === "Healthy") yield* Effect.logInfo(`This node is healthy again (${indexes})`)
+      else yield* logProblem(health, `${reported.text} (${indexes})`)
     }
   })
 
   return {
+    /**
+     * Call this after every turn of the actor. It adds newly committed entries and new writes to the
+     * backlogs.
+     */
     onTurn: ({ after, before, events, nowMillis }: Turn): void => {
-      if (before.role._tag === "Leader" && after.role._tag !== "Leader")
-        quorumContactMillis = contactMillis(before, nowMillis)
-      let committed: number = after.commitIndex
+      const hasSteppedDown = before.role._tag === "Leader" && after.role._tag !== "Leader"
+      if (hasSteppedDown) formerQuorumContactMillis = lastContactMillis(before, nowMillis)
+
+      // A follower's own commit index stops at the end of its log, so only the leader's messages show how far
+      // behind it is.
+      let knownCommitIndex: number = after.commitIndex
       if (after.role._tag === "Follower")
-        for (const event of events) committed = Math.max(committed, leaderCommitIn(event, after))
-      // These entries may have been committed at any time since the previous contact.
-      if (committed > unapplied.end) unapplied.add(committed, contactMillis(before, nowMillis))
+        for (const event of events)
+          knownCommitIndex = Math.max(knownCommitIndex, leaderCommitIn(event, after))
+      // These entries may have been committed at any time since the previous contact, so their age counts
+      // from then.
+      if (knownCommitIndex > unapplied.end)
+        unapplied.add(knownCommitIndex, lastContactMillis(before, nowMillis))
+
       const { lastSeq } = after.durability
       if (lastSeq > unflushed.end) unflushed.add(lastSeq, nowMillis)
     },
     /**
-     * A write to the log took `writeMillis`, not counting the `pausedMillis` for which the process was
-     * paused.
+     * Call this after each write to the log. `writeMillis` is its duration, from which the caller has
+     * subtracted `detectedPauseMillis`, the time for which the process is known to have been paused.
      */
-    onWritten: (writeMillis: number, pausedMillis: number): void => {
+    onWritten: (writeMillis: number, detectedPauseMillis: number): void => {
       fsyncMillis = writeMillis
-      // Up to a tick of each pause goes unnoticed, which may be five times the part that was detected. The
-      // disk must not be blamed for that.
-      if (writeMillis > 10 * pausedMillis) slowestWriteMillis = Math.max(slowestWriteMillis, writeMillis)
+      // `PauseDetector` misses the beginning of each pause, which may be five times as long as the part that
+      // it detects. That time is still in `writeMillis`. So we blame the disk only if the write took more
+      // than twice as long as the missed part can be.
+      const isDueToDisk = writeMillis > 10 * detectedPauseMillis
+      if (isDueToDisk) slowestWriteMillis = Math.max(slowestWriteMillis, writeMillis)
     },
     /**
      * The time that this node's own pauses and its slow disk may have cost a call that began at
-     * `sinceMillis`.
+     * `sinceMillis`. It is used to extend the call's timeout.
      */
     slownessSince: (sinceMillis: number, nowMillis: number): number => {
       const state = node.state()
+      // The stall timeout exceeds the election timeout only if recent writes were slow.
       const diskMillis = SlowDisk.stallTimeoutMillis(state, nowMillis) - electionTimeoutMillis
       return node.pauses.pausedSince(sinceMillis, nowMillis) + diskMillis
     },
     /** The highest commit index that a leader has reported. It may be beyond the end of this node's log. */
     leaderCommitIndex: (): number => unapplied.end,
-    /** Fails when {@link whyOutdated} has a reason, at most an election timeout late. */
+    /**
+     * Waits until {@link whyOutdated} has a reason, and fails with it. It may be up to an election timeout
+     * late.
+     */
     untilOutdated: Effect.suspend((): Effect.Effect<never, NoLeader | Lagging> => {
       const reason = whyOutdated()
-      return reason === undefined ? Deferred.await(outdated) : Effect.fail(reason)
+      return reason === undefined ? Deferred.await(outdatedSignal) : Effect.fail(reason)
     }),
     isChecking,
     isDiverged: () => isDiverged,
-    setDiverged: (given: boolean) => void (isDiverged = given),
-    setCheckHeldUp: (given: () => boolean) => void (isCheckHeldUp = given),
+    setDiverged: (value: boolean): void => {
+      isDiverged = value
+    },
+    setCheckHeldUp: (isHeldUp: () => boolean): void => {
+      isCheckHeldUp = isHeldUp
+    },
     current,
     lagMillis,
     pausedMillis,
@@ -235,8 +312,12 @@ export const make = (node: Sources) => {
 }
 
 /**
- * Why a node that is meant to vote does not count toward a majority. A rollout must not move on to the next
- * node until this one counts.
+ * Why a node that is meant to vote does not count toward a majority, or `undefined` if it counts or is not
+ * meant to vote. Such a node is not healthy, because a rollout must not move on to the next node until this
+ * one counts.
+ *
+ * - `WrongStore`: it is a voter, but runs on another data directory than the one that the membership names.
+ * - `Joining`: it is a learner that waits to be promoted.
  */
 export const whyNotVoting = (state: NodeState): "WrongStore" | "Joining" | undefined => {
   const { membership, self } = state
@@ -244,34 +325,44 @@ export const whyNotVoting = (state: NodeState): "WrongStore" | "Joining" | undef
   return membership.learners.some(({ autoPromote, id }) => id === self && autoPromote) ? "Joining" : undefined
 }
 
-/** After a join or a restart, it is normal for catching up and checking a large state to take a while. */
-const logProblem = (health: Health, text: string): Effect.Effect<void> =>
-  health.state === "Checking" ||
-  health.state === "Joining" ||
-  (health.state === "Lagging" && health.lagMillis === null)
+/**
+ * Logs a state other than `Healthy`. After a join or a restart, it is normal for catching up and checking a
+ * large state to take a while, so those states are no reason for a warning.
+ */
+const logProblem = (health: Health, text: string): Effect.Effect<void> => {
+  const isFirstCatchUp = health.state === "Lagging" && health.lagMillis === null
+  const isStarting = health.state === "Checking" || health.state === "Joining" || isFirstCatchUp
+  return isStarting
     ? Effect.logInfo(`This node is not ready yet: ${text}`)
     : Effect.logWarning(`This node is unhealthy: ${text}`)
+}
 
 /**
- * Warns only after two checks in a row find a problem: after a pause, a leader gets stale clock readings from
- * queued messages.
+ * Returns a check that warns if this node's clock or the log's time is wrong. It warns only when two checks
+ * in a row find a problem, because after a pause a leader gets stale clock readings from queued messages.
  */
 const makeClockWarning = (nowMillis: () => number) => {
-  let dueMillis: number | undefined
+  /** The earliest time for the next warning; `undefined` if the last check found no problem. */
+  let nextWarningMillis: number | undefined
   return (health: Health): Effect.Effect<void> => {
     const problem = describeClock(health)
-    if (problem === undefined) dueMillis = undefined
-    else if (dueMillis === undefined) dueMillis = nowMillis()
-    else if (nowMillis() >= dueMillis) {
-      dueMillis = nowMillis() + clockWarningIntervalMillis
-      return Effect.logWarning(`The time is wrong on this node: ${problem}`)
+    if (problem === undefined) {
+      nextWarningMillis = undefined
+      return Effect.void
     }
-    return Effect.void
+    if (nextWarningMillis === undefined) {
+      nextWarningMillis = nowMillis()
+      return Effect.void
+    }
+    if (nowMillis() < nextWarningMillis) return Effect.void
+    nextWarningMillis = nowMillis() + clockWarningIntervalMillis
+    return Effect.logWarning(`The time is wrong on this node: ${problem}`)
   }
 }
 
 /**
- * The commit index that the leader reports, or 0. A follower's own commit index stops at the end of its log.
+ * If the event is a message from the current leader, the index up to which it shows the log to be committed;
+ * otherwise 0. A snapshot covers only committed entries, so its chunks count too.
  */
 const leaderCommitIn = (event: Event, { currentTerm, role }: NodeState): number => {
   if (event._tag !== "Received" || role._tag !== "Follower" || event.from !== role.leader) return 0

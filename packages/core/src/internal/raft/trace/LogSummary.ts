@@ -19,15 +19,16 @@ export interface LogSummary {
 /** The maximum number of terms in a summary, so that its cost does not depend on the log. */
 const maxTerms = 8
 
+/** Summarizes a node's log. It walks back from the end of the log, one term at a time. */
 export const of = ({ durability, log }: Pick<NodeState.NodeState, "durability" | "log">): LogSummary => {
   const terms: Array<LogSummary["terms"][number]> = []
-  let last = log.lastIndex
-  while (last > log.base.index && terms.length < maxTerms) {
-    const term = RaftLog.termAt(log, last)!
-    // Terms never decrease along a log.
-    const before = RaftLog.lastIndexUpToTerm(log, last, (term - 1) as Term)
-    terms.unshift({ term, firstIndex: LogIndex.plus(before, 1) })
-    last = before
+  let lastIndexOfTerm = log.lastIndex
+  while (lastIndexOfTerm > log.base.index && terms.length < maxTerms) {
+    const term = RaftLog.termAt(log, lastIndexOfTerm)!
+    // Terms never decrease along a log, so this term begins after the last entry of any lower term.
+    const lastIndexBeforeTerm = RaftLog.lastIndexUpToTerm(log, lastIndexOfTerm, (term - 1) as Term)
+    terms.unshift({ term, firstIndex: LogIndex.plus(lastIndexBeforeTerm, 1) })
+    lastIndexOfTerm = lastIndexBeforeTerm
   }
   return { baseIndex: log.base.index, durableIndex: durability.durableIndex, terms }
 }

@@ -1,13 +1,14 @@
 /**
- * The metrics of a node. Every series has the attributes `node` and `group`.
+ * The definitions of a node's metrics. Every series has the attributes `node` and `group`. Where a metric has
+ * a further attribute, its comment names it.
  *
- * Every node records them. Applications export them with `effect/observability`. Most are read from the node
- * when they are exported, so they add no work to a command.
+ * Every node records these metrics, and applications export them with `effect/observability`. Most are read
+ * from the node only when they are exported (see `layer/NodeMetrics`), so they add no work to a command.
  */
 import * as Metric from "effect/Metric"
 import { boundsSeconds } from "./Durations.ts"
 
-/** 1 for the current role, 0 for the others. */
+/** By `role`. A node that has stopped has the role `Shutdown`. */
 export const role = Metric.gauge("raft_role", {
   description: "1 for the node's current role, 0 for the others"
 })
@@ -35,7 +36,7 @@ export const unappliedBytes = Metric.gauge("raft_unapplied_bytes", {
     "Size of the committed entries that are not applied yet. At maxUncommittedBytes a follower gets no more entries"
 })
 
-/** See `Health` in the status. A node that has stopped is not healthy. */
+/** Follows the field `health` of the node's status. A node that has stopped is not healthy. */
 export const healthy = Metric.gauge("raft_healthy", {
   description: "1 if the node is up to date and its disk completes fsyncs, otherwise 0"
 })
@@ -44,7 +45,7 @@ export const contradicted = Metric.gauge("raft_contradicted", {
   description: "1 if the node has committed entries that a leader lacks, otherwise 0"
 })
 
-/** For a node that has not been up to date yet, the time since it started. */
+/** If the node has not been up to date since it started, this is the time since its start. */
 export const lagSeconds = Metric.gauge("raft_lag_seconds", {
   description: "Age of the applied state: the node has applied everything that was committed this long ago"
 })
@@ -89,8 +90,11 @@ export const leaderChanges = Metric.counter("raft_leader_changes_total", {
 })
 
 /**
- * By `outcome`. `applied`: the entry was applied, even if its command failed. `none`: refused. `unknown`: it
- * may still be applied, or its reply is lost.
+ * By `outcome`:
+ *
+ * - `applied`: the entry was applied, even if its command failed.
+ * - `none`: the proposal was refused, and had no effect.
+ * - `unknown`: the entry may still be applied, or its reply is lost.
  */
 export const proposals = Metric.counter("raft_proposals_total", {
   description: "Proposals handled by this node as the leader, by outcome",
@@ -105,8 +109,12 @@ export const refusedCalls = Metric.counter("raft_refused_calls_total", {
 })
 
 /**
- * By `kind`: `queued` in front of the leader's log, `proposals` in that log, `reads`, or `forwarded` to the
- * leader.
+ * By `kind`:
+ *
+ * - `queued`: proposals that wait to be appended to the leader's log.
+ * - `proposals`: proposals that are in that log, and wait to be applied.
+ * - `reads`: reads that wait for their answer.
+ * - `forwarded`: commands that this node has forwarded to the leader.
  */
 export const waitingCalls = Metric.gauge("raft_waiting_calls", { description: "Waiting calls, by kind" })
 

@@ -1,9 +1,13 @@
 /**
- * Observes a node: its events and decisions, the messages that it sends, and the entries that it applies.
+ * Lets a tracer observe a node: its events and decisions, the messages that it sends, and the entries that it
+ * applies. The testing kit uses a tracer to check invariants and to write its trace.
  *
- * The tracer is a `Context.Reference` that does nothing by default. The testing kit checks invariants with
- * it, and writes its trace. A tracer must be fast. If it throws, the node stops. Callbacks that a tracer
- * omits cost nothing.
+ * The node's _actor_ is the fiber that owns the Raft state. In one _turn_, it takes the waiting events,
+ * passes each to the _rules_ (the pure functions in `consensus`), and carries out the actions that they emit.
+ * The handling of one event is a _step_.
+ *
+ * The default tracer does nothing, and callbacks that a tracer omits cost nothing. A tracer must be fast,
+ * because it is called synchronously. If it throws, the node stops.
  */
 import * as Context from "effect/Context"
 import type { Stop } from "../errors/Reason.ts"
@@ -55,7 +59,7 @@ export interface RaftTracer {
 
 export const silent: RaftTracer = {}
 
-/** Creates the tracer of a node. */
+/** Provide this reference to trace nodes. Its value is a function that creates the tracer for a node. */
 export const RaftTrace = Context.Reference<(nodeId: NodeId) => RaftTracer>("@effect-raft/core/RaftTrace", {
   defaultValue: () => () => silent
 })

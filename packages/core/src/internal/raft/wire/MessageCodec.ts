@@ -1,12 +1,17 @@
 /**
- * Encodes Raft messages: one byte for the type, and then the fields.
+ * Encodes Raft messages as bytes, for transports: one byte for the type, and then the fields. There are three
+ * kinds of encoding:
  *
- * Messages that are sent for each command or read are encoded by hand, without their Schemas, so the decoder
- * must check the range of each value itself. The others, such as votes and snapshots, are encoded from their
- * Schemas.
+ * - Messages that are sent for each command or read are encoded by hand, for speed. No Schema checks them, so
+ *   the decoder must check the range of each value itself. `bodyBytes`, `write` and `decodeBody` must agree
+ *   on their fields. The decoder reads fields inside object literals, so the order of those properties
+ *   matters.
+ * - The _rare_ messages, such as votes, share one type code, and are encoded from their Schemas.
+ * - A chunk of a snapshot has its data as plain bytes, followed by its other fields, which are encoded from a
+ *   Schema.
  *
- * Entries are not encoded here: the leader has already encoded their blocks. A block is copied into the
- * message, and the receiver's block is a view of its receive buffer.
+ * Log entries are not encoded here, because the log already keeps them as _blocks_ of encoded entries. A
+ * block is copied into the message, and the receiver's block is a view of its receive buffer.
  */
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
@@ -19,10 +24,10 @@ import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import * as ForwardingCodec from "./ForwardingCodec.ts"
-import { MalformedMessage, Reader, Writer } from "./MessageBytes.ts"
+import { MalformedMessage, naturalBytes, Reader, uint32Bytes, Writer } from "./MessageBytes.ts"
 
-/** The message type codes. A code is never reused. */
-const types = {
+/** The first byte of a message. Every key but `Rare` is the tag of a message. A code is never reused. */
+const typeCodes = {
   Rare: 1,
   AppendEntries: 5,
   AppendEntriesAccepted: 6,
@@ -35,10 +40,16 @@ const types = {
   CommitNotice: 16
 } as const
 
-/** A decoded value can take up a hundred times as much memory as its encoding. */
+/**
+ * The most bytes that are decoded with a Schema. A decoded value can take up a hundred times as much memory
+ * as its encoding, so without a limit, one message could exhaust the memory.
+ */
 const maxSchemaBytes = 1024 * 1024
 
-/** Encodes the rest of a message in Effect's `SchemaBinary` format, which skips unknown fields. */
+/**
+ * A codec for the last part of a message, in Effect's `SchemaBinary` format, which skips unknown fields.
+ * `decode` consumes all that is left in the reader. `name` is for error messages.
+ */
 const schemaCodec = <A>(name: string, schema: Schema.Codec<A, unknown>) => {
   const codec = SchemaBinary.toCodec(schema)
   const decode = Schema.decodeUnknownResult(codec)
@@ -52,13 +63,15 @@ const schemaCodec = <A>(name: string, schema: Schema.Codec<A, unknown>) => {
         })
       const decoded = decode(reader.raw(bytes))
       if (Result.isSuccess(decoded)) return decoded.success
+      // The Schema's message may quote the peer's data. Keep it short and printable, because it will be
+      // logged.
       const problem = decoded.failure.message.replace(/[^\x21-\x7e]+/g, " ").slice(0, 500)
       throw new MalformedMessage({ detail: `an invalid ${name}: ${problem}` })
     }
   }
 }
 
-const rare = schemaCodec(
+const rareCodec = schemaCodec(
   "message",
   Schema.Union([
     Message.PreVote,
@@ -76,9 +89,10 @@ const rare = schemaCodec(
 )
 
 /**
- * The chunk's data precedes this header in the message, so that the receiver does not have to copy the data.
+ * The fields of a snapshot's chunk other than its data. The data precedes them in the message as plain bytes,
+ * so that the receiver does not have to copy it.
  */
-const snapshotHeader = schemaCodec(
+const chunkFieldsCodec = schemaCodec(
   "chunk of a snapshot",
   Message.InstallSnapshot.mapFields(Struct.omit(["data"]))
 )
@@ -93,34 +107,33 @@ const snapshotHeader = schemaCodec(
  */
 export const encodedBytes = (message: RaftMessage): number => 1 + bodyBytes(message)
 
-/**
- * The size without the type: 8 bytes for each number, including the term, and 4 for a length, a count or a
- * skew.
- */
+/** The size of a message without its type code. The counts of natural numbers include the term. */
 const bodyBytes = (message: RaftMessage): number => {
   switch (message._tag) {
     case "AppendEntries": {
-      let bytes = 48 + configurationBytes(message)
-      for (const block of message.blocks) bytes += 4 + block.bytes.byteLength
+      // The two uint32s are the clock skew and the number of blocks.
+      let bytes = 5 * naturalBytes + 2 * uint32Bytes + configurationBytes(message)
+      for (const block of message.blocks) bytes += uint32Bytes + block.bytes.byteLength
       return bytes
     }
     case "CommitNotice":
     case "ReadIndex":
-      return 16
+      return 2 * naturalBytes
     case "AppendEntriesAccepted":
-      return 41
+      // The single byte is `isFull`.
+      return 5 * naturalBytes + 1
     case "ReadIndexReply":
-      return 24
+      return 3 * naturalBytes
     case "AppendEntriesRejected":
-      return 40
+      return 5 * naturalBytes
     case "ForwardProposal":
-      return 8 + ForwardingCodec.proposalBytes(message)
+      return naturalBytes + ForwardingCodec.proposalBytes(message)
     case "ForwardReply":
-      return 8 + ForwardingCodec.replyBytes(message)
+      return naturalBytes + ForwardingCodec.replyBytes(message)
     case "InstallSnapshot":
-      return 4 + message.data.byteLength + snapshotHeader.encode(message).byteLength
+      return uint32Bytes + message.data.byteLength + chunkFieldsCodec.encode(message).byteLength
     default:
-      return rare.encode(message).byteLength
+      return rareCodec.encode(message).byteLength
   }
 }
 
@@ -128,8 +141,11 @@ interface WithConfiguration {
   readonly configuration?: Configuration
 }
 
+/** One byte says whether there is a configuration. If so, its index and its encoded membership follow. */
 const configurationBytes = ({ configuration }: WithConfiguration): number =>
-  configuration === undefined ? 1 : 13 + Membership.toPayload(configuration.membership).byteLength
+  configuration === undefined
+    ? 1
+    : 1 + naturalBytes + uint32Bytes + Membership.toPayload(configuration.membership).byteLength
 
 // --- encoding -----------------------------------------------------------------------------------------
 
@@ -159,21 +175,21 @@ export const encode = (
 ): Uint8Array => {
   const writer = new Writer(target, offset)
   write(writer, message)
-  // A typed array ignores writes beyond its end.
-  if (writer.at > target.byteLength)
+  // A typed array silently ignores single bytes that are written beyond its end, so we have to check.
+  if (writer.offset > target.byteLength)
     throw new RangeError(`the target has no space for the ${message._tag} message`)
   return target
 }
 
 const write = (writer: Writer, message: RaftMessage): void => {
-  if (!hasOwnType(message)) {
-    writer.byte(types.Rare)
-    return writer.raw(rare.encode(message))
+  if (!hasOwnTypeCode(message)) {
+    writer.byte(typeCodes.Rare)
+    return writer.raw(rareCodec.encode(message))
   }
-  writer.byte(types[message._tag])
+  writer.byte(typeCodes[message._tag])
   if (message._tag === "InstallSnapshot") {
     writer.bytestring(message.data)
-    return writer.raw(snapshotHeader.encode(message))
+    return writer.raw(chunkFieldsCodec.encode(message))
   }
   writer.natural(message.term)
   switch (message._tag) {
@@ -212,8 +228,9 @@ const write = (writer: Writer, message: RaftMessage): void => {
   }
 }
 
-const hasOwnType = (message: RaftMessage): message is Extract<RaftMessage, { _tag: keyof typeof types }> =>
-  message._tag in types
+const hasOwnTypeCode = (
+  message: RaftMessage
+): message is Extract<RaftMessage, { _tag: keyof typeof typeCodes }> => message._tag in typeCodes
 
 const encodeConfiguration = (writer: Writer, { configuration }: WithConfiguration): void => {
   writer.byte(configuration === undefined ? 0 : 1)
@@ -255,22 +272,24 @@ export const decode = (
  * @since 0.1.0
  * @category functions
  */
-export const holdsViews = (message: RaftMessage): boolean =>
-  message._tag === "AppendEntries"
-    ? message.blocks.length > 0
-    : message._tag === "ForwardProposal" ||
-      message._tag === "ForwardReply" ||
-      message._tag === "InstallSnapshot" ||
-      message._tag === "ApplicationMessage"
+export const holdsViews = (message: RaftMessage): boolean => {
+  if (message._tag === "AppendEntries") return message.blocks.length > 0
+  return (
+    message._tag === "ForwardProposal" ||
+    message._tag === "ForwardReply" ||
+    message._tag === "InstallSnapshot" ||
+    message._tag === "ApplicationMessage"
+  )
+}
 
 const decodeBody = (reader: Reader): RaftMessage => {
   const type = reader.byte()
   switch (type) {
-    case types.AppendEntries:
+    case typeCodes.AppendEntries:
       return decodeAppendEntries(reader)
-    case types.CommitNotice:
+    case typeCodes.CommitNotice:
       return { _tag: "CommitNotice", term: reader.term(), leaderCommit: reader.logIndex() }
-    case types.AppendEntriesAccepted:
+    case typeCodes.AppendEntriesAccepted:
       return {
         _tag: "AppendEntriesAccepted",
         term: reader.term(),
@@ -280,7 +299,7 @@ const decodeBody = (reader: Reader): RaftMessage => {
         wallMillis: reader.natural(),
         round: reader.natural()
       }
-    case types.AppendEntriesRejected:
+    case typeCodes.AppendEntriesRejected:
       return {
         _tag: "AppendEntriesRejected",
         term: reader.term(),
@@ -289,25 +308,25 @@ const decodeBody = (reader: Reader): RaftMessage => {
         conflictIndex: reader.logIndex(),
         round: reader.natural()
       }
-    case types.ReadIndex:
+    case typeCodes.ReadIndex:
       return { _tag: "ReadIndex", term: reader.term(), requestId: reader.natural() }
-    case types.ReadIndexReply:
+    case typeCodes.ReadIndexReply:
       return {
         _tag: "ReadIndexReply",
         term: reader.term(),
         requestId: reader.natural(),
         readIndex: reader.logIndex()
       }
-    case types.ForwardProposal:
+    case typeCodes.ForwardProposal:
       return { _tag: "ForwardProposal", term: reader.term(), ...ForwardingCodec.decodeProposal(reader) }
-    case types.ForwardReply:
+    case typeCodes.ForwardReply:
       return { _tag: "ForwardReply", term: reader.term(), ...ForwardingCodec.decodeReply(reader) }
-    case types.InstallSnapshot: {
+    case typeCodes.InstallSnapshot: {
       const data = reader.bytestring()
-      return { ...snapshotHeader.decode(reader), data }
+      return { ...chunkFieldsCodec.decode(reader), data }
     }
-    case types.Rare:
-      return rare.decode(reader)
+    case typeCodes.Rare:
+      return rareCodec.decode(reader)
     default:
       throw new MalformedMessage({ detail: `a message of unknown type ${type}` })
   }
@@ -319,12 +338,14 @@ const decodeAppendEntries = (reader: Reader): RaftMessage => {
   const prevLogTerm = reader.term()
   const leaderCommit = reader.logIndex()
   const round = reader.natural()
-  // The skew is signed.
+  // The skew may be negative. `| 0` reads the same 32 bits as a signed number.
   const clockSkewSeconds = reader.uint32() | 0
-  const attached = decodeConfiguration(reader)
+  const optionalConfiguration = decodeConfiguration(reader)
+  // The blocks are consecutive, and the first begins after `prevLogIndex`.
   let nextIndex = LogIndex.plus(prevLogIndex, 1)
   const blocks: Array<LogEntry.EntryBlock> = []
-  for (let left = reader.uint32(); left > 0; left--) {
+  const blockCount = reader.uint32()
+  for (let i = 0; i < blockCount; i++) {
     const block = LogEntry.decodeBlock(reader.bytestring(), nextIndex)
     if (block instanceof LogEntry.MalformedBlock) throw new MalformedMessage({ detail: block.message })
     nextIndex = LogIndex.plus(nextIndex, LogEntry.count(block))
@@ -341,7 +362,7 @@ const decodeAppendEntries = (reader: Reader): RaftMessage => {
     leaderCommit,
     round,
     clockSkewSeconds,
-    ...attached
+    ...optionalConfiguration
   }
 }
 
