@@ -26,7 +26,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a queue serves its oldest calls although their callers give up",
     claim: "a queue that loses calls prefers the newer ones (docs/concepts/overload.md)",
     file: "raft/calls/AdmissionQueue.ts",
-    find: "this.picksOfNewest > 0 ? this.newest : this.oldest",
+    find: "isLifoPick ? this.newest : this.oldest",
     replace: "this.oldest",
     aim: Aims.overloaded("a spike of a remote client")
   },

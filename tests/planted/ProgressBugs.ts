@@ -51,8 +51,8 @@ export const progressBugs: ReadonlyArray<Bug> = [
     name: "an idle lane builds up credit",
     claim: "a small write does not wait for a whole import (docs/decisions/overload.md)",
     file: "raft/calls/ProposalQueue.ts",
-    find: "Math.max(lane.work, this.work)",
-    replace: "Math.max(lane.work, 0 * this.work)",
+    find: "Math.max(lane.work, this.baselineWork)",
+    replace: "Math.max(lane.work, 0 * this.baselineWork)",
     ...failsRateTest,
     title: "small commands keep their share"
   },

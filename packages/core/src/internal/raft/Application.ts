@@ -1,11 +1,15 @@
 /**
- * Raft's interface to the state machine that it replicates (the "service" in the labs). Commands, replies and
- * snapshots are opaque here: whatever gives them meaning lives behind this interface. `RaftHandle` is the
- * other direction.
+ * The interface through which Raft calls its _application_: the state machine that it replicates, together
+ * with the code around it. Commands, replies and snapshots are opaque to Raft, and only the application gives
+ * them meaning. In the other direction, the application calls Raft through a `RaftHandle`.
  *
- * Two members are required, and `layer/ApplyChannel.ts` implements them in a few lines. The optional ones are
- * for an application that leaves the timing of snapshots to Raft, keeps its state in its own files, or has
- * its own calls and messages.
+ * Only `apply` and `restore` are required, and `layer/ApplyChannel.ts` is the smallest implementation. The
+ * optional members are for an application that leaves the timing of snapshots to Raft, keeps its state in its
+ * own files, or has its own calls and messages.
+ *
+ * Two fibers make most of these calls. The _applier_ applies committed entries, in batches. The _actor_ owns
+ * the node's Raft state: in each _turn_ it takes a batch of events, and passes them to the _rules_, the pure
+ * functions in `consensus`.
  */
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
@@ -25,12 +29,16 @@ import type { CapturedSnapshot, SnapshotHints } from "./snapshots/Snapshotter.ts
 import type { Report } from "./trace/Health.ts"
 import type { Turn } from "./trace/RaftTrace.ts"
 
-/** `Reply` is what the proposer of an entry gets. By default there is none. */
+/**
+ * `Reply` is what the caller who proposed an entry gets when it is applied. By default there is no reply.
+ */
 export interface Application<Reply = void> {
   /**
    * Applies a committed entry. It is called for every entry in log order, including no-ops and
-   * configurations. An exception stops the node. `decoded` is the value that the proposer attached, if the
-   * entry was proposed on this node.
+   * configurations. An exception stops the node.
+   *
+   * If the entry was proposed on this node, `decoded` may hold the command as the application decoded it
+   * then, so that it need not be decoded twice. Otherwise it is `undefined`.
    */
   readonly apply: (entry: LogEntry, decoded: unknown) => ApplyResult<Reply>
   /** Starts building a new state from a snapshot, alongside the current state. */
@@ -39,52 +47,68 @@ export interface Application<Reply = void> {
   /**
    * Captures the state after the last applied entry, which `meta` describes, whenever Raft decides that a
    * snapshot is due. The application may add its own fields to `meta`. Without this member, the application
-   * supplies snapshots itself (`Snapshotter.save`).
+   * decides when to take a snapshot, and passes it to `Snapshotter.save`.
    */
   readonly snapshot?: (meta: SnapshotMeta) => CapturedSnapshot
-  /** Lets followers forward commands to the leader. Without it, those messages are dropped. */
+  /**
+   * Lets followers forward commands to the leader. Without this member, the node drops forwarded commands and
+   * their replies.
+   */
   readonly forwarding?: ForwardingApplication
-  /** Adds the application's own states to the health that the node logs. */
+  /** Describes the node's health for its log lines, so that the application can add states of its own. */
   readonly reportHealth?: Report
 
   /**
-   * Loads the state when the node starts, if the application's own files are newer than the stored snapshot.
-   * It calls `onRestored` in the same step that completes the state.
+   * Called once when the node starts, before any entry is applied. If the application's own files are newer
+   * than the stored snapshot, it loads its state from them. It must then call `onRestored` without yielding
+   * in between, so that no other fiber sees the loaded state with the old applied index.
    */
   readonly recover?: ((onRestored: (restored: Restored) => void) => Effect.Effect<void, Failure>) | undefined
   /**
-   * Wraps each batch of calls to `apply`, for example in a lock. The batch takes its entries from `message`.
+   * Wraps each batch of calls to `apply`, for example in a lock. `message` has the log from which the batch
+   * takes its entries.
    */
   readonly withBatch?: (batch: Batch, message: ApplyMessage) => Batch
   /** Helps Raft to decide when a snapshot is due, and how much of the log to retain. */
   readonly snapshotHints?: () => SnapshotHints
   /**
-   * What a follower gets instead of the stored snapshot, if the snapshot leaves out the application's own
-   * files.
+   * Opens a complete copy of the state for a follower that needs a snapshot. An application provides this if
+   * its stored snapshots leave out its own files, because the follower could not restore the state from
+   * them.
    */
   readonly copyForPeer?: Effect.Effect<SnapshotReader, StorageError, Scope.Scope> | undefined
 
   /**
-   * Called after a batch is applied, before a snapshot can remove its entries. No caller has its reply yet,
-   * so none can have reacted by stopping the node.
+   * Called after each batch of entries, with the times at which the batch began and ended. It runs before a
+   * snapshot can remove those entries from `log`. It also runs before their callers get their replies, so no
+   * caller can have reacted to its reply by stopping the node.
    */
   readonly onApplied?: (log: RaftLog, appliedIndex: LogIndex, beganMillis: number, endMillis: number) => void
   /** Called after the actor has completed a turn and sent its messages. */
   readonly onTurn?: (turn: Turn) => void
-  /** Receives each message that does not concern the rules. Returns `false` to leave the message to Raft. */
+  /**
+   * Receives each message from a peer that is not meant for the rules, such as an `ApplicationMessage` or a
+   * forwarded command. Returns `true` if it has handled the message, and `false` to leave it to Raft.
+   */
   readonly onMessage?: (from: NodeId, message: RaftMessage) => boolean
   /**
-   * Called when the node is stopping and has answered its proposals. The application must answer any calls
-   * that it is holding.
+   * Called when the node is stopping, after Raft has answered the pending proposals. The application must
+   * answer any calls that it is still holding.
    */
   readonly onStop?: (reason: Stop) => void
 }
 
-/** What the actor sends to the applier (`ApplyMsg` in the labs). Each message supersedes all earlier ones. */
+/**
+ * Tells the applier what is committed. The actor sends it whenever the commit index grows, and each message
+ * supersedes all earlier ones. It corresponds to `ApplyMsg` in the Raft labs of MIT 6.824.
+ */
 export interface ApplyMessage {
   readonly log: RaftLog
   readonly commitIndex: LogIndex
-  /** If this is after the last applied entry, the newest snapshot on disk is restored first. */
+  /**
+   * The last index of the snapshot with which the node started, or of the latest one that it has installed
+   * from a leader. If the applier has not reached this index, it first restores the newest snapshot on disk.
+   */
   readonly snapshotIndex: LogIndex
 }
 
@@ -97,16 +121,19 @@ export type ApplyResult<Reply> =
   | NotYet
 
 /**
- * A result of `apply`: the entry was not applied. The applier ends its batch, and passes the entry again in
- * the next one.
+ * The result with which `apply` _postpones_ an entry, because it needs something asynchronous first, such as
+ * a migration of its database. The applier ends its batch, and passes the same entry again in the next one.
  */
 export class NotYet {
   /**
-   * Wraps the next batch in place of the application's `withBatch`, and first prepares what the entry needs,
-   * however long that takes.
+   * Wraps the next batch, in place of `Application.withBatch`. Before it runs that batch, it prepares what
+   * the entry needs, however long that takes.
    */
   readonly withBatch: WithBatch
-  /** If this is absent, all reads that must observe the entry wait. */
+  /**
+   * Says which reads the current state can still answer while the entry is postponed. Without it, every read
+   * whose read index is at or after the entry waits.
+   */
   readonly readableIndex: ReadableIndex | undefined
 
   constructor(withBatch: WithBatch, readableIndex?: ReadableIndex) {
@@ -115,6 +142,9 @@ export class NotYet {
   }
 }
 
-/** Applies the next entries. If one of them was postponed, the result is its `NotYet`. */
+/**
+ * One batch of the applier: an Effect that calls `apply` for the next entries. If an entry was postponed, its
+ * result is that `NotYet`.
+ */
 export type Batch = Effect.Effect<NotYet | undefined, Failure>
 type WithBatch = (batch: Batch) => Batch

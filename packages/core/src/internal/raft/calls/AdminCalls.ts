@@ -1,8 +1,14 @@
 /**
- * Operator calls: membership changes and leadership transfers.
+ * The calls that change the membership or transfer leadership, for operators, the autopilot and the node
+ * itself.
  *
- * Like client requests, they go through the mailbox to the rules. They complete with the rules' result, or
- * fail after the request timeout.
+ * Each call gets a request id, and puts a request into the node's mailbox. The actor, which is the fiber that
+ * owns the Raft state, passes the request to the _rules_ (the pure functions in `consensus`) in its next
+ * _turn_. The rules report what became of it with actions, in that turn and in later ones. `onTurn` turns
+ * those actions into the outcomes of the calls.
+ *
+ * A request has _begun_ once the change is in the leader's log, or the transfer has started. A call that
+ * fails after that, or that reaches the request timeout, may still take effect, and its error says so.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -11,7 +17,7 @@ import { MembershipRejected, TransferFailed } from "../errors/AdminErrors.ts"
 import type { Stop } from "../errors/Reason.ts"
 import { NotLeader, OutcomeUnknown, type Overloaded } from "../errors/Unavailable.ts"
 import type { Endpoint } from "../ports/RaftTransport.ts"
-import type { Action, MembershipAppended, TransferRefusal } from "../consensus/Action.ts"
+import type { Action, MembershipAppended, TransferRefusal, TransferRefused } from "../consensus/Action.ts"
 import type { MembershipRequested, TransferRequested } from "../consensus/Event.ts"
 import { leaderOf, type NodeState } from "../consensus/NodeState.ts"
 import type { EntryId } from "../model/LogEntry.ts"
@@ -21,6 +27,7 @@ import type { TransferKind } from "../model/RaftMessage.ts"
 import type { Refusals } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
 
+/** The reasons for which either kind of request can fail before it has begun. */
 type Refusal = NotLeader | Overloaded | Stop
 type ChangeFailure = MembershipRejected | OutcomeUnknown | Refusal
 
@@ -28,8 +35,9 @@ export interface Options {
   readonly config: ResolvedConfig
   /** Adds a request to the mailbox, or returns why it is refused. */
   readonly offerRequest: (event: MembershipRequested | TransferRequested) => Overloaded | Stop | undefined
+  /** The node's transport, which knows whether a member's address is valid. */
   readonly endpoint: Endpoint
-  /** The peers whose handshakes fail. */
+  /** The peers whose handshakes with this node fail, and why. */
   readonly refusals: () => Refusals
   readonly reachability: {
     readonly hasQuorum: () => boolean
@@ -41,26 +49,31 @@ export type AdminCalls = ReturnType<typeof make>
 
 export const make = (options: Options) => {
   const { endpoint, reachability } = options
-  /** Pending changes, each with its index and term in this leader's log. */
+  /** The pending membership changes. One that has begun has the index and term of its entry in the log. */
   const changes = new PendingRequests<EntryId, Membership, MembershipRejected | OutcomeUnknown>(options)
-  /** Pending transfers, each with its target and the term in which it began. */
-  const transfers = new PendingRequests<TransferBegun, NodeId, TransferFailed>(options)
+  /** The pending leadership transfers. Each succeeds with the id of the new leader. */
+  const transfers = new PendingRequests<RunningTransfer, NodeId, TransferFailed>(options)
 
   /** Changes the membership if this node is the leader. Completes when the change is committed. */
   const changeMembership = (change: MembershipChange): Effect.Effect<Membership, ChangeFailure> =>
     Effect.suspend(() => {
       const address = "address" in change ? change.address : undefined
-      const detail = address === undefined ? undefined : endpoint.validateAddress(address)
-      if (address !== undefined && detail !== undefined)
-        return Effect.fail(new MembershipRejected({ rejection: { _tag: "InvalidAddress", address, detail } }))
+      if (address !== undefined) {
+        const detail = endpoint.validateAddress(address)
+        if (detail !== undefined)
+          return Effect.fail(
+            new MembershipRejected({ rejection: { _tag: "InvalidAddress", address, detail } })
+          )
+      }
       return changes.run(
         (requestId) => ({ _tag: "MembershipRequested", requestId, change }),
-        (position) => new OutcomeUnknown({ ...position, detail: "the change is not committed yet" })
+        (entry) => new OutcomeUnknown({ ...entry, detail: "the change is not committed yet" })
       )
     })
 
   /**
-   * Transfers leadership to `to`, or to the best successor. Completes when this node knows the next leader.
+   * Transfers leadership to `to`, or to the best successor if that is `null`. Completes when this node knows
+   * the next leader.
    */
   const transferLeadership = (
     to: NodeId | null,
@@ -68,49 +81,57 @@ export const make = (options: Options) => {
   ): Effect.Effect<NodeId, TransferFailed | Refusal> =>
     transfers.run(
       (requestId) => ({ _tag: "TransferRequested", requestId, to, kind }),
-      () => unfinished(to, "no new leader is known yet")
+      () => unfinishedTransfer(to, "no new leader is known yet")
     )
 
-  /** This leader has stepped down. Another leader may complete or undo the changes in its log. */
+  /**
+   * Called when this node stops leading. Fails the changes that are in its log with `OutcomeUnknown`, because
+   * the next leader may either complete or undo them.
+   */
   const failBegunChanges = (): void => {
     const detail = "the leader stepped down before the change was complete"
-    changes.endWhere((position) => position && Effect.fail(new OutcomeUnknown({ ...position, detail })))
+    changes.endWhere((entry) =>
+      entry === undefined ? undefined : Effect.fail(new OutcomeUnknown({ ...entry, detail }))
+    )
   }
 
-  /** Why an ongoing transfer to `to` can no longer succeed, if that is known. */
-  const findBlocker = (to: NodeId, wasConnected: boolean): string | undefined => {
+  /** Why a running transfer can no longer succeed, if that is known. */
+  const findBlocker = ({ to, wasConnected }: RunningTransfer): string | undefined => {
     if (wasConnected && !reachability.isConnected(to)) return `the connection to ${to} was lost`
     return reachability.hasQuorum() ? undefined : "this node is not connected to a majority of the voters"
   }
 
   /**
-   * Settles the transfers that began in an earlier term than the current leader's, and those that cannot
-   * succeed.
+   * Ends the running transfers whose result is known. Once a later term has a leader, a transfer has
+   * succeeded if that leader is its target, and has failed otherwise. Before that, it fails early if it
+   * cannot succeed, so that its caller need not wait for the timeout.
    */
   const settleTransfers = (state: NodeState): void => {
     if (transfers.isEmpty) return
     const leader = leaderOf(state)
-    transfers.endWhere((begun) => {
-      if (begun === undefined) return undefined
-      if (leader === null || state.currentTerm <= begun.term) {
-        const detail = findBlocker(begun.to, begun.wasConnected)
-        return detail === undefined ? undefined : Effect.fail(unfinished(begun.to, detail))
+    transfers.endWhere((transfer) => {
+      if (transfer === undefined) return undefined
+      const hasNewLeader = leader !== null && state.currentTerm > transfer.term
+      if (hasNewLeader) {
+        return leader === transfer.to
+          ? Effect.succeed(leader)
+          : Effect.fail(unfinishedTransfer(transfer.to, `${leader} was elected instead`))
       }
-      return leader === begun.to
-        ? Effect.succeed(leader)
-        : Effect.fail(unfinished(begun.to, `${leader} was elected instead`))
+      const blocker = findBlocker(transfer)
+      return blocker === undefined ? undefined : Effect.fail(unfinishedTransfer(transfer.to, blocker))
     })
   }
 
-  const answer = (action: Action, state: NodeState): void => {
+  /** Updates or ends the calls that an action of the rules concerns. `state` is the state after the turn. */
+  const onAction = (action: Action, state: NodeState): void => {
     switch (action._tag) {
       case "MembershipRefused":
-        return changes.end(action.requestId, Effect.fail(rejected(action.reason, state, options)))
+        return changes.end(action.requestId, Effect.fail(toChangeError(action.reason, state, options)))
       case "MembershipSettled":
-        return changes.endWhere((position) =>
-          position !== undefined && position.index <= action.index
-            ? Effect.succeed(action.membership)
-            : undefined
+        // The membership at `action.index` is committed and not joint, so every change up to there is
+        // complete.
+        return changes.endWhere((entry) =>
+          entry !== undefined && entry.index <= action.index ? Effect.succeed(action.membership) : undefined
         )
       case "TransferBegun":
         return transfers.begin(action.requestId, {
@@ -119,25 +140,12 @@ export const make = (options: Options) => {
           wasConnected: reachability.isConnected(action.to)
         })
       case "TransferRefused":
-        if (action.reason === "AlreadyLeader")
-          return transfers.end(action.requestId, Effect.succeed(state.self))
-        return transfers.end(
-          action.requestId,
-          Effect.fail(
-            action.reason === "NotLeader"
-              ? new NotLeader({ leader: leaderOf(state) })
-              : new TransferFailed({
-                  to: action.to,
-                  detail: transferFailures[action.reason],
-                  ...(["InProgress", "NoSuccessor"].includes(action.reason) && { isTemporary: true })
-                })
-          )
-        )
+        return transfers.end(action.requestId, outcomeOfRefusedTransfer(action, state))
       case "TransferAbandoned": {
         const detail = reachability.isConnected(action.to)
           ? `${action.to} did not take over in time`
           : `${action.to} did not take over, because it is not connected`
-        return transfers.end(action.requestId, Effect.fail(unfinished(action.to, detail)))
+        return transfers.end(action.requestId, Effect.fail(unfinishedTransfer(action.to, detail)))
       }
       default:
         return undefined
@@ -148,22 +156,26 @@ export const make = (options: Options) => {
     changeMembership,
     transferLeadership,
     /**
-     * A membership change is in this leader's log, and other nodes may get it. Call it before the log is
-     * written.
+     * Records that a membership change is in this leader's log. Call it before the log is written: from then
+     * on other nodes may get the change, so a failure of the call must no longer claim that it had no
+     * effect.
      */
     onAppended: ({ index, requestId, term }: MembershipAppended) => changes.begin(requestId, { index, term }),
     /** Call this after every turn. Answers the calls that are complete. */
     onTurn: (before: NodeState, after: NodeState, actions: ReadonlyArray<Action>) => {
-      for (const action of actions) answer(action, after)
+      for (const action of actions) onAction(action, after)
       if (before.role._tag === "Leader" && after.role._tag !== "Leader") failBegunChanges()
       settleTransfers(after)
     },
-    /** Called when the node stops. */
+    /**
+     * Called when the node stops. Requests that have begun fail with an unknown outcome, and the others with
+     * `reason`.
+     */
     failAll: (reason: Stop) => {
       failBegunChanges()
       changes.endWhere(() => Effect.fail(reason))
-      transfers.endWhere((begun) =>
-        Effect.fail(begun === undefined ? reason : unfinished(begun.to, reason.message))
+      transfers.endWhere((transfer) =>
+        Effect.fail(transfer === undefined ? reason : unfinishedTransfer(transfer.to, reason.message))
       )
     }
   }
@@ -173,33 +185,54 @@ export const make = (options: Options) => {
  * The error for a transfer that failed without being refused, so the leader may have changed or may still
  * change.
  */
-const unfinished = (to: NodeId | null, detail: string) => new TransferFailed({ to, detail, hasBegun: true })
+const unfinishedTransfer = (to: NodeId | null, detail: string) =>
+  new TransferFailed({ to, detail, hasBegun: true })
 
-const rejected = (
+/** The error for a membership change that the rules have refused. */
+const toChangeError = (
   reason: "NotLeader" | MembershipRejection,
   state: NodeState,
   { refusals }: Options
 ): MembershipRejected | NotLeader => {
   if (reason === "NotLeader") return new NotLeader({ leader: leaderOf(state) })
-  // The rules see only that the learner has no entries, not why.
+  // The rules see only that a learner lags, not why. If its handshake fails, that is the cause, and the
+  // operator needs to know it.
   const refusal =
     reason._tag === "LearnerLags" ? refusals().find(({ nodeId }) => nodeId === reason.nodeId) : undefined
+  if (refusal === undefined) return new MembershipRejected({ rejection: reason })
   return new MembershipRejected({
-    rejection: refusal ? { _tag: "LearnerRejected", nodeId: refusal.nodeId, detail: refusal.reason } : reason
+    rejection: { _tag: "LearnerRejected", nodeId: refusal.nodeId, detail: refusal.reason }
   })
 }
 
-const transferFailures: Readonly<Record<Exclude<TransferRefusal, "NotLeader" | "AlreadyLeader">, string>> = {
+/** The outcome of a transfer that the rules did not begin. If the target already leads, that is a success. */
+const outcomeOfRefusedTransfer = (
+  { reason, to }: TransferRefused,
+  state: NodeState
+): Effect.Effect<NodeId, NotLeader | TransferFailed> => {
+  if (reason === "AlreadyLeader") return Effect.succeed(state.self)
+  if (reason === "NotLeader") return Effect.fail(new NotLeader({ leader: leaderOf(state) }))
+  const detail = refusalDetails[reason]
+  const isTemporary = reason === "InProgress" || reason === "NoSuccessor"
+  return Effect.fail(new TransferFailed(isTemporary ? { to, detail, isTemporary } : { to, detail }))
+}
+
+const refusalDetails: Readonly<Record<Exclude<TransferRefusal, "NotLeader" | "AlreadyLeader">, string>> = {
   InProgress: "another transfer is in progress; wait for it to finish",
   NoSuccessor: "the leader is not in contact with another voter that could take over",
   ClockAhead: "its clock is far ahead of the majority's, so timers would fire early; correct the clock first",
   NotAVoter: "only a voter can become the leader; the status shows the voters"
 }
 
-interface TransferBegun {
+/** A transfer that has begun. */
+interface RunningTransfer {
   readonly to: NodeId
+  /** The term in which it began. */
   readonly term: Term
-  /** A target that was not connected gets an election timeout to come back. */
+  /**
+   * Whether the target was connected then. If so, the transfer fails as soon as the connection is lost. If
+   * not, the target gets an election timeout to come back.
+   */
   readonly wasConnected: boolean
 }
 
@@ -209,6 +242,10 @@ interface PendingRequest<Begun, A, E> {
   begun: Begun | undefined
 }
 
+/**
+ * The pending calls of one kind, by request id. `Begun` is what is known about a request once it has begun. A
+ * call succeeds with an `A`, or fails with an `E` or a {@link Refusal}.
+ */
 class PendingRequests<Begun, A, E> {
   private readonly byId = new Map<number, PendingRequest<Begun, A, E>>()
   private nextId = 0
@@ -222,7 +259,10 @@ class PendingRequests<Begun, A, E> {
     return this.byId.size === 0
   }
 
-  /** Passes a request to the rules and waits for its outcome. */
+  /**
+   * Passes a request to the rules, and waits for its outcome. At the request timeout it fails with the error
+   * that `onTimeout` returns. Neither a timeout nor an interruption withdraws the request.
+   */
   run(
     toEvent: (requestId: number) => MembershipRequested | TransferRequested,
     onTimeout: (begun: Begun | undefined) => E
@@ -250,14 +290,19 @@ class PendingRequests<Begun, A, E> {
     if (pending !== undefined) pending.begun = begun
   }
 
+  /** Completes a call, unless it has already ended. Its caller may resume before this method returns. */
   end(requestId: number, outcome: Effect.Effect<A, E | Refusal>): void {
     const pending = this.byId.get(requestId)
     this.byId.delete(requestId)
     if (pending !== undefined) Deferred.doneUnsafe(pending.outcome, outcome)
   }
 
-  /** Completes the requests for which `outcomeOf` returns an outcome. */
+  /**
+   * Completes the calls for which `outcomeOf` returns an outcome. It gets `undefined` for a request that has
+   * not begun.
+   */
   endWhere(outcomeOf: (begun: Begun | undefined) => Effect.Effect<A, E | Refusal> | undefined): void {
+    // Iterate over a copy, because a caller that resumes may add its next request.
     for (const [requestId, { begun }] of Array.from(this.byId)) {
       const outcome = outcomeOf(begun)
       if (outcome !== undefined) this.end(requestId, outcome)

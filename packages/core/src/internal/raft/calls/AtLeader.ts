@@ -1,9 +1,11 @@
 /**
  * Runs a call on the leader, which may be this node or another one. If there is no leader, waits for one.
+ * Proposals and reads use this to survive a change of leader.
  *
- * A call that fails with `NotLeader` is retried at the current leader until the request timeout. Any other
- * error fails the call immediately: after `OutcomeUnknown` a command could take effect twice, and after
- * `Overloaded` a retry would add to the load.
+ * A call that fails with `NotLeader` has had no effect, so it is retried at the current leader. After the
+ * request timeout it fails with `NoLeader`. Any other error fails the call immediately: after
+ * `OutcomeUnknown` a retry could make a command take effect twice, and after `Overloaded` it would add to the
+ * load.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -21,58 +23,24 @@ import type { Term } from "../model/Term.ts"
  * What these calls need to know about their node. `Failure` covers both Raft's reasons and the application's.
  */
 export interface ObservedNode<Failure = Reason> {
-  /** The state as of the last turn. */
+  /** The node's current Raft state. */
   readonly state: () => NodeState.NodeState
   /** The monotonic clock, in milliseconds. */
   readonly nowMillis: () => number
   /** Why the node has stopped; `undefined` while it runs. */
   readonly stopped: () => Failure | undefined
   /**
-   * Completes at the next status change, or at `dueMillis` on the monotonic clock. Call it in the same step
-   * that read the state, or a change in between will be missed.
+   * Completes at the next change of the node's status (its role, term, leader or membership), or at
+   * `dueMillis` on the monotonic clock. Don't yield between reading the state and calling this, or a change
+   * in between will be missed.
    */
   readonly nextStatus: (dueMillis: number) => Effect.Effect<void>
 }
 
 /**
- * Implements `nextStatus`. Thousands of calls may wait for a leader, and a subscription for each would block
- * the event loop at the next change (0.4 s for 16,000). So they share one subscription, and calls with the
- * same deadline share a timer.
- */
-export const makeStatusWatch = (
-  status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>,
-  nowMillis: () => number,
-  runFork: (effect: Effect.Effect<void>) => void
-): { readonly next: ObservedNode["nextStatus"]; readonly run: Effect.Effect<void> } => {
-  const byDeadline = new Map<number, Deferred.Deferred<void>>()
-  const wake = ([due, woken]: readonly [number, Deferred.Deferred<void>]): void => {
-    if (byDeadline.get(due) === woken) byDeadline.delete(due)
-    Deferred.doneUnsafe(woken, Effect.void)
-  }
-  const wakeAll = Effect.sync(() => Array.from(byDeadline).forEach(wake))
-  return {
-    next: (dueMillis) => {
-      // Timers have a resolution of one millisecond. Rounding down would wake the callers again and again.
-      const due = Math.ceil(dueMillis)
-      const shared = byDeadline.get(due)
-      if (shared !== undefined) return Deferred.await(shared)
-      const woken = Deferred.makeUnsafe<void>()
-      byDeadline.set(due, woken)
-      const timer = Effect.timeoutOption(Deferred.await(woken), Math.max(1, Math.ceil(due - nowMillis())))
-      runFork(Effect.map(timer, () => wake([due, woken])))
-      return Deferred.await(woken)
-    },
-    // Wake the callers when the node stops too, because stopping interrupts the timers.
-    run: Effect.ensuring(
-      Stream.runForEach(SubscriptionRef.changes(status), () => wakeAll),
-      wakeAll
-    )
-  }
-}
-
-/**
- * Runs `attempt` at the leader of the current term, and retries it when it fails with `NotLeader`. The
- * request timeout begins at `beganMillis`, or now if that is not given.
+ * Calls `attempt` with the leader of the current term, and retries it when it fails with `NotLeader`. The
+ * request timeout begins at `beganMillis`, or now if that is not given. It only ends the retries, and does
+ * not interrupt a running attempt, which needs a timeout of its own.
  */
 export const atLeader = <A, Failure>(
   node: ObservedNode<Failure>,
@@ -88,14 +56,14 @@ export const atLeader = <A, Failure>(
       if (reason !== undefined) return Effect.fail(reason)
       const state = node.state()
       const leader = NodeState.leaderOf(state)
-      return leader === null
-        ? tryLater(leader)
-        : Effect.catchIf(attempt(leader, state.currentTerm), isNotLeader, () => tryLater(leader))
+      if (leader === null) return tryLater(null)
+      return Effect.catchIf(attempt(leader, state.currentTerm), isNotLeader, () => tryLater(leader))
     })
 
     /**
-     * Called when `tried` turns out not to be the leader. Waits for a different leader, or for one heartbeat
-     * interval.
+     * Called when `tried` has turned out not to be the leader, or with `null` if no leader was known. Tries
+     * again as soon as a different leader is known. If `tried` still seems to lead, it gets another attempt
+     * after at most one heartbeat interval.
      */
     const tryLater = (tried: NodeId | null): Effect.Effect<A, Failure | NoLeader> => {
       if (Removal.isRemoved(node.state())) return Effect.fail(removed)
@@ -103,9 +71,12 @@ export const atLeader = <A, Failure>(
       if (nowMillis >= deadlineMillis)
         return Effect.fail(new NoLeader({ waitedMillis: requestTimeoutMillis }))
       const leader = NodeState.leaderOf(node.state())
-      if (node.stopped() !== undefined || (leader !== null && leader !== tried)) return tryNow
-      // A known leader refuses a call if it has stepped down or is transferring leadership, and misses it if
-      // it is disconnected or its send queue is full. None of these lasts long.
+      const hasOtherLeader = leader !== null && leader !== tried
+      // On a node that has stopped, `tryNow` fails with the reason.
+      if (node.stopped() !== undefined || hasOtherLeader) return tryNow
+      // A known leader refuses a call if it has stepped down or is transferring leadership. A call also fails
+      // with `NotLeader` if it could not be sent, because the leader is disconnected or the send queue is
+      // full. None of these lasts long, and some end without a status change, so we poll.
       const retryMillis = leader === null ? deadlineMillis : nowMillis + heartbeatIntervalMillis
       return Effect.andThen(node.nextStatus(Math.min(deadlineMillis, retryMillis)), tryNow)
     }
@@ -114,3 +85,53 @@ export const atLeader = <A, Failure>(
   })
 
 const isNotLeader = (reason: unknown): reason is NotLeader => reason instanceof NotLeader
+
+/**
+ * Implements `ObservedNode.nextStatus` as `next`. The node must fork `run`, which follows the status.
+ *
+ * Thousands of calls may wait for a leader, and a subscription for each would block the event loop at the
+ * next change (0.4 s for 16,000). So they share one subscription, and calls with the same deadline share a
+ * timer.
+ */
+export const makeStatusWatch = (
+  status: SubscriptionRef.SubscriptionRef<AnnouncedStatus>,
+  nowMillis: () => number,
+  runFork: (effect: Effect.Effect<void>) => void
+): { readonly next: ObservedNode["nextStatus"]; readonly run: Effect.Effect<void> } => {
+  /** For each deadline, the Deferred on which its callers wait. */
+  const byDeadline = new Map<number, Deferred.Deferred<void>>()
+
+  const wake = (deadlineMillis: number, woken: Deferred.Deferred<void>): void => {
+    // After a status change, the timer's fiber calls this a second time. By then a woken caller may be
+    // waiting again, on a new Deferred for the same deadline, which must stay.
+    if (byDeadline.get(deadlineMillis) === woken) byDeadline.delete(deadlineMillis)
+    Deferred.doneUnsafe(woken, Effect.void)
+  }
+
+  const wakeAll = Effect.sync(() => {
+    // Iterate over a copy, because a woken caller may wait again at once.
+    for (const [deadlineMillis, woken] of Array.from(byDeadline)) wake(deadlineMillis, woken)
+  })
+
+  return {
+    next: (dueMillis) => {
+      // Timers have a resolution of one millisecond. If we rounded down, the callers would wake just before
+      // their deadline, and wait again and again.
+      const deadlineMillis = Math.ceil(dueMillis)
+      const shared = byDeadline.get(deadlineMillis)
+      if (shared !== undefined) return Deferred.await(shared)
+
+      const woken = Deferred.makeUnsafe<void>()
+      byDeadline.set(deadlineMillis, woken)
+      const waitMillis = Math.max(1, Math.ceil(deadlineMillis - nowMillis()))
+      const timer = Effect.timeoutOption(Deferred.await(woken), waitMillis)
+      runFork(Effect.map(timer, () => wake(deadlineMillis, woken)))
+      return Deferred.await(woken)
+    },
+    // Wake the callers when the node stops too, because stopping interrupts the timers.
+    run: Effect.ensuring(
+      Stream.runForEach(SubscriptionRef.changes(status), () => wakeAll),
+      wakeAll
+    )
+  }
+}

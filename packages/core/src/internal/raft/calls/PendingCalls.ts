@@ -1,29 +1,35 @@
 /**
- * A map from consecutive ids to pending calls, which are removed roughly in order.
- *
- * A long-lived `Map` whose keys keep changing regularly allocates a new table, and each old table references
- * the next. Once one of them reaches V8's old generation, all later tables and their contents survive until
- * the next major collection: we measured about 1 KB per operation. This class uses an array instead. A
- * long-running call retains 8 bytes for each later call, but every call ends in bounded time.
+ * Bookkeeping for calls that are waiting for an answer, on nodes and in clients. {@link PendingCalls} finds a
+ * call by its id, and {@link runTimeouts} times out many calls with one timer.
  */
 import * as Effect from "effect/Effect"
 
 /**
- * Free places at the front are removed when there are at least this many, and they make up half of the array.
+ * The empty elements at the front of the array are cut off when there are at least this many, and they make
+ * up at least half of it. Cutting moves all other elements, so it must not happen for each call.
  */
-const slackPlaces = 512
+const minElementsToTrim = 512
 
+/**
+ * A map from ascending ids to pending calls, which are removed roughly in order.
+ *
+ * It uses an array, because a long-lived `Map` whose keys keep changing is expensive in V8. Such a map
+ * regularly allocates a new table, and each old table references the next. Once one of them reaches the old
+ * generation, all later tables and their contents survive until the next major collection: we measured about
+ * 1 KB per operation. The price of the array is that a long-running call retains 8 bytes for each later call,
+ * but every call ends in bounded time.
+ */
 export class PendingCalls<A> {
-  /** `places[i]` belongs to the id `first + i`. */
-  private readonly places: Array<A | undefined> = []
-  private first: number
-  /** All places before this one are free. */
-  private head = 0
+  /** `items[offset]` is the call with the id `firstId + offset`, or `undefined` if there is none. */
+  private readonly items: Array<A | undefined> = []
+  private firstId: number
+  /** The offset of the oldest call, or the length of `items` if there is none. */
+  private oldestOffset = 0
   private count = 0
 
-  /** `first` is the id of the first item. */
-  constructor(first = 0) {
-    this.first = first
+  /** `firstId` is the id that `add` gives to the first item. */
+  constructor(firstId = 0) {
+    this.firstId = firstId
   }
 
   /** The number of pending calls. */
@@ -33,59 +39,64 @@ export class PendingCalls<A> {
 
   /** Adds `item` with the next id, and returns the id. */
   add(item: A): number {
-    this.places.push(item)
+    this.items.push(item)
     this.count += 1
-    return this.first + this.places.length - 1
+    return this.firstId + this.items.length - 1
   }
 
-  /** Adds `item` with an id that must be higher than all current ones. */
+  /**
+   * Adds `item` with an id that the caller chooses, such as a log index. It must be higher than the ids of
+   * all pending calls, but may have been used before.
+   */
   put(id: number, item: A): void {
-    if (this.count === 0 && id !== this.first + this.places.length) this.restartAt(id)
-    const place = id - this.first
-    while (this.places.length < place) this.places.push(undefined)
-    this.places[place] = item
+    // Without pending calls, the id may be lower than `firstId`, or far beyond the end of the array.
+    if (this.count === 0 && id !== this.firstId + this.items.length) this.restartAt(id)
+    const offset = id - this.firstId
+    while (this.items.length < offset) this.items.push(undefined)
+    this.items[offset] = item
     this.count += 1
   }
 
   get(id: number): A | undefined {
-    const place = id - this.first
-    return place < this.head ? undefined : this.places[place]
+    const offset = id - this.firstId
+    return offset < this.oldestOffset ? undefined : this.items[offset]
   }
 
   /** Removes and returns the item with this id. */
   take(id: number): A | undefined {
-    const place = id - this.first
-    // A negative index would be a property lookup by name, which takes a microsecond. After a restart this
-    // happens for every entry that is applied before the first one that a caller is waiting for.
-    if (place < this.head) return undefined
-    const item = this.places[place]
+    const offset = id - this.firstId
+    // This check, like the one in `get`, is for speed. A negative offset would be a property lookup by name,
+    // which takes a microsecond. After a restart that would happen for every log entry that is applied before
+    // the first one that a caller is waiting for.
+    if (offset < this.oldestOffset) return undefined
+    const item = this.items[offset]
     if (item === undefined) return undefined
-    this.places[place] = undefined
+    this.items[offset] = undefined
     this.count -= 1
-    if (place === this.head) this.advanceHead()
+    if (offset === this.oldestOffset) this.advanceOldest()
     return item
   }
 
-  /** The lowest id, if there is an item. */
+  /** The lowest id of a pending call. It is meaningless if there is none. */
   get oldestId(): number {
-    return this.first + this.head
+    return this.firstId + this.oldestOffset
   }
 
   /** The item with the lowest id. */
   oldest(): A | undefined {
-    return this.count === 0 ? undefined : this.places[this.head]
+    return this.count === 0 ? undefined : this.items[this.oldestOffset]
   }
 
   /** The items, in the order of their ids. */
   values(): Array<A> {
-    return this.places.filter((item) => item !== undefined)
+    return this.items.filter((item) => item !== undefined)
   }
 
   /** Removes items in order of id, stopping at the first for which `predicate` is false. */
   takeWhile(predicate: (item: A) => boolean): Array<A> {
     const taken: Array<A> = []
     for (let item = this.oldest(); item !== undefined && predicate(item); item = this.oldest()) {
-      this.take(this.first + this.head)
+      this.take(this.firstId + this.oldestOffset)
       taken.push(item)
     }
     return taken
@@ -93,37 +104,42 @@ export class PendingCalls<A> {
 
   /** Removes all items for which `predicate` is true, in the order of their ids. */
   takeWhere(predicate: (item: A, id: number) => boolean): Array<A> {
-    const { first } = this
+    const { firstId } = this
+    // Collect the ids first, because `take` may trim the array.
     const ids: Array<number> = []
-    this.places.forEach((item, place) => {
-      if (item !== undefined && predicate(item, first + place)) ids.push(first + place)
+    this.items.forEach((item, offset) => {
+      const id = firstId + offset
+      if (item !== undefined && predicate(item, id)) ids.push(id)
     })
     return ids.map((id) => this.take(id)!)
   }
 
-  private advanceHead(): void {
-    const { places } = this
-    while (this.head < places.length && places[this.head] === undefined) this.head += 1
-    if (this.head < slackPlaces || this.head * 2 < places.length) return
-    places.splice(0, this.head)
-    this.first += this.head
-    this.head = 0
+  /** Finds the next call after the oldest has been removed, and trims the array if that is worthwhile. */
+  private advanceOldest(): void {
+    const { items } = this
+    while (this.oldestOffset < items.length && items[this.oldestOffset] === undefined) this.oldestOffset += 1
+    const emptyElements = this.oldestOffset
+    if (emptyElements < minElementsToTrim || emptyElements * 2 < items.length) return
+    items.splice(0, emptyElements)
+    this.firstId += emptyElements
+    this.oldestOffset = 0
   }
 
   private restartAt(id: number): void {
-    this.places.length = 0
-    this.head = 0
-    this.first = id
+    this.items.length = 0
+    this.oldestOffset = 0
+    this.firstId = id
   }
 }
 
-/** A group of pending calls with the same timeout. */
+/** A group of pending calls with the same timeout, as {@link runTimeouts} sees it. */
 export interface TimedCalls {
   /**
-   * When the oldest pending call began, on the monotonic clock in milliseconds; `undefined` if there is none.
+   * When the timeout of the oldest pending call began, on the monotonic clock in milliseconds; `undefined` if
+   * there is no call. A group may report a later time than the call's start, to give it more time.
    */
   readonly oldestMillis: () => number | undefined
-  /** Times out all calls that began at `sinceMillis` or earlier. */
+  /** Times out all calls whose timeouts began at `sinceMillis` or earlier. */
   readonly expire: (sinceMillis: number) => void
 }
 
@@ -133,15 +149,20 @@ export interface TimedCalls {
  */
 const lateMillis = 20
 
-/** The time allowed for reading those answers, which takes several ticks of the event loop. */
+/**
+ * The time allowed for reading those answers before any call times out. Reading them takes several ticks of
+ * the event loop.
+ */
 const readingMillis = 50
 
 /**
- * Fails pending calls after the request timeout. One timer serves all calls, because a timer for each would
- * cost more than most calls: the fiber sleeps until the oldest call expires. If there is none, it sleeps for
- * a whole timeout, since a new call cannot expire earlier.
+ * The fiber that fails pending calls after the request timeout. One timer serves all calls, because a timer
+ * for each would cost more than most calls: the fiber sleeps until the oldest call expires. If there is none,
+ * it sleeps for a whole timeout, since a new call cannot expire earlier. So nobody has to tell it about new
+ * calls.
  *
- * After a process pause, no call times out until the answers that arrived during the pause have been read.
+ * After a pause of the process, it waits briefly before it times out any call, so that the answers that
+ * arrived during the pause are read first.
  */
 export const runTimeouts = Effect.fnUntraced(function* (options: {
   readonly timeoutMillis: number
@@ -155,19 +176,26 @@ export const runTimeouts = Effect.fnUntraced(function* (options: {
 }): Effect.fn.Return<never> {
   const { calls, extensionMillis, nowMillis, timeoutMillis } = options
   /** The timeout of a call that began at `beganMillis`. No later call has a longer one. */
-  const timeoutOf = (beganMillis: number, now: number): number =>
-    timeoutMillis + Math.min(timeoutMillis, extensionMillis?.(beganMillis, now) ?? 0)
+  const timeoutOf = (beganMillis: number, atMillis: number): number =>
+    timeoutMillis + Math.min(timeoutMillis, extensionMillis?.(beganMillis, atMillis) ?? 0)
+
   while (true) {
-    const now = nowMillis()
-    let dueMillis = now + timeoutMillis
+    const sleepBeganMillis = nowMillis()
+    let dueMillis = sleepBeganMillis + timeoutMillis
     for (const group of calls) {
-      const oldestMillis = group.oldestMillis() ?? now
-      dueMillis = Math.min(dueMillis, oldestMillis + timeoutOf(oldestMillis, now))
+      const oldestMillis = group.oldestMillis() ?? sleepBeganMillis
+      dueMillis = Math.min(dueMillis, oldestMillis + timeoutOf(oldestMillis, sleepBeganMillis))
     }
-    yield* Effect.sleep(Math.max(1, Math.ceil(dueMillis - now)))
+    yield* Effect.sleep(Math.max(1, Math.ceil(dueMillis - sleepBeganMillis)))
+
     const wokenMillis = nowMillis()
-    if (wokenMillis - Math.max(dueMillis, now) > lateMillis) yield* Effect.sleep(readingMillis)
-    for (const group of calls)
-      group.expire(wokenMillis - timeoutOf(group.oldestMillis() ?? wokenMillis, nowMillis()))
+    // A call may already have been overdue when the sleep began, which does not make the timer late.
+    const timerDelayMillis = wokenMillis - Math.max(dueMillis, sleepBeganMillis)
+    if (timerDelayMillis > lateMillis) yield* Effect.sleep(readingMillis)
+
+    for (const group of calls) {
+      const oldestMillis = group.oldestMillis() ?? wokenMillis
+      group.expire(wokenMillis - timeoutOf(oldestMillis, nowMillis()))
+    }
   }
 })

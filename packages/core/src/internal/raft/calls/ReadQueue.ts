@@ -1,6 +1,11 @@
 /**
- * Reads that are waiting for a time slice because other reads are keeping the node busy. They are queued in
- * the same way as commands (see `AdmissionQueue`).
+ * The queue in which callers' reads wait while other reads are keeping the node busy.
+ *
+ * Queries run on the event loop, so they share _time slices_ of a few milliseconds, between which heartbeats
+ * and writes get their turn (see `util/TimeSlice.ts`). A read that finds the current slice used up waits here
+ * for a later one. Reads are queued in the same way as commands (see `AdmissionQueue`): a read is dropped if
+ * its caller leaves, and fails with `Overloaded` if it waits too long, or arrives during a flood of thousands
+ * of reads.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -10,6 +15,7 @@ import type { CountRefusals } from "../trace/Refusals.ts"
 import { AdmissionQueue } from "./AdmissionQueue.ts"
 import { flooded, maxWaitTimeouts } from "./ProposalQueue.ts"
 
+/** The queue counts as long once its oldest read has waited for this time. */
 const longWaitMillis = 50
 
 const describeCause = () =>
@@ -18,30 +24,40 @@ const describeCause = () =>
 export const make = (
   slices: TimeSlice.Shared,
   node: {
+    /** The request timeout. */
     readonly timeoutMillis: number
     readonly nowMillis: () => number
     readonly countRefusals: CountRefusals
   }
 ) => {
   const { countRefusals, nowMillis } = node
-  const waited = { kind: "QueueTimeout", bound: "queryWaitMillis" } as const
-  const limit = maxWaitTimeouts * node.timeoutMillis
-  const queue = new AdmissionQueue<Deferred.Deferred<void, Overloaded>>((waitedMillis) =>
-    countRefusals({ ...waited, limit: waitedMillis }, 1, describeCause)
-  )
+  const queueTimeout = { kind: "QueueTimeout", bound: "queryWaitMillis" } as const
+  const maxWaitMillis = maxWaitTimeouts * node.timeoutMillis
+  // A caller who gives up after a long wait is reported as a timeout, with that wait as the limit.
+  const onDropped = (waitedMillis: number) =>
+    countRefusals({ ...queueTimeout, limit: waitedMillis }, 1, describeCause)
+  /** Each waiting read is a Deferred, which succeeds when the read may run. */
+  const queue = new AdmissionQueue<Deferred.Deferred<void, Overloaded>>(onDropped)
+  /** Whether `serveNext` is waiting for a slice or running. It is never scheduled twice at once. */
   let isScheduled = false
 
-  const serve = (): void => {
-    for (const mayRun of queue.expire(nowMillis() - limit)) {
-      countRefusals({ ...waited, limit }, 1, describeCause)
-      Deferred.doneUnsafe(mayRun, Effect.fail(new Overloaded({ ...waited, limit })))
+  /**
+   * Runs in a time slice. It refuses the reads that have waited too long, and lets one read run, which
+   * happens as its Deferred is completed. Then it schedules itself again, so that the slice can end between
+   * any two reads.
+   */
+  const serveNext = (): void => {
+    for (const mayRun of queue.expire(nowMillis() - maxWaitMillis)) {
+      const refusal = { ...queueTimeout, limit: maxWaitMillis }
+      countRefusals(refusal, 1, describeCause)
+      Deferred.doneUnsafe(mayRun, Effect.fail(new Overloaded(refusal)))
     }
     if (queue.size > 0) Deferred.doneUnsafe(queue.take()!.call, Effect.void)
     isScheduled = queue.size > 0
-    if (isScheduled) slices.schedule(serve)
+    if (isScheduled) slices.schedule(serveNext)
   }
 
-  const wait = Effect.suspend(() => {
+  const waitInQueue = Effect.suspend(() => {
     const arrivedMillis = nowMillis()
     if (queue.refusesNew(arrivedMillis)) {
       countRefusals(flooded, 1, describeCause)
@@ -50,7 +66,7 @@ export const make = (
     const place = queue.add(Deferred.makeUnsafe(), arrivedMillis)
     if (!isScheduled) {
       isScheduled = true
-      slices.schedule(serve)
+      slices.schedule(serveNext)
     }
     return Effect.onInterrupt(Deferred.await(place.call), () =>
       Effect.sync(() => queue.abandon(place, nowMillis()))
@@ -58,8 +74,10 @@ export const make = (
   })
 
   return {
-    /** Runs `work` in a time slice, unless it has to wait too long. */
-    run: <A>(work: () => A): Effect.Effect<A, Overloaded> => slices.run(work, wait),
+    /**
+     * Runs `work` at once if the current time slice has time left, and otherwise after a wait in the queue.
+     */
+    run: <A>(work: () => A): Effect.Effect<A, Overloaded> => slices.run(work, waitInQueue),
     /** Whether reads are waiting so long that their callers may give up. */
     isLong: () => queue.size > 0 && nowMillis() - queue.oldest!.arrivedMillis >= longWaitMillis
   }

@@ -1,6 +1,17 @@
 /**
- * The reads on this node that are waiting for Raft: first for a quorum to confirm the read index (see
- * `consensus/ReadIndex.ts`), and then for the applier to reach it.
+ * Makes reads linearizable, by letting them wait until this node's state is recent enough (Raft thesis,
+ * section 6.4). A read waits in two steps:
+ *
+ * 1. The leader confirms with a quorum that it still leads, and names the _read index_: the log index that the
+ *    read must observe (see `consensus/ReadIndex.ts`).
+ * 2. This node applies its log up to that index.
+ *
+ * Callers use {@link confirm}, and then run their query themselves. {@link PendingReads} holds the reads that
+ * are waiting. A read that is not through both steps within the request timeout fails with `NoLeader`.
+ *
+ * The application may _postpone_ an entry for a long time, for example while a migration runs (see `NotYet`
+ * in `Application.ts`). Reads that don't depend on that entry need not wait for it: see
+ * {@link ReadableIndex}.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -12,33 +23,40 @@ import { atLeader, type ObservedNode } from "./AtLeader.ts"
 import { PendingCalls } from "./PendingCalls.ts"
 
 export interface Options {
+  /** Whether a leader that holds a lease may confirm the read without asking a quorum. */
   readonly mayUseLease: boolean
   /**
-   * The read only queries this machine, so it need not wait for entries that leave it unchanged (see
-   * {@link ReadableIndex}).
+   * The only state machine that the read queries, if there is one. While an entry is postponed, the read then
+   * need not wait for entries that leave this machine unchanged.
    */
   readonly machine?: MachineId | undefined
 }
 
 /**
- * While the application is postponing an entry, returns the highest read index for which the applied state
- * can still answer a machine's queries. The default is the postponed entry's machine, which also determines
- * whether the node counts as lagging.
+ * Provided by the application while it is postponing an entry. Returns the highest read index for which the
+ * applied state can still answer the queries of `machine`. Without an argument, it answers for the state
+ * machine of the postponed entry, and the node uses that result to decide whether it is lagging.
  */
 export type ReadableIndex = (machine?: MachineId) => number
 
-/** Why Raft fails a read. After `NotLeader` the read is retried. */
+/**
+ * Why Raft fails a read. `NotLeader` is not among these reasons, because {@link confirm} retries the read
+ * after it.
+ */
 export type ReadFailure = NoLeader | Overloaded | Stop
 
 /** A node that can confirm reads. */
 export interface ReadingNode<Failure = Reason> extends ObservedNode<Failure> {
-  /** Waits until the applied state is recent enough for a linearizable read, and returns the read index. */
+  /**
+   * Makes one attempt: waits until the applied state is recent enough for a linearizable read, and returns
+   * the read index.
+   */
   readonly confirmRead: (options: Options) => Effect.Effect<LogIndex, Failure | NotLeader>
 }
 
 /**
- * Waits until the applied state is recent enough for a linearizable read. If the leader changes meanwhile, it
- * asks the next one.
+ * Waits until the applied state is recent enough for a linearizable read, and returns the read index. If the
+ * leader changes meanwhile, it asks the next one.
  */
 export const confirm = <Failure extends Reason>(
   node: ReadingNode<Failure>,
@@ -51,7 +69,11 @@ export const confirm = <Failure extends Reason>(
     )
   })
 
-/** Retries a read until the request timeout, measured from the first attempt. */
+/**
+ * Confirms a read once a leader is known, and tries again after each `NotLeader`, until a request timeout
+ * after `beganMillis`. Each attempt gets only what is left of that time. That needs a timer of its own,
+ * because `confirmRead` would allow it a whole new timeout.
+ */
 export const confirmAtNextLeader = <Failure>(
   node: ReadingNode<Failure>,
   options: Options,
@@ -69,8 +91,8 @@ export const confirmAtNextLeader = <Failure>(
 interface PendingRead {
   readonly beganMillis: number
   readonly machine: MachineId | undefined
-  /** Succeeds with the read index. */
-  readonly confirmed: Deferred.Deferred<LogIndex, ReadFailure | NotLeader>
+  /** Succeeds with the read index when the read may run. */
+  readonly outcome: Deferred.Deferred<LogIndex, ReadFailure | NotLeader>
 }
 
 /** Reads that a quorum has confirmed, waiting for the entry at `readIndex` to be applied. */
@@ -79,27 +101,33 @@ interface ConfirmedReads {
   readonly readIds: ReadonlyArray<number>
 }
 
+/** Completes a read. `read` is `undefined` if it has already ended, for example because it timed out. */
 const end = (
   read: PendingRead | undefined,
   outcome: Effect.Effect<LogIndex, ReadFailure | NotLeader>
 ): void => {
-  if (read !== undefined) Deferred.doneUnsafe(read.confirmed, outcome)
+  if (read !== undefined) Deferred.doneUnsafe(read.outcome, outcome)
 }
 
 /**
- * With "Confirmed", a read does not wait for the applier, because the application waits for the read index
- * itself.
+ * What the reads of a node wait for. With "Confirmed", they skip the second step, because the application
+ * itself waits until it has applied the read index.
  */
 export type ReadsWait = "Confirmed" | "Applied"
 
+/** The reads on this node that are waiting for their read index to be confirmed, or to be applied. */
 export class PendingReads {
   private readonly byId = new PendingCalls<PendingRead>()
   private readonly timeoutMillis: number
   private readonly until: ReadsWait
-  private confirmed: Array<ConfirmedReads> = []
+  /**
+   * The reads that are in the second step. It may still have the ids of reads that have ended, which are no
+   * longer in `byId`.
+   */
+  private awaitingApply: Array<ConfirmedReads> = []
   /** The latest index that a quorum has confirmed for a read, whether or not it was applied in time. */
   lastReadIndex: LogIndex | undefined
-  /** The applier sets it while an entry is postponed. */
+  /** The applier sets this while an entry is postponed, and clears it afterwards. */
   readableIndex: ReadableIndex | undefined
 
   constructor(timeoutMillis: number, until: ReadsWait = "Applied") {
@@ -111,17 +139,20 @@ export class PendingReads {
     return this.byId.size
   }
 
-  /** Registers a read and waits. `offerRequest` passes its id to the rules, or returns why it is refused. */
+  /**
+   * Registers a read, and returns the Effect that waits for it. `offerRequest` asks Raft to confirm the read
+   * with this id, or returns why that request is refused.
+   */
   run(
     beganMillis: number,
     offerRequest: (readId: number) => ReadFailure | undefined,
     machine?: MachineId
   ): Effect.Effect<LogIndex, ReadFailure | NotLeader> {
-    const confirmed = Deferred.makeUnsafe<LogIndex, ReadFailure | NotLeader>()
-    const readId = this.byId.add({ beganMillis, confirmed, machine })
+    const outcome = Deferred.makeUnsafe<LogIndex, ReadFailure | NotLeader>()
+    const readId = this.byId.add({ beganMillis, outcome, machine })
     const refusal = offerRequest(readId)
     if (refusal !== undefined) this.fail([readId], refusal)
-    return Effect.onInterrupt(Deferred.await(confirmed), () => Effect.sync(() => this.byId.take(readId)))
+    return Effect.onInterrupt(Deferred.await(outcome), () => Effect.sync(() => this.byId.take(readId)))
   }
 
   /** Whether the read is still pending. */
@@ -132,15 +163,17 @@ export class PendingReads {
   /** A quorum has confirmed the reads. They may run when `readIndex` is applied (thesis, section 6.4). */
   confirm(readIds: ReadonlyArray<number>, readIndex: LogIndex, appliedIndex: LogIndex): void {
     this.lastReadIndex = readIndex
-    this.confirmed.push({ readIndex, readIds })
+    this.awaitingApply.push({ readIndex, readIds })
+    // If reads wait only for their confirmation, treat the read index as applied.
     this.onApplied(this.until === "Applied" ? appliedIndex : readIndex)
   }
 
+  /** Lets the confirmed reads run for which the applied state is now recent enough. */
   onApplied(appliedIndex: LogIndex): void {
-    if (this.confirmed.length === 0) return
-    const all = this.confirmed
-    this.confirmed = all.filter(({ readIndex }) => readIndex > appliedIndex)
-    for (const { readIds, readIndex } of all) {
+    if (this.awaitingApply.length === 0) return
+    const groups = this.awaitingApply
+    this.awaitingApply = groups.filter(({ readIndex }) => readIndex > appliedIndex)
+    for (const { readIds, readIndex } of groups) {
       if (readIndex > appliedIndex) continue
       const outcome = Effect.succeed(readIndex)
       for (const readId of readIds) end(this.byId.take(readId), outcome)
@@ -148,18 +181,26 @@ export class PendingReads {
     if (this.readableIndex !== undefined) this.releaseUnaffected(this.readableIndex)
   }
 
+  /**
+   * While an entry is postponed, lets those reads run whose state machine is not affected by the unapplied
+   * entries up to their read index. A read that names no machine keeps waiting.
+   */
   private releaseUnaffected(readableIndex: ReadableIndex): void {
-    for (const { readIds, readIndex } of this.confirmed)
+    for (const { readIds, readIndex } of this.awaitingApply) {
       for (const readId of readIds) {
         const machine = this.byId.get(readId)?.machine
         if (machine !== undefined && readIndex <= readableIndex(machine))
           end(this.byId.take(readId), Effect.succeed(readIndex))
       }
+    }
     this.forgetEnded()
   }
 
+  /** Drops the groups whose reads have all ended. They would otherwise pile up while the applier is stuck. */
   private forgetEnded(): void {
-    this.confirmed = this.confirmed.filter(({ readIds }) => readIds.some((readId) => this.has(readId)))
+    this.awaitingApply = this.awaitingApply.filter(({ readIds }) =>
+      readIds.some((readId) => this.has(readId))
+    )
   }
 
   fail(readIds: ReadonlyArray<number>, reason: ReadFailure | NotLeader): void {

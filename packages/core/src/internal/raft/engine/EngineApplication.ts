@@ -1,10 +1,16 @@
 /**
- * The `Application` for an `OnDiskStateMachine`.
+ * The `Application` through which Raft drives the user's storage _engine_, an `OnDiskStateMachine`.
  *
- * Raft's applier is synchronous and the engine is not, so the engine runs one batch ahead: it applies the
- * next entries first, and the applier then only hands out the results. No command or read is answered before
- * the engine's write. The engine never gets ahead of this node's durable log, so an engine that is ahead at
- * startup has been paired with the wrong log.
+ * Raft's _applier_, the fiber that applies committed entries, calls `apply` synchronously for each entry. The
+ * engine is asynchronous, and takes whole batches. So the engine runs one batch ahead: `withBatch` first has
+ * it apply the next entries, and `apply` then only hands out the results. No command or read is answered
+ * before the engine's write.
+ *
+ * The engine never gets ahead of this node's durable log. So if an engine is ahead of its log at startup, a
+ * power failure cannot be the cause: it has been paired with the wrong log, and `Position.find` refuses it.
+ *
+ * This file also measures what a command costs the engine, and has a leader with a stalled engine transfer
+ * its leadership. Snapshots are in `EngineSnapshots`.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -15,6 +21,7 @@ import * as RaftLog from "../consensus/RaftLog.ts"
 import * as Replay from "../consensus/Replay.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
+import type { NodeId } from "../model/NodeId.ts"
 import { maxBatchEntries } from "../node/Applier.ts"
 import type { CommandEntry } from "../ports/OnDiskStateMachine.ts"
 import type { Raft } from "../Raft.ts"
@@ -24,75 +31,111 @@ import * as EngineSnapshots from "./EngineSnapshots.ts"
 import type { Batch, Engine } from "./Engine.ts"
 
 /**
- * Caps the cost recorded for a single-command batch, so that the log's window stays wide enough for larger
- * batches to form.
+ * The most that a batch with a single command is recorded to cost. The time of such a batch cannot be split
+ * into overhead and command. If a slow one counted in full, the leader would admit so few commands at a time
+ * that no larger batch could form.
  */
-const loneCommandMillis = 20
+const maxLoneCommandMillis = 20
 
 /**
- * The engine's marginal cost per command. The applier's own measurement would only time a lookup. A call's
- * fixed overhead, such as an fsync, is excluded: it would close the log's window, when the remedy is larger
- * batches.
+ * Estimates how much time each additional command in a batch costs the engine. The leader uses the estimate
+ * to limit the unapplied work in its log (see `node/LogAdmission.ts`).
+ *
+ * The fixed overhead of a call, such as an fsync, is left out. If it counted, the leader would admit fewer
+ * commands at a time, although the remedy for a high overhead is larger batches.
  */
 export class EngineCost extends CommandCost {
-  private fixedMillis = 0
+  /**
+   * The estimated overhead of a call: the time of the latest batch with at most one command, or that of a
+   * later batch if it was faster.
+   */
+  private overheadMillis = 0
 
+  /** Ignores the applier's own measurements, which only time the lookup of a result. */
   override onHandled(): void {}
 
-  onBatch(millis: number, commands: number): void {
-    this.fixedMillis = commands > 1 ? Math.min(this.fixedMillis, millis) : millis
-    if (commands === 1) super.onHandled(Math.min(millis, loneCommandMillis))
-    if (commands > 1) super.onHandled((millis - this.fixedMillis) / (commands - 1))
+  /** Records that the engine took `millis` for a batch with this number of commands. */
+  onBatch(millis: number, commandCount: number): void {
+    if (commandCount <= 1) {
+      this.overheadMillis = millis
+      if (commandCount === 1) super.onHandled(Math.min(millis, maxLoneCommandMillis))
+      return
+    }
+    this.overheadMillis = Math.min(this.overheadMillis, millis)
+    // The overhead is taken to include the first command.
+    super.onHandled((millis - this.overheadMillis) / (commandCount - 1))
   }
 }
 
 export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<Uint8Array | undefined> => {
   const { applier, node } = raft
   const snapshots = EngineSnapshots.make(raft, engine)
-  const turned = Latch.makeUnsafe(false)
-  const transferIfStalled = makeTransfer(raft, engine)
-  /** The results of the engine's last batch that the applier has not handed out yet, in reverse order. */
-  let results: Array<Uint8Array> = []
-
-  const applyAhead = (message: ApplyMessage): Effect.Effect<void> => {
-    if (engine.index() > applier.appliedIndex()) return Effect.void
-    const { durableIndex } = node.state().durability
-    if (durableIndex <= engine.index()) {
-      turned.closeUnsafe()
-      return Effect.flatMap(turned.await, () => applyAhead(message))
-    }
-    const batch = takeBatch(message.log, engine.index(), Math.min(message.commitIndex, durableIndex))
-    return Effect.map(engine.apply(batch), (replies) => {
-      cost.onBatch(engine.lastApplyMillis(), replies.length)
-      results = replies.toReversed()
-    })
-  }
+  /** Opened after each _turn_, in which the node handles a batch of events and updates its Raft state. */
+  const nextTurn = Latch.makeUnsafe(false)
+  const transferIfStalled = makeStallCheck(raft, engine)
   /**
-   * Ends the applier's batch where the engine's batch ends. The applier then continues with the same message.
+   * The results of the engine's last batch that the applier has not handed out yet. They are in reverse
+   * order, so that `pop` returns the next one.
+   */
+  let pendingResults: Array<Uint8Array> = []
+  /**
+   * What `apply` returns for an entry that the engine has not applied yet. It ends the applier's batch there,
+   * and has the engine apply more before the next one. `withBatch` sets it, and so before any call to
+   * `apply`.
    */
   let notYet: NotYet | undefined
 
+  /** Has the engine apply the next batch of entries that are both committed and durable on this node. */
+  const applyAhead = (message: ApplyMessage): Effect.Effect<void> => {
+    // The applier's batch may have ended before it had handed out all results of the engine's last batch.
+    if (engine.index() > applier.appliedIndex()) return Effect.void
+
+    // An entry can be committed by other nodes before this one has written it. Only a turn changes
+    // `durableIndex`, so look again after the next one.
+    const { durableIndex } = node.state().durability
+    if (durableIndex <= engine.index()) {
+      nextTurn.closeUnsafe()
+      return Effect.flatMap(nextTurn.await, () => applyAhead(message))
+    }
+
+    const batch = collectBatch(message.log, engine.index(), Math.min(message.commitIndex, durableIndex))
+    return Effect.map(engine.apply(batch), (results) => {
+      cost.onBatch(engine.lastApplyMillis(), results.length)
+      pendingResults = results.toReversed()
+    })
+  }
+
   return {
-    withBatch: (first, message) => {
+    withBatch: (firstBatch, message) => {
+      // The first batch and those after a `NotYet` need the same preparation, so they share this wrapper.
       notYet = new NotYet((batch) => Effect.andThen(applyAhead(message), batch))
-      return notYet.withBatch(first)
+      return notYet.withBatch(firstBatch)
     },
-    apply: ({ index, kind }) =>
-      index > engine.index() ? notYet : kind === "Command" ? results.pop() : undefined,
+    apply: ({ index, kind }) => {
+      if (index > engine.index()) return notYet
+      // The engine gets only commands, so Raft's own entries have no result.
+      return kind === "Command" ? pendingResults.pop() : undefined
+    },
     recover: Effect.fnUntraced(function* (onRestored) {
+      // The engine is empty, or needs the stored snapshot, which the applier will then pass to `restore`.
       if (engine.index() === 0) return
       onRestored({ index: engine.index(), sizeBytes: 0 })
-      // A crash may have left a copy that is no longer needed.
+      // A crash just after an install may have left the installed copy of the state in the store. The engine
+      // already has that state, so `install` only removes the copy.
       const reader = yield* node.store.snapshots.reader
       if (reader !== undefined && reader.meta.lastIndex <= engine.index()) yield* snapshots.install(reader)
     }, Effect.scoped),
+    // Nothing is built in memory as the chunks of a snapshot arrive. The engine reads the whole snapshot from
+    // the store in `install`.
     restore: () => ({
       neededBytes: () => 0,
       add: constVoid,
       finish: constVoid,
       install: (reader, finish) =>
         Effect.map(snapshots.install(reader), () => {
-          results = []
+          // The snapshot covers the entries of these results, so the applier will not ask for them.
+          pendingResults = []
+          // The copy is removed after the install, so 0 bytes stay in the store.
           finish(0)
         })
     }),
@@ -100,79 +143,74 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
     snapshotHints: snapshots.hints,
     copyForPeer: snapshots.copyForPeer,
     onTurn: (turn) => {
-      turned.openUnsafe()
+      nextTurn.openUnsafe()
       if (turn.after.role._tag === "Leader") transferIfStalled(turn)
     }
   }
 }
 
 /**
- * The commands among the entries after `index`. They are copied into one buffer, which is much cheaper than a
- * buffer per command.
+ * Collects the commands among the entries after `afterIndex`, up to `maxIndex`. The batch ends earlier after
+ * `maxBatchEntries` entries, or once its commands have reached a size of `chunkBytes`.
  */
-const takeBatch = (log: RaftLog.RaftLog, index: LogIndex.LogIndex, maxIndex: number): Batch => {
-  const end = LogIndex.LogIndex.make(Math.min(maxIndex, index + maxBatchEntries))
+const collectBatch = (log: RaftLog.RaftLog, afterIndex: LogIndex.LogIndex, maxIndex: number): Batch => {
+  const endIndex = LogIndex.LogIndex.make(Math.min(maxIndex, afterIndex + maxBatchEntries))
   const payloads: Array<Uint8Array> = []
   const entries: Array<CommandEntry> = []
-  let [lastIndex, bytes] = [index, 0]
-  for (const block of RaftLog.blocksBetween(log, LogIndex.plus(index, 1), end))
-    while (lastIndex < LogEntry.lastIndex(block) && bytes < chunkBytes) {
+  let lastIndex = afterIndex
+  let totalBytes = 0
+  for (const block of RaftLog.blocksBetween(log, LogIndex.plus(afterIndex, 1), endIndex)) {
+    while (lastIndex < LogEntry.lastIndex(block) && totalBytes < chunkBytes) {
       lastIndex = LogIndex.plus(lastIndex, 1)
       const { kind, payload, timestampMillis } = LogEntry.entryAt(block, lastIndex)
       if (kind !== "Command") continue
       payloads.push(payload)
       entries.push({ index: lastIndex, timestampMillis })
-      bytes += payload.byteLength
+      totalBytes += payload.byteLength
     }
-  const buffer = new Uint8Array(bytes)
+  }
+
+  // The engine gets copies, so that it cannot change the log. One buffer for all of them is much cheaper than
+  // a buffer per command.
+  const buffer = new Uint8Array(totalBytes)
   let offset = 0
   const commands = payloads.map((payload) => {
-    buffer.set(payload, offset)
-    return buffer.subarray(offset, (offset += payload.byteLength))
+    const start = offset
+    offset += payload.byteLength
+    buffer.set(payload, start)
+    return buffer.subarray(start, offset)
   })
   return { commands, entries, lastIndex }
 }
 
-/** The transfer backoff is reset after this long without a transfer. */
-const forgetMillis = 600_000
+/**
+ * Each transfer doubles the stall that the next one needs (see `Replay.isStalled`). That backoff is reset
+ * after this long without a transfer.
+ */
+const backoffResetMillis = 600_000
 
 /**
- * Transfers the leadership when the engine hangs or is slow (see `Replay.isStalled`). Call it after each turn
- * of a leader.
+ * Returns a function to call after each turn of a leader. It transfers the leadership if this node's engine
+ * hangs or is slow, and another voter's engine does clearly better.
  *
- * It is not enough that a voter is ahead: equally slow engines take turns at that, because their batches end
- * at different times. But none of them lags less than half as much as another. So the leader's lag counts
- * only while, at each check, a voter has applied all that was committed at the previous check, a quarter of
- * that lag ago.
+ * It is not enough that a voter is ahead of the leader. Equally slow engines take turns at being ahead,
+ * because their batches end at different times, so the leadership would go round in circles. But none of them
+ * lags less than half as much as another. So the leader looks for a voter that lags much less than that.
+ *
+ * It checks at intervals of a quarter of its own lag, and at least an election timeout. At a check, a voter
+ * _keeps up_ if it has applied everything that was committed at the previous check. The leader counts as
+ * stalled only for as long as some voter has kept up at every check.
  */
-const makeTransfer = ({ applier, calls, node }: Raft, engine: Engine) => {
-  let [transfers, lastMillis] = [0, Number.NEGATIVE_INFINITY]
-  let check = { term: 0, commitIndex: 0, dueMillis: 0 }
+const makeStallCheck = ({ applier, calls, node }: Raft, engine: Engine) => {
+  /** The number of transfers that this check has begun since the backoff was last reset. */
+  let recentTransfers = 0
+  let lastTransferMillis = Number.NEGATIVE_INFINITY
+  /** The term and the commit index at the latest check, and when the next one is due. */
+  let lastCheck = { term: 0, commitIndex: 0, nextDueMillis: 0 }
+  /** The time of the latest check at which no voter kept up, or which was the first of its term. */
   let keepsUpSinceMillis = 0
-  return ({ after, nowMillis }: Turn): void => {
-    const { commitIndex, config, currentTerm: term } = after
-    if (term === check.term && nowMillis < check.dueMillis) return
-    const readings = { nowMillis, wallMillis: node.wallMillis(), jitter: 0 }
-    const checkedIndex = check.commitIndex
-    const successor = Replay.findSuccessor(after, checkedIndex, readings)
-    if (term !== check.term || successor === undefined) keepsUpSinceMillis = nowMillis
-    const lagMillis = node.health.current().lagMillis ?? 0
-    check = {
-      term,
-      commitIndex,
-      dueMillis: nowMillis + Math.max(config.electionTimeoutMillis, lagMillis / 4)
-    }
-    // A voter can keep up for a few checks by luck. So that time counts less, unless one call hangs.
-    const keptUpMillis = nowMillis - keepsUpSinceMillis
-    const hungMillis = Math.min(keptUpMillis, 1000 * engine.callSeconds())
-    const stalledMillis = Math.min(lagMillis, Math.max(hungMillis, keptUpMillis / 3))
-    if (nowMillis - lastMillis > forgetMillis) transfers = 0
-    if (!Replay.isStalled(after, stalledMillis, transfers, nowMillis)) return
-    // A preferred leader that is only a little less slow would not help.
-    const to = Replay.findSuccessor(after, Math.max(applier.appliedIndex() + 1, checkedIndex), readings)
-    if (to === undefined) return
-    transfers += 1
-    lastMillis = nowMillis
+
+  const beginTransfer = (to: NodeId, lagMillis: number): void => {
     node.supervisor.runFork(
       Effect.logWarning(
         `This leader is transferring leadership to ${to}, because its state machine lags ${lagMillis} ms behind the log. Check the engine and its disk`
@@ -182,5 +220,37 @@ const makeTransfer = ({ applier, calls, node }: Raft, engine: Engine) => {
         Effect.asVoid
       )
     )
+  }
+
+  return ({ after, nowMillis }: Turn): void => {
+    const { commitIndex, config, currentTerm: term } = after
+    const isNewTerm = term !== lastCheck.term
+    if (!isNewTerm && nowMillis < lastCheck.nextDueMillis) return
+
+    const readings = { nowMillis, wallMillis: node.wallMillis(), jitter: 0 }
+    const previousCommitIndex = lastCheck.commitIndex
+    const someVoterKeepsUp = Replay.findSuccessor(after, previousCommitIndex, readings) !== undefined
+    if (isNewTerm || !someVoterKeepsUp) keepsUpSinceMillis = nowMillis
+    const lagMillis = node.health.current().lagMillis ?? 0
+    const intervalMillis = Math.max(config.electionTimeoutMillis, lagMillis / 4)
+    lastCheck = { term, commitIndex, nextDueMillis: nowMillis + intervalMillis }
+
+    // If the speed of the engines varies, a voter can keep up for a few checks by luck. So only a third of
+    // that time counts, except that the time for which this engine has been stuck in its current call counts
+    // in full. The stall is never longer than the leader's own lag.
+    const keptUpMillis = nowMillis - keepsUpSinceMillis
+    const hungMillis = Math.min(keptUpMillis, 1000 * engine.callSeconds())
+    const stalledMillis = Math.min(lagMillis, Math.max(hungMillis, keptUpMillis / 3))
+    if (nowMillis - lastTransferMillis > backoffResetMillis) recentTransfers = 0
+    if (!Replay.isStalled(after, stalledMillis, recentTransfers, nowMillis)) return
+
+    // The successor must be ahead of this node, and must keep up itself. Otherwise `findSuccessor` could
+    // choose a preferred leader that is only a little less slow, which would not help.
+    const minAppliedIndex = Math.max(applier.appliedIndex() + 1, previousCommitIndex)
+    const successor = Replay.findSuccessor(after, minAppliedIndex, readings)
+    if (successor === undefined) return
+    recentTransfers += 1
+    lastTransferMillis = nowMillis
+    beginTransfer(successor, lagMillis)
   }
 }
