@@ -33,8 +33,8 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 1,
     claim: oneCut,
     file: "machines/database/DatabaseFiles.ts",
-    find: "this.files.export(onPinned)),\n          ({ position }) => DatabasePosition.codec.decode(position).meta.lastIndex === index,",
-    replace: "Effect.andThen(onPinned, this.files.export(Effect.void))),\n          () => true,",
+    find: "this.files.export(onPinned)),\n      ({ position }) => DatabasePosition.codec.decode(position).meta.lastIndex === index,",
+    replace: "Effect.andThen(onPinned, this.files.export(Effect.void))),\n      () => true,",
     aim: Aims.all(Aims.backingUp, Aims.compacting, Aims.slowDisks, Aims.busy)
   },
   {
@@ -43,10 +43,9 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 2,
     claim: oneCut,
     file: "machines/database/DatabaseSnapshots.ts",
-    find: "return { snapshot, files: hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles }",
+    find: "return { snapshot, files }",
     replace:
-      "const files = hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles\n" +
-      "      const { chunks, machines } = replicas.snapshot()\n" +
+      "const { chunks, machines } = replicas.snapshot()\n" +
       "      return { snapshot: { meta: { ...snapshot.meta, machines }, chunks }, files }",
     aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
   },

@@ -10,7 +10,7 @@ export const databaseBugs: ReadonlyArray<Bug> = [
     name: "a mark is written without a flush of the state",
     seed: 7,
     claim: "the log is compacted only as far as the state is durable (docs/decisions/databases.md)",
-    find: "Effect.tapError(this.files.flush, this.stop)",
+    find: "Effect.tapError(this.files.flush, this.stopNode)",
     replace: "Effect.void",
     aim: Aims.all(Aims.powerCuts, Aims.compacting)
   },
@@ -19,7 +19,7 @@ export const databaseBugs: ReadonlyArray<Bug> = [
     name: "a failed flush of the state is tried again",
     seed: 2,
     claim: "a node whose disk failed stops (docs/ARCHITECTURE.md)",
-    find: "Effect.tapError(this.files.flush, this.stop)",
+    find: "Effect.tapError(this.files.flush, this.stopNode)",
     replace: "Effect.retry(this.files.flush, { times: 1 })",
     aim: Aims.reusing
   },

@@ -1,11 +1,15 @@
 /**
- * What an entry says by itself, for an operator who reads the log. Only applying it tells whether it was
- * stale or a duplicate.
+ * Describes a log entry in one line, for an operator who lists the log of an archive.
+ *
+ * The summary has only what the entry itself says. A listed command may have had no effect, because only
+ * applying the log would show that it was a duplicate, or that it was _stale_: the leader ran its handler on
+ * a state that had changed by the time the entry was applied.
  */
 import type { Caller } from "../../../Caller.ts"
 import * as EvaluatedCommand from "../database/EvaluatedCommand.ts"
 import { isBuiltIn, type Machine } from "../definition/Machine.ts"
 import { describeBatch } from "../definition/MigrationList.ts"
+import type { Envelope } from "../model/Envelope.ts"
 import * as Sender from "../model/Sender.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import * as UpgradeEntry from "../model/UpgradeEntry.ts"
@@ -15,50 +19,73 @@ import { parseEntry } from "../replica/Commands.ts"
 import { Kind } from "../model/EntryKinds.ts"
 
 export interface EntrySummary {
-  /** The name of a command, or in parentheses what else the entry does. */
+  /** The name of the command. For any other entry, a description in parentheses. */
   readonly command: string
   readonly caller?: Pick<Caller, "id" | "kind">
-  /** Only for a database. Includes the rows that triggers and foreign keys have changed. */
+  /** Only for a SQL machine. Includes the rows that triggers and foreign keys have changed. */
   readonly changedRows?: number
-  /** Only for a database: the tag of the command's error, or "Defect". */
+  /** Only for a failed command of a SQL machine: the tag of its error, or "Defect" if it has none. */
   readonly error?: string
 }
 
-/** Returns `undefined` for the node's own housekeeping. A command has no name without its `machine`. */
+/**
+ * Returns `undefined` for an entry that is of no interest to an operator, such as a no-op or the upkeep of a
+ * session. `machine` is the entry's state machine, if the caller has its code. Without it, a command is shown
+ * as "(command)".
+ */
 export const summarize = (entry: LogEntry, machine: Machine | undefined): EntrySummary | undefined => {
   const envelope = parseEntry(entry)
   if (envelope === undefined) {
-    const text = describeOther(entry)
-    return text === undefined ? undefined : { command: `(${text})` }
+    const description = describeNonCommand(entry)
+    return description === undefined ? undefined : { command: `(${description})` }
   }
   const { id, kind } =
     entry.kind === Kind.Schedule ? Sender.timer : (envelope.caller ?? Sender.anonymousOperator)
   const caller = { kind, id }
-  if (machine?.isDatabase !== true) {
-    return { command: machine?.nameItem(false, envelope.body) ?? "(command)", caller }
-  }
+  if (machine?.isDatabase === true) return summarizeSqlCommand(envelope, machine, caller)
+  // An in-memory command is encoded like a scheduled one. `false` says that it is not a job.
+  return { command: machine?.nameItem(false, envelope.body) ?? "(command)", caller }
+}
+
+/**
+ * The entry of a SQL command has what its handler did on the leader. Returns `undefined` if the leader did
+ * not run the handler, for example because the command was a duplicate.
+ */
+const summarizeSqlCommand = (
+  envelope: Envelope,
+  machine: Machine,
+  caller: Pick<Caller, "id" | "kind">
+): EntrySummary | undefined => {
   const evaluated = EvaluatedCommand.decode(envelope)
   if (evaluated === undefined) return undefined
   const { _tag, errorTag, outcome, writes } = evaluated
   return {
-    // The log does not record roles, but only an operator can send the built-in command.
+    // The log does not record the caller's role, but only an operator can send the built-in command.
     ...(isBuiltIn(_tag)
-      ? { command: "(sql --write)", caller: { kind: "operator", id } }
+      ? { command: "(sql --write)", caller: { kind: "operator", id: caller.id } }
       : { command: _tag, caller }),
     changedRows: writes.byteLength === 0 ? 0 : machine.evaluation!.countChanges(writes),
     ...(outcome !== "Success" && { error: errorTag || outcome })
   }
 }
 
-const describeOther = ({ kind, payload }: LogEntry): string | undefined => {
-  if (kind === "Configuration") return "membership change"
-  if (kind === Kind.Schedule) return `schedule: ${ScheduleEntry.decode(payload)._tag}`
-  if (kind === Kind.Upgrade) {
-    const version = UpgradeEntry.fromPayload(payload)
-    return version === UpgradeEntry.removed ? "removal of the machine" : `version ${version}`
+const describeNonCommand = ({ kind, payload }: LogEntry): string | undefined => {
+  switch (kind) {
+    case "Configuration":
+      return "membership change"
+    case Kind.Schedule:
+      return `schedule: ${ScheduleEntry.decode(payload)._tag}`
+    case Kind.Upgrade: {
+      const version = UpgradeEntry.fromPayload(payload)
+      return version === UpgradeEntry.removed ? "removal of the machine" : `version ${version}`
+    }
+    case Kind.Migration: {
+      const { change, engine } = decodeEntry(payload)
+      // With "None", the entry runs no migration. A new leader only announces its SQLite version.
+      if (change === "None") return `change to ${engine.name} of ${engine.runtime}`
+      return change === "Retry" ? "retry of migrations" : describeBatch(change)
+    }
+    default:
+      return undefined
   }
-  if (kind !== Kind.Migration) return undefined
-  const { change, engine } = decodeEntry(payload)
-  if (change === "None") return `change to ${engine.name} of ${engine.runtime}`
-  return change === "Retry" ? "retry of migrations" : describeBatch(change)
 }

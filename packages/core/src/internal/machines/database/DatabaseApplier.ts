@@ -1,6 +1,12 @@
 /**
- * Wraps the applier of a node that has a database: locks its files, replays the log up to their position at a
- * start, and postpones migrations.
+ * Wraps the `MachineApplier` of a node that has a database. It adds four things:
+ *
+ * - The database's files are locked while entries are applied, so that a commit falls between two batches.
+ * - After a restart the files may be ahead of the stored snapshot, so the in-memory state machines first replay
+ *   the log up to the files' last commit.
+ * - A `Migration` entry is postponed until the files are prepared for it.
+ * - If the replay of a SQL command has a different result than it had on the leader, that is logged, and the
+ *   members compare their states.
  */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
@@ -23,6 +29,10 @@ import * as MigrationReads from "./MigrationReads.ts"
 import * as MigrationReport from "./MigrationReport.ts"
 import { Kind } from "../model/EntryKinds.ts"
 
+/**
+ * `snapshots` is `undefined` if the node keeps its database in memory. `expireWrites` fails the commands that
+ * have waited too long for a migration.
+ */
 export const wrap = (
   node: MachineHost,
   { applier: inner, checks: { consistencyCheck, startCheck } }: Machines,
@@ -32,10 +42,18 @@ export const wrap = (
   const { replicas } = node
   const disk = snapshots?.disk
   const replayCheck = DatabaseReplica.find(replicas)?.replayCheck
-  const change = <A, E>(effect: Effect.Effect<A, E>) => disk?.change(effect) ?? effect
-  /** The last entry for which the files were prepared. */
+  /** Runs an effect that changes the state, while no commit can happen. */
+  const withLock = <A, E>(effect: Effect.Effect<A, E>) => disk?.change(effect) ?? effect
+  /**
+   * The last `Migration` entry that has been passed to `prepareFiles`. Raft passes a postponed entry to
+   * `apply` again, and that time it must be applied.
+   */
   let preparedIndex = 0
 
+  /**
+   * Logs what the last batch has done. If an entry has suggested that this database differs from the
+   * leader's, it also has the consistency check compare the members' states.
+   */
   const reportBatch = (): Effect.Effect<void> => {
     let logs = inner.reportBatch()
     if (replayCheck === undefined || replayCheck.suspectIndex === 0) return logs
@@ -45,37 +63,40 @@ export const wrap = (
   }
 
   const { snapshotIndex } = node.recovered
+  /** The last entry that the files had when the node started. */
   const filesIndex = LogIndex.LogIndex.make(disk?.index ?? 0)
 
   /**
-   * The other machines apply the entries up to the position of the files, and only that counts as the
-   * restored state.
+   * Restores the in-memory state machines from the stored snapshot, and replays the log until they reach
+   * `filesIndex`. The database skips those entries. Raft is told of the restored state only at the end,
+   * because until then the machines are at different indexes.
    */
   const replayUpToFiles: Application["recover"] = Effect.fnUntraced(function* (onRestored) {
     const { log } = node.state()
-    let sizeBytes = 0
-    const finish = (): void => {
+    let snapshotBytes = 0
+    const finishIfCaughtUp = (): void => {
       const { index } = replicas.clock
       if (index < filesIndex) return
       inner.onReplaced()
-      onRestored({ index, sizeBytes })
+      onRestored({ index, sizeBytes: snapshotBytes })
     }
+    /** Replays entries for one time slice, so that a long replay does not block the event loop. */
     const replaySlice = (): void => {
-      const isOver = TimeSlice.begin(node.nowMillis)
+      const isSliceOver = TimeSlice.begin(node.nowMillis)
       const first = LogIndex.plus(replicas.clock.index, 1)
       const last = LogIndex.min(filesIndex, LogIndex.plus(first, maxBatchEntries - 1))
       for (const entry of RaftLog.blocksBetween(log, first, last).flatMap(LogEntry.entries)) {
         replicas.routeEntry(entry)
         startCheck.onApplied(entry)
-        if (isOver()) break
+        if (isSliceOver()) break
       }
-      finish()
+      finishIfCaughtUp()
       startCheck.onBatchEnd()
     }
     if (snapshotIndex > 0)
       yield* DatabaseReplicas.restoreFromStore(replicas, disk, node.snapshots, snapshotIndex, (restored) => {
-        sizeBytes = restored.sizeBytes
-        finish()
+        snapshotBytes = restored.sizeBytes
+        finishIfCaughtUp()
       })
     while (replicas.clock.index < filesIndex) {
       yield* Effect.try({
@@ -84,13 +105,14 @@ export const wrap = (
       })
       yield* Effect.yieldNow
     }
-  }, change)
+  }, withLock)
 
-  const withBatch: NotYet["withBatch"] = (batch) => Effect.tap(change(batch), reportBatch)
+  const withBatch: NotYet["withBatch"] = (batch) => Effect.tap(withLock(batch), reportBatch)
 
   /**
-   * Postpones a `Migration` entry until the files have run its scripts, or are committed before a change of
-   * their engine.
+   * Postpones a `Migration` entry if the files must do something first, and otherwise returns `undefined`. If
+   * the entry has scripts, the files run them off the event loop. If it changes the SQLite version, the files
+   * are committed, so that no later start has to replay the entries of two versions.
    */
   const prepareFiles = (entry: LogEntry.LogEntry): NotYet | undefined => {
     preparedIndex = entry.index
@@ -103,20 +125,25 @@ export const wrap = (
       )
     }
     if (!MigrationPlan.needsCommitBefore(replicas, entry)) return undefined
-    // Even before the start check, which this process cannot pass if a later entry needs a different engine.
+    // The commit does not wait for the start check. If a later entry needs a different SQLite version, this
+    // process stops there, and never passes the check.
     return new NotYet((batch) => Effect.andThen(snapshots!.commit, withBatch(batch)))
   }
 
   return {
-    apply: (entry, decoded) =>
-      (entry.kind === Kind.Migration && entry.index > preparedIndex ? prepareFiles(entry) : undefined) ??
-      inner.apply(entry, decoded),
+    apply: (entry, decoded) => {
+      if (entry.kind === Kind.Migration && entry.index > preparedIndex) {
+        const postponed = prepareFiles(entry)
+        if (postponed !== undefined) return postponed
+      }
+      return inner.apply(entry, decoded)
+    },
     withBatch,
     restore: (meta) => {
       const restoration = DatabaseReplicas.restore(replicas, disk, meta)
       return inner.restore(meta, {
         ...restoration,
-        install: (reader, finish) => change(restoration.install(reader, finish))
+        install: (reader, finish) => withLock(restoration.install(reader, finish))
       })
     },
     recover: filesIndex > snapshotIndex ? replayUpToFiles : undefined

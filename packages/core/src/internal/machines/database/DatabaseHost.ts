@@ -1,9 +1,14 @@
 /**
- * The machines of a node that has a database. It wraps those of a node without one, as the appliers of etcd
- * wrap each other.
+ * Assembles the state machines of a node that has a database. It makes the `Machines` of a node without one,
+ * and wraps them, as the appliers of etcd wrap each other (see docs/decisions/databases.md). There are two
+ * independent additions:
  *
- * A SQL machine is evaluated and in files, but each of the two also occurs alone. A node without a directory
- * has no files, and the simulator keeps any machine in files.
+ * - **Evaluation.** Only the leader runs the handlers of a SQL machine, and the log gets what they have
+ *   written. Calls also wait until the database has this binary's migrations.
+ * - **Files.** The state is kept in files, which take the place of its snapshots.
+ *
+ * A SQL machine usually has both. But a node without a directory has no files, and the simulator can keep any
+ * state machine in files, without evaluation.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -30,7 +35,9 @@ import * as SlowQueries from "./SlowQueries.ts"
 import { Kind } from "../model/EntryKinds.ts"
 import * as PeerMessage from "../model/PeerMessage.ts"
 
+/** `disk` is `undefined` if the node has no directory. */
 export const make = Effect.fnUntraced(function* (node: MachineHost, disk: DatabaseFiles | undefined) {
+  // A new store had no id yet when the files were opened.
   if (disk !== undefined) disk.storeId = node.state().storeId
   const replica = DatabaseReplica.find(node.replicas)
   const evaluation = replica && (yield* startEvaluation(node, replica, disk))
@@ -42,24 +49,33 @@ export const make = Effect.fnUntraced(function* (node: MachineHost, disk: Databa
   let machines: Machines.Machines = {
     ...inner,
     application: { ...inner.application, ...applier },
-    quotas: [...makeQuota(node, disk, inner.calls), ...inner.quotas]
+    quotas: [...makeDiskQuotas(node, disk, inner.calls), ...inner.quotas]
   }
   if (snapshots !== undefined) machines = withFiles(node, machines, snapshots)
   return evaluation === undefined ? machines : yield* withEvaluation(node, machines, evaluation)
 })
 
 /**
- * The default quota. A node also needs space for its log and for two copies while it installs a snapshot.
+ * The share of the disk that a database may use by default. The node also needs space for its log, and for
+ * two copies of the database while it installs a snapshot.
  */
 const defaultShareOfDisk = 1 / 4
 
-const makeQuota = (node: MachineHost, disk: DatabaseFiles | undefined, calls: MachineCalls.MachineCalls) => {
+/**
+ * Returns a list with the database's disk quota, or an empty one if no machine can measure its size.
+ */
+const makeDiskQuotas = (
+  node: MachineHost,
+  disk: DatabaseFiles | undefined,
+  calls: MachineCalls.MachineCalls
+) => {
   const replica = node.replicas.all.find(({ machine }) => machine.usedBytes !== undefined)
   if (replica === undefined) return []
   const { keys, machine, view } = replica
   const quotaBytes = () =>
     node.config.diskQuotaBytes ?? Math.floor(defaultShareOfDisk * (disk?.files.capacityBytes?.() ?? Infinity))
-  // The idempotency keys have an allowance of their own. No command could delete them to free up space.
+  // The idempotency keys are rows of the database, but don't count: they have an allowance of their own, and
+  // no command could delete them to free up space.
   const measure = () => Math.max(0, machine.usedBytes!(view().state) - keys.diskBytes)
   const { name } = machine
   return [
@@ -67,7 +83,10 @@ const makeQuota = (node: MachineHost, disk: DatabaseFiles | undefined, calls: Ma
   ]
 }
 
-/** The files take the place of the machine's snapshots, and finish its slow queries. */
+/**
+ * Takes snapshots, backups and copies for peers from the database's files. Files also let a slow query be
+ * finished off the event loop.
+ */
 const withFiles = (
   node: MachineHost,
   inner: Machines.Machines,
@@ -78,9 +97,9 @@ const withFiles = (
     ...inner,
     application: {
       ...inner.application,
-      snapshot: (ofRaft) => {
+      snapshot: (raftMeta) => {
         const taken = snapshotWithoutFiles(node.replicas)
-        const meta = completeMeta(ofRaft, taken)
+        const meta = completeMeta(raftMeta, taken)
         return { meta, chunks: taken.chunks, writer: snapshots.writer(meta) }
       },
       snapshotHints: () => ({
@@ -99,8 +118,12 @@ const withFiles = (
 }
 
 /**
- * Wraps the steps in front of the log: calls wait for the migrations, and the evaluator submits what their
- * handlers have done.
+ * Starts the evaluator, and wraps the `Steps` that a proposal passes before it reaches the log. This comes
+ * before the inner `Machines` are made, because they need those steps. For a SQL command:
+ *
+ * 1. `transfer` checks it. If only a different release can decode it, the leadership moves to that release.
+ * 2. `gate` holds it until the database has all migrations of this binary.
+ * 3. `evaluator` queues it, runs its handler, and submits what the handler has done to the log.
  */
 const startEvaluation = Effect.fnUntraced(function* (
   node: MachineHost,
@@ -122,23 +145,28 @@ const startEvaluation = Effect.fnUntraced(function* (
   yield* supervisor.fork("evaluator", evaluator.run)
   yield* supervisor.fork("evaluatorTimeouts", PendingCalls.runTimeouts(timeouts))
 
-  const needsHandlers = ({ kind, machine }: CheckedEntry): boolean =>
+  /** Whether an entry is for the SQL machine, and of a kind that must wait for its migrations. */
+  const needsMigrations = ({ kind, machine }: CheckedEntry): boolean =>
     machine === replica.machine.id && (kind === "Command" || kind === Kind.Session || kind === Kind.Schedule)
   const steps: MachineCalls.Steps = {
     ...inner,
     check: transfer.check,
-    // If the wait fails, the call is refused too.
-    afterCreation: (entry, call) =>
-      gate.pending !== undefined && entry !== undefined && needsHandlers(entry)
-        ? Effect.flatMap(Effect.result(gate.wait), call)
-        : inner.afterCreation(entry, call),
+    afterCreation: (entry, call) => {
+      const mustWait = gate.pending !== undefined && entry !== undefined && needsMigrations(entry)
+      if (!mustWait) return inner.afterCreation(entry, call)
+      // A failed wait can be ignored here. The gate is then still closed, so `chooseQueue` refuses the call.
+      return Effect.flatMap(Effect.result(gate.wait), call)
+    },
     chooseQueue: (entry) => {
-      if (gate.pending !== undefined && needsHandlers(entry)) return gate.refusal()
+      if (gate.pending !== undefined && needsMigrations(entry)) return gate.refusal()
       if (!evaluator.accepts(entry)) return inner.chooseQueue(entry)
       return inner.checkMachine(entry) ?? evaluator.enqueue
     },
     queued: () => inner.queued() + evaluator.queue.size
   }
+  /**
+   * Fails the commands that have been waiting since `sinceMillis` or longer, while a migration blocks them.
+   */
   const expireWrites = (sinceMillis: number): void => {
     evaluator.queue.expire(sinceMillis)
     calls.expireProposals(sinceMillis)
@@ -147,7 +175,9 @@ const startEvaluation = Effect.fnUntraced(function* (
 })
 
 /**
- * Adds the messages and fibers of migrations and engines, and tells the evaluator what happens to the node.
+ * Connects the parts from {@link startEvaluation} to the node: passes them its messages, tells them when it
+ * steps down or stops, and forks the fibers that propose migrations and announce the leader's SQLite version
+ * (its _engine_).
  */
 const withEvaluation = Effect.fnUntraced(function* (
   node: MachineHost,
@@ -156,23 +186,26 @@ const withEvaluation = Effect.fnUntraced(function* (
 ): Effect.fn.Return<Machines.Machines> {
   const { application, archive, calls } = inner
   const { fork, runFork } = node.supervisor
-  const requests = yield* Migrator.makeRequests
+  const migrationRequests = yield* Migrator.makeRequests
   const checkEngines = EngineVersionCheck.make(replica.replayCheck.ownEngine, node.peers)
   return {
     ...inner,
     application: {
       ...application,
       onTurn: (turn) => {
-        if (turn.before.role._tag === "Leader" && turn.after.role._tag !== "Leader") evaluator.onStepDown()
+        const hasSteppedDown = turn.before.role._tag === "Leader" && turn.after.role._tag !== "Leader"
+        if (hasSteppedDown) evaluator.onStepDown()
         application.onTurn?.(turn)
         const warnings = checkEngines(turn)
         if (warnings !== undefined) runFork(warnings)
       },
       onMessage: (from, message) => {
+        // A leader may forward a command only to ask whether this release can decode it (see
+        // `ReleaseTransfer`).
         if (message._tag === "ForwardProposal") return transfer.answerProbe(from, message)
         const decoded = PeerMessage.ofMember(node.state(), from, message)
         return decoded?._tag === "RequestMigration"
-          ? Queue.offerUnsafe(requests, decoded)
+          ? Queue.offerUnsafe(migrationRequests, decoded)
           : application.onMessage!(from, message)
       },
       onStop: (stop) => {
@@ -190,10 +223,12 @@ const withEvaluation = Effect.fnUntraced(function* (
     },
     start: Effect.fnUntraced(function* (readBarrier) {
       yield* inner.start(readBarrier)
+      // Only `Migrator.run` opens the gate, so it is open here only if the machine does not support
+      // migrations.
       if (gate.pending === undefined) return
       yield* fork("engine", Migrator.announceEngine(node, calls, replica))
-      yield* fork("migrationEntries", Migrator.serve(calls, replica, requests))
-      yield* fork("migrator", Migrator.run(node, replica, gate, requests))
+      yield* fork("migrationEntries", Migrator.serve(calls, replica, migrationRequests))
+      yield* fork("migrator", Migrator.run(node, replica, gate, migrationRequests))
     })
   }
 })

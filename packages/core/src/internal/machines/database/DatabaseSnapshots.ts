@@ -1,5 +1,16 @@
 /**
- * The snapshots of a node that has a database (see database/DatabaseFiles): commits, marks and copies.
+ * Decides when a node saves a database that is in files, and keeps that consistent with its log and its
+ * in-memory state machines (see `DatabaseFiles` and docs/decisions/databases.md). There are three ways to
+ * save it:
+ *
+ * - A _commit_ stores the changes in the files, together with their _position_ in the log. It needs no fsync,
+ *   and happens up to ten times a second.
+ * - A _mark_ is the snapshot in the node's own store. It has only the in-memory machines, and promises that the
+ *   files are durable up to its index.
+ * - A _copy_ of the files is made for a backup, or for a peer that needs a snapshot.
+ *
+ * Locks are taken in this order: `copyLock`, `commitLock`, and then the state's lock in `DatabaseFiles`. A
+ * failed commit stops the node, but a failed copy does not, unless the files turn out to be damaged.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -20,21 +31,22 @@ import { describeSnapshot } from "../host/Machines.ts"
 import * as DatabaseReplicas from "./DatabaseReplicas.ts"
 
 /**
- * The interval of commits. Each writes every changed page, so one per batch would cost more than the
- * commands.
+ * The usual time between two commits. A commit writes every changed page, so one for each batch of entries
+ * would cost more than the commands themselves.
  */
-const commitMillis = 100
+const commitIntervalMillis = 100
 
 /**
- * A restart replays fewer entries than this quickly, so their commit waits for more, for up to
- * `maxIntervals`.
+ * With fewer uncommitted entries than this, a commit waits for more, because a restart would replay them
+ * quickly anyway.
  */
 const fewEntries = 100
+/** The number of intervals after which even a few entries are committed. */
 const maxIntervals = 10
 
 /**
- * Each commit also stores all sessions and the schedule. Above this size commits become rarer, so that they
- * write at most 2.5 MB/s.
+ * Each commit also stores the _tables_, which are the machine's sessions and schedule. If they are larger
+ * than this, the interval grows in proportion, so that writing them takes at most 2.5 MiB/s.
  */
 const tableBytesPerCommit = 256 * 1024
 
@@ -45,61 +57,80 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
   const replica = DatabaseReplicas.findInFiles(replicas)!
   const describe: DatabaseReplicas.Describe = (taken) => describeSnapshot(node, taken)
   const backupCheck = IntegrityCheck.make(disk.machine)
-  const persisted = Latch.makeUnsafe(false)
-  /** Held for a commit, and from the commit of a copy until later ones no longer affect that copy. */
-  const committing = Semaphore.makeUnsafe(1)
-  /** The files make one copy at a time, and commits must not be held while it waits for another. */
-  const copying = Semaphore.makeUnsafe(1)
+  /** Opened after each turn of the Raft actor, which may have made more of the log durable. */
+  const turnEnded = Latch.makeUnsafe(false)
+  /**
+   * Held during a commit. A copy holds it from its own commit until the copy is _pinned_, which means that
+   * later commits no longer affect it.
+   */
+  const commitLock = Semaphore.makeUnsafe(1)
+  /**
+   * The files make only one copy at a time. A second copy waits here, because it would block all commits if
+   * it waited while holding `commitLock`.
+   */
+  const copyLock = Semaphore.makeUnsafe(1)
 
   /**
-   * An entry is applied when a quorum has it, which may be before this node's own fsync. If the files were
-   * committed beyond the durable log, a power failure would leave no entries with which the other machines
-   * could reach their position.
+   * Waits until this node's log is durable up to `index`.
+   *
+   * An entry is applied once a quorum has it, which may be before this node's own fsync. If the files were
+   * committed beyond the durable log, a power failure could lose the entries that the in-memory machines need
+   * to catch up with the files.
    */
   const awaitDurable = (index: () => number): Effect.Effect<void> =>
     Effect.suspend(() => {
       if (node.state().durability.durableIndex >= index()) return Effect.void
-      persisted.closeUnsafe()
-      return Effect.andThen(persisted.await, awaitDurable(index))
+      turnEnded.closeUnsafe()
+      return Effect.andThen(turnEnded.await, awaitDurable(index))
     })
   const awaitDurableLog = awaitDurable(applier.appliedIndex)
 
-  const position = (isRepeated = false) => {
+  /**
+   * The position for a commit of the applied state, or `undefined` if the commit should be skipped. Unless
+   * `evenIfUnchanged` is set, it is skipped if no entry has been applied since the last one.
+   */
+  const positionToCommit = (evenIfUnchanged = false) => {
     const index = applier.appliedIndex()
-    // Before the log's base, a leader's snapshot is about to replace the state, and the members are no longer
-    // known.
-    const isKnown = index >= node.state().log.base.index
-    return isKnown && (index > disk.index || (isRepeated && index === disk.index))
-      ? DatabaseReplicas.position(replicas, describe)
-      : undefined
+    // If the log begins after the applied index, a leader's snapshot is about to replace the state. A
+    // position includes the membership at its index, which is no longer known.
+    if (index < node.state().log.base.index) return undefined
+    const isNeeded = evenIfUnchanged ? index >= disk.index : index > disk.index
+    return isNeeded ? DatabaseReplicas.position(replicas, describe) : undefined
   }
 
-  /** Commits, and runs `then` before the next entry is applied. */
-  const commitThen = <A>(then: () => A, current = position) =>
-    disk.betweenEntries(awaitDurableLog.pipe(Effect.andThen(disk.commit(current)), Effect.map(then)))
-  /** Commits what is applied, when the log is durable up to there. */
-  const commit = committing.withPermit(commitThen(() => undefined))
-  /** Like `commit`, but also if no entry was applied since the last one. */
-  const commitAgain = committing.withPermit(
+  /**
+   * Waits for the log to be durable, commits, and calls `then` before the next entry is applied. The caller
+   * must hold `commitLock`.
+   */
+  const commitThen = <A>(then: () => A, position = positionToCommit) =>
+    disk.betweenEntries(awaitDurableLog.pipe(Effect.andThen(disk.commit(position)), Effect.map(then)))
+  /** Commits the applied state, once the log is durable up to there. */
+  const commit = commitLock.withPermit(commitThen(() => undefined))
+  /** Like `commit`, but it commits even if no entry has been applied since the last time. */
+  const commitAgain = commitLock.withPermit(
     commitThen(
       () => undefined,
-      () => position(true)
+      () => positionToCommit(true)
     )
   )
 
   /**
-   * If the next entry runs migrations, returns their plan. `migrateThen` has the files run them, and then
-   * runs the batch with that entry. It commits even before the start check, which needs later entries. Every
-   * release would run this entry in the same way.
+   * If `entry`, which is the next one to be applied, runs migrations, returns their `plan` and `migrateThen`.
+   * That function has the files run the scripts, and then runs the batch that applies the entry.
+   *
+   * A migration is committed even if the node has not passed its start check, because the check needs entries
+   * that come after this one. That is safe: the scripts are in the log, so every release would run them in
+   * the same way.
    */
   const planMigration = (entry: LogEntry) => {
     const plan = MigrationPlan.make(replicas, entry, describe)
     if (plan === undefined) return undefined
     const migrateThen: NotYet["withBatch"] = Effect.fnUntraced(function* (batch) {
       yield* awaitDurable(() => entry.index)
-      const migrated = Effect.andThen(disk.prepareMigration(plan), batch)
-      const postponed = yield* committing.withPermit(disk.change(migrated))
-      // `run` stops the node if a commit fails.
+      const migrateAndApply = Effect.andThen(disk.prepareMigration(plan), batch)
+      const postponed = yield* commitLock.withPermit(disk.change(migrateAndApply))
+      // In the background, the files free the space that the migration has needed. A failed commit can be
+      // ignored there, because `run` stops the node.
       const cleanUp = disk.files.afterMigration?.(Effect.ignore(commitAgain))
       if (cleanUp !== undefined) node.supervisor.runFork(node.checked.whenOpen(cleanUp))
       return postponed
@@ -107,63 +138,81 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
     return { plan, migrateThen }
   }
 
-  const commitLater = Effect.gen(function* () {
-    yield* applier.appliedBeyond(replica.lifecycle() === "Absent" ? applier.appliedIndex() : disk.index)
+  /** Waits until there is something to commit and the interval has passed, and then commits. */
+  const commitWhenDue = Effect.gen(function* () {
+    // Nothing is committed before the machine's first entry, so `disk.index` stays behind. Waiting for an
+    // entry after that index would then never block.
+    const seenIndex = replica.lifecycle() === "Absent" ? applier.appliedIndex() : disk.index
+    yield* applier.appliedBeyond(seenIndex)
     const tableBytes = disk.position?.tables.byteLength ?? 0
-    yield* Effect.sleep(commitMillis * Math.max(1, tableBytes / tableBytesPerCommit))
-    for (let waited = 1; waited < maxIntervals && applier.appliedIndex() - disk.index < fewEntries; waited++)
-      yield* Effect.sleep(commitMillis)
+    yield* Effect.sleep(commitIntervalMillis * Math.max(1, tableBytes / tableBytesPerCommit))
+    for (let intervals = 1; intervals < maxIntervals; intervals++) {
+      if (applier.appliedIndex() - disk.index >= fewEntries) break
+      yield* Effect.sleep(commitIntervalMillis)
+    }
     yield* commit
   })
 
-  /** Captures the machines in memory and the files at the same index. */
+  /** Takes a snapshot of the in-memory machines and a copy of the files, both after the same entry. */
   const captureAll = Effect.gen(function* () {
-    // After a restart the machines in memory first catch up with the files.
-    const first = Math.max(1, disk.index, node.state().log.base.index)
-    yield* applier.appliedBeyond(first - 1)
-    let isHeld = false
-    const release = Effect.suspend(() => {
-      if (!isHeld) return Effect.void
-      isHeld = false
-      return Effect.asVoid(committing.release(1))
+    // There must be an applied entry. After a restart, the in-memory machines must also have caught up with
+    // the files, and a leader's snapshot that is pending must have been restored.
+    const minIndex = Math.max(1, disk.index, node.state().log.base.index)
+    yield* applier.appliedBeyond(minIndex - 1)
+
+    // `commitLock` is released as soon as the copy is pinned, or at the end if it never is. The flag keeps it
+    // from being released twice, or without having been taken.
+    let holdsLock = false
+    const releaseLock = Effect.suspend(() => {
+      if (!holdsLock) return Effect.void
+      holdsLock = false
+      return Effect.asVoid(commitLock.release(1))
     })
     return yield* Effect.gen(function* () {
       yield* Effect.uninterruptibleMask((restore) =>
-        Effect.map(restore(committing.take(1)), () => (isHeld = true))
+        Effect.map(restore(commitLock.take(1)), () => {
+          holdsLock = true
+        })
       )
       const taken = yield* commitThen(() => replicas.snapshot())
       const snapshot: MachineSnapshot = { meta: describe(taken), chunks: taken.chunks }
+      // The machine has no section before its first entry, or after its removal.
       const hasFiles = taken.machines.at(-1)?.name === replica.machine.name
-      return { snapshot, files: hasFiles ? yield* disk.export(taken.clock.index, release) : noFiles }
-    }).pipe(Effect.ensuring(release))
-  }).pipe((effect) => copying.withPermit(effect))
+      const files = hasFiles ? yield* disk.export(taken.clock.index, releaseLock) : noFiles
+      return { snapshot, files }
+    }).pipe(Effect.ensuring(releaseLock))
+  }).pipe((effect) => copyLock.withPermit(effect))
 
   /**
-   * A snapshot of all machines for a peer, which then needs the entries after it. The peer may ask for any
-   * offset, so the machines in memory are encoded in advance.
+   * A snapshot of all machines, for a peer that is too far behind to catch up from the log. The peer may ask
+   * for any offset, so the in-memory machines are encoded in advance.
    */
   const copyForPeer = Effect.gen(function* () {
-    // The copy needs a commit. This peer may be the only one with which the state could be checked, so the
-    // wait is limited.
+    // The copy needs a commit, and a node should save nothing before it has passed its start check. But this
+    // peer may be the only one with which it could compare its state, so the wait is limited.
     if (!node.checked.isOpen() && applier.appliedIndex() > disk.index)
       yield* Effect.timeoutOption(node.checked.await, node.config.requestTimeoutMillis)
     const { files, snapshot } = yield* captureAll
-    // The peer will side with this node, because it gets its state. Two copies of a damaged one would outvote
-    // the healthy node.
+    // If this node's state differs from another voter's, the copy is checked for damage first. The peer gets
+    // this state and will side with it, so two damaged nodes would outvote the healthy one.
     const finding = node.health.isDiverged() && files.checkIntegrity ? yield* files.checkIntegrity : undefined
     if (finding !== undefined)
       return yield* disk.reportDamage(
         `the database differs from another node's, and its check reports "${finding}"`
       )
-    return toReader(snapshot.meta, yield* Stream.runCollect(Snapshotter.toStream(snapshot).chunks), files)
+    const chunks = yield* Stream.runCollect(Snapshotter.toStream(snapshot).chunks)
+    return toReader(snapshot.meta, chunks, files)
   })
 
   return {
     disk,
     replica,
-    /** Makes the database durable, and then writes the snapshot of the machines in memory. */
+    /** Commits the database and makes it durable, and then returns the writer for a mark. */
     writer: (meta: SnapshotMeta) => Effect.andThen(commit, disk.markWriter(meta)),
-    /** A snapshot of all machines after the same entry: the last applied or a later one. */
+    /**
+     * A snapshot of all machines after the same entry, which is the last applied one or a later one. Its copy
+     * of the files is checked for damage in the background.
+     */
     backup: Effect.map(backupCheck.withCheck(captureAll), ({ files, snapshot }) => ({
       meta: snapshot.meta,
       chunks: Stream.concat(Snapshotter.toStream(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))
@@ -173,22 +222,33 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
     commitAgain,
     planMigration,
     /** Call it after every turn: wakes a commit that waits for the log to be durable. */
-    onTurn: () => void persisted.openUnsafe(),
-    /** Commits the state while it changes, and checks backups. Fails when any commit or flush has failed. */
+    onTurn: () => {
+      turnEnded.openUnsafe()
+    },
+    /**
+     * Once the node has passed its start check, commits the state whenever it has changed. Also runs the
+     * checks of backups. Fails when a commit or flush has failed, or the files are damaged.
+     */
     run: Effect.raceAllFirst([
-      node.checked.whenOpen(Effect.forever(commitLater)),
+      node.checked.whenOpen(Effect.forever(commitWhenDue)),
       disk.failure,
       backupCheck.run
     ])
   }
 }
 
-type Files = Pick<Copy, "checkIntegrity" | "read" | "sizeBytes">
+type CopiedFiles = Pick<Copy, "checkIntegrity" | "read" | "sizeBytes">
 
-const noFiles: Files = { sizeBytes: 0, read: () => Effect.succeed(new Uint8Array()) }
+const noFiles: CopiedFiles = { sizeBytes: 0, read: () => Effect.succeed(new Uint8Array()) }
 
-/** Reads the chunks, followed by the copy of the files. */
-const toReader = (meta: SnapshotMeta, chunks: ReadonlyArray<Uint8Array>, files: Files): SnapshotReader => {
+/**
+ * Makes a reader for a snapshot that consists of the `chunks`, followed by the copy of the files.
+ */
+const toReader = (
+  meta: SnapshotMeta,
+  chunks: ReadonlyArray<Uint8Array>,
+  files: CopiedFiles
+): SnapshotReader => {
   const head = Bytes.concat(chunks)
   return {
     meta,
