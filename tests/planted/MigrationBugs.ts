@@ -15,8 +15,8 @@ export const migrationBugs: ReadonlyArray<Bug> = [
     seed: 4,
     claim: "each migration runs once (docs/ARCHITECTURE.md)",
     file: "machines/database/MigrationHistory.ts",
-    find: "hashes: [...hashes, ...added],",
-    replace: "hashes: added,",
+    find: "hashes: [...hashes, ...addedHashes],",
+    replace: "hashes: addedHashes,",
     machine: "Chain"
   },
   {

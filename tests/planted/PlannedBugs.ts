@@ -61,8 +61,8 @@ export const plannedBugs: ReadonlyArray<Bug> = [
     ...common,
     name: "planned: a stop drops the replies of SQL commands that it has waited for",
     file: "machines/database/Evaluator.ts",
-    find: "report(at, entry.outcome as Outcome<Reply>)",
-    replace: "void at",
+    find: "onOutcome(position, entry.outcome as Outcome<Reply>)",
+    replace: "void position",
     title: "with one voter"
   },
   {

@@ -1,7 +1,11 @@
 /**
- * Compares the engine of this node's database with those of its peers (see `DatabasePort.EngineVersion`). A
- * peer with a different one is not refused, because engines must differ for a while during a rolling
- * upgrade.
+ * Compares the _engine version_ of this node's database with those of its peers. For a SQL machine, that is
+ * the version of SQLite, which comes with Node.js (see `DatabasePort.EngineVersion`). Each node announces its
+ * version in its transport attributes when it connects.
+ *
+ * A peer with a different version is not refused, because the versions must differ for a while during a
+ * rolling upgrade. The node only logs a warning, and `Migrator` uses `checkVoters` before it requests a
+ * migration.
  */
 import * as Effect from "effect/Effect"
 import type { EngineVersion } from "../model/DatabasePort.ts"
@@ -13,17 +17,29 @@ import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { Endpoint } from "../../raft/ports/RaftTransport.ts"
 import type { Turn } from "../../raft/trace/RaftTrace.ts"
 
-/** The transport attributes by which a node announces its engine. */
+/**
+ * The transport attributes by which a node announces its engine version. A node without a database has none.
+ */
 export const attributesOf = (engine: EngineVersion | undefined): Record<string, string> =>
   engine === undefined ? {} : { engine: engine.name, runtime: engine.runtime }
+
+/** A peer could send strings of any length, and they end up in error messages and log lines. */
+const maxAttributeLength = 100
 
 const fromAttributes = ({
   engine,
   runtime = ""
 }: Readonly<Record<string, string>>): EngineVersion | undefined =>
-  engine === undefined ? undefined : { name: engine.slice(0, 100), runtime: runtime.slice(0, 100) }
+  engine === undefined
+    ? undefined
+    : { name: engine.slice(0, maxAttributeLength), runtime: runtime.slice(0, maxAttributeLength) }
 
-/** Why this node must not ask for a migration: a voter had a different engine when it last connected. */
+/**
+ * Returns an error if another voter announced a different engine version than ours when it last connected. A
+ * node stops at a migration if its version is not the leader's (see `ReplayCheck`), so the migration could
+ * cost the cluster its quorum. A voter that has not announced a version passes. `migration` describes the
+ * migration for the error.
+ */
 export const checkVoters = (
   machine: Machine,
   { membership, self }: NodeState,
@@ -32,20 +48,26 @@ export const checkVoters = (
 ): EngineMismatch | undefined => {
   const own = machine.evaluation!.engine()
   for (const voter of Membership.sortedVoterIds(membership)) {
-    const needed = voter === self ? undefined : fromAttributes(attributesOfPeer(voter))
-    if (needed !== undefined && needed.name !== own.name)
-      return new EngineMismatch({ machine: machine.name, own, needed, detail: migration, voter })
+    if (voter === self) continue
+    const ofVoter = fromAttributes(attributesOfPeer(voter))
+    if (ofVoter !== undefined && ofVoter.name !== own.name)
+      return new EngineMismatch({ machine: machine.name, own, needed: ofVoter, detail: migration, voter })
   }
   return undefined
 }
 
-/** Returns what to log after a turn: one warning for each peer, until that peer changes its engine again. */
+/**
+ * Returns a function to call after each turn of the Raft node. If the turn has reported the connected peers,
+ * it returns an Effect that warns of those with a different engine version. A peer causes only one warning,
+ * until it changes its version again.
+ */
 export const make = (engine: EngineVersion, endpoint: Pick<Endpoint, "attributesOf">) => {
-  const known = new Map<NodeId, string>()
-  const check = (peer: NodeId): Effect.Effect<void> => {
+  /** The name of the version that each peer had when it was last checked. */
+  const lastSeen = new Map<NodeId, string>()
+  const warnIfDifferent = (peer: NodeId): Effect.Effect<void> => {
     const other = fromAttributes(endpoint.attributesOf(peer))?.name
-    if (other === undefined || known.get(peer) === other) return Effect.void
-    known.set(peer, other)
+    if (other === undefined || lastSeen.get(peer) === other) return Effect.void
+    lastSeen.set(peer, other)
     return other === engine.name
       ? Effect.void
       : Effect.logWarning(
@@ -54,7 +76,7 @@ export const make = (engine: EngineVersion, endpoint: Pick<Endpoint, "attributes
         )
   }
   return ({ events }: Turn): Effect.Effect<void> | undefined => {
-    const found = events.findLast((event) => event._tag === "PeersFound")
-    return found && Effect.forEach(found.peers, check, { discard: true })
+    const peersFound = events.findLast((event) => event._tag === "PeersFound")
+    return peersFound && Effect.forEach(peersFound.peers, warnIfDifferent, { discard: true })
   }
 }

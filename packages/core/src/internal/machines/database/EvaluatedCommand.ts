@@ -1,7 +1,13 @@
 /**
- * What the leader logs in the place of a command whose handler it has run. It is the body of the command's
- * envelope, in an entry of the kind `Command`, `Session` or `Schedule`, and can be read without the
- * application. Little-endian:
+ * The format in which a database's commands are stored in the log. Only the leader runs a command's handler,
+ * which is called the _evaluation_ (see `Evaluator`). It then logs what the handler has done instead of the
+ * command's payload, so that every node can apply the entry without the application's code.
+ *
+ * An entry is valid only for the state on which it was evaluated. It identifies that state by its _state
+ * name_, a pair of numbers that changes with every write (see `StateName`).
+ *
+ * These bytes are the body of the command's envelope, in an entry of the kind `Command`, `Session` or
+ * `Schedule`. Numbers are little-endian:
  *
  * | bytes | what                                                                                       |
  * | ----- | ------------------------------------------------------------------------------------------ |
@@ -20,23 +26,36 @@ import type { StateName } from "../model/SnapshotMeta.ts"
 import { decodeItem, encodeItem, type Item, sizeOf } from "../schedule/Item.ts"
 import { Reader, Writer } from "../../raft/wire/MessageBytes.ts"
 
+// An outcome is stored as its index in this array, so the order must not change.
 const outcomes = ["NotEvaluated", "Success", "Error", "Defect"] as const
 
+/** What a handler has done. `_tag` is the name of its command. */
 export interface EvaluatedCommand extends Tagged {
   readonly outcome: "Success" | "Error" | "Defect"
+  /** The name of the state on which the handler ran. */
   readonly before: StateName
-  /** The same as `before` if the command changes nothing. */
+  /** The name of the state after the command. It is the same as `before` if the command changes nothing. */
   readonly after: StateName
-  /** The `meta.timestampMillis` of its handler. */
+  /** The time that the handler saw as `meta.timestampMillis`. */
   readonly timestampMillis: number
-  /** The `_tag` of its error, for the dashboard, or {@link overLimitTag}; otherwise empty. */
+  /**
+   * The `_tag` of the handler's error, which the dashboard shows, or {@link overLimitTag}. Otherwise empty.
+   */
   readonly errorTag: string
-  /** For the nodes' logs: the message of a defect, or an error that no caller gets. */
+  /**
+   * A text for the nodes to log: the message of a defect, or the error of a scheduled command, which has no
+   * caller to receive it.
+   */
   readonly detail: string
+  /** The encoded reply for the caller. */
   readonly reply: Uint8Array
-  /** For `Evaluation.replay`; empty if there are none. */
+  /** The writes to the database, in the form that `Evaluation.replay` takes. Empty if there are none. */
   readonly writes: Uint8Array
-  /** New items of the schedule, whose ids are not final, and cancelled keys. */
+  /**
+   * The handler's changes to the schedule, in order. An `Item` is a timer or job to add, and a string is the
+   * key of one to cancel. An item gets its final id only when the entry is applied, because the id depends on
+   * the log index.
+   */
   readonly steps: ReadonlyArray<Item | string>
   /** What the handler has thrown. It is not encoded, so only the leader has it. */
   readonly cause?: unknown
@@ -47,21 +66,31 @@ export const overLimitTag = "LimitExceeded"
 
 export const noBytes = new Uint8Array()
 
+/** The sizes of the parts of the format, in bytes. */
+const markerBytes = 4
+const outcomeBytes = 1
+const numberBytes = 8
+const lengthBytes = 4
+
 const slab = new ByteSlab()
 const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 const toUtf8 = (text: string) => (text === "" ? noBytes : encoder.encode(text))
 
 /**
- * A copy of `payload`, with `evaluated` in the place of the `body` that ends it. Without `evaluated`, the
- * entry only asks for the decision of its session, of its idempotency key or of the schedule.
+ * Returns a copy of an entry's `payload`, in which `evaluated` replaces the `body` at its end. The envelope
+ * before the body, with the session, the idempotency key or the timer's id, stays as it is.
+ *
+ * The leader omits `evaluated` if it has no result, usually because it expects the command to be a duplicate.
+ * When that entry is applied, the session, the idempotency key or the schedule decides whether the command is
+ * to run. If it is, the entry counts as stale (see {@link isStale}).
  */
 export const encode = (payload: Uint8Array, body: Uint8Array, evaluated?: EvaluatedCommand): Uint8Array => {
   const headBytes = payload.byteLength - body.byteLength
   const numbers = evaluated ? [...evaluated.before, evaluated.timestampMillis, ...evaluated.after] : []
   const parts = evaluated ? toParts(evaluated) : []
-  let sizeBytes = headBytes + 5 + 8 * numbers.length
-  for (const part of parts) sizeBytes += 4 + part.byteLength
+  let sizeBytes = headBytes + markerBytes + outcomeBytes + numberBytes * numbers.length
+  for (const part of parts) sizeBytes += lengthBytes + part.byteLength
   const bytes = slab.take(sizeBytes)
   const writer = new Writer(bytes, 0)
   writer.raw(payload.subarray(0, headBytes))
@@ -72,7 +101,10 @@ export const encode = (payload: Uint8Array, body: Uint8Array, evaluated?: Evalua
   return bytes
 }
 
-/** A step is the record of an item, or an empty part and then a cancelled key. */
+/**
+ * The fields of variable length, in their stored order. A new item takes one part, which is never empty. A
+ * cancellation takes two: an empty part that marks it, and then the key.
+ */
 const toParts = ({
   _tag,
   detail,
@@ -89,15 +121,19 @@ const toParts = ({
   ...steps.flatMap((step) => (typeof step === "string" ? [noBytes, toUtf8(step)] : [encodeItem(step)]))
 ]
 
-/** An upper bound on the encoded size of a step. A character takes up to six bytes in JSON. */
+/**
+ * An upper bound on the encoded size of a step, including the lengths of up to two parts. A character of a
+ * cancelled key takes up to three bytes in UTF-8. An item's name and key are JSON, where a character takes up
+ * to six bytes, of which `sizeOf` has counted one.
+ */
 export const stepBytes = (step: Item | string): number =>
-  8 +
+  2 * lengthBytes +
   (typeof step === "string"
     ? 3 * step.length
     : sizeOf(step) + 5 * (step.name.length + (step.key?.length ?? 0)))
 
-/** Returns a reader that is at the outcome. */
-const open = (body: Uint8Array): Reader => {
+/** Checks the marker, and returns a reader whose next byte is the outcome. */
+const readMarker = (body: Uint8Array): Reader => {
   const reader = new Reader(body, 0, body.byteLength)
   if (reader.uint32() !== evaluatedMarker)
     throw new Error(
@@ -107,29 +143,36 @@ const open = (body: Uint8Array): Reader => {
 }
 
 /**
- * Whether a command must be evaluated again, because it was not evaluated on the `current` state. It is also
- * stale if the leader's clock went back before it was appended, so that the time of handlers never
- * decreases.
+ * Whether the entry must have no effect, so that the leader has to evaluate its command again. That is so if:
+ *
+ * - It was not evaluated at all.
+ * - It was evaluated on a different state than the `current` one.
+ * - Its handler saw a later time than the entry's timestamp, because the leader's clock went back in between.
+ *   The next handler could otherwise see an earlier time than this one did.
  */
 export const isStale = (
   { body }: Envelope.Envelope,
   current: StateName,
   entry: Pick<LogClock, "timestampMillis">
 ): boolean => {
-  const reader = open(body)
+  const reader = readMarker(body)
   if (outcomes[reader.byte()] === "NotEvaluated") return true
   const isSameState = reader.natural() === current[0] && reader.natural() === current[1]
-  return !isSameState || reader.natural() > entry.timestampMillis
+  if (!isSameState) return true
+  const evaluatedMillis = reader.natural()
+  return evaluatedMillis > entry.timestampMillis
 }
 
 /**
- * Returns `undefined` for a command that was not evaluated. The writes and the steps are views of the body.
+ * Returns `undefined` for a command that was not evaluated, and throws if the body is malformed. The writes
+ * and the steps are not copied, but are views of the body.
  */
 export const decode = ({ body, caller }: Envelope.Envelope): EvaluatedCommand | undefined => {
-  const reader = open(body)
+  const reader = readMarker(body)
   const outcome = outcomes[reader.byte()]
   if (outcome === undefined) throw new Error("an evaluated command has an unknown outcome")
   if (outcome === "NotEvaluated") return undefined
+  // Each field advances the reader, so they must be in the stored order.
   const evaluated: EvaluatedCommand = {
     outcome,
     before: [reader.natural(), reader.natural()],
@@ -138,7 +181,7 @@ export const decode = ({ body, caller }: Envelope.Envelope): EvaluatedCommand | 
     _tag: readText(reader),
     errorTag: readText(reader),
     detail: readText(reader),
-    // The session table keeps it for longer than the log keeps the entry.
+    // A copy, because the session table may keep the reply for longer than the log keeps the entry.
     reply: reader.bytestring().slice(),
     writes: reader.bytestring(),
     steps: readSteps(reader)
@@ -155,12 +198,16 @@ const readSteps = (reader: Reader): EvaluatedCommand["steps"] => {
   const steps: Array<Item | string> = []
   while (reader.remaining() > 0) {
     const record = reader.bytestring()
-    if (record.byteLength === 0) steps.push(readText(reader))
+    const isCancellation = record.byteLength === 0
+    if (isCancellation) steps.push(readText(reader))
     else steps.push(decodeItem(record))
   }
   return steps
 }
 
-/** All that the log has of the call itself. */
+/**
+ * Reduces a command to its name and its caller. The log has nothing else of the original call, because the
+ * payload is not stored.
+ */
 export const toNameAndCaller = ({ _tag, "~caller": caller }: Tagged): Tagged =>
   caller === undefined ? { _tag } : { _tag, "~caller": caller }

@@ -1,4 +1,11 @@
-/** Checks at startup that a stored database fits the migrations of this binary, and the node's log. */
+/**
+ * The checks of a stored database that `MachineRecovery` runs at startup: the database must fit both the
+ * migrations of this binary and the node's log. If a check fails, the node does not start.
+ *
+ * The _position_ of the database's files is the snapshot metadata that was stored with their last commit. It
+ * says which log entry they have reached. A _section_ is the part of such metadata that describes one state
+ * machine.
+ */
 import * as Effect from "effect/Effect"
 import { IncompatibleSchema } from "../../../RaftError.ts"
 import type { Section, SnapshotMeta } from "../model/SnapshotMeta.ts"
@@ -11,20 +18,29 @@ import type { DatabaseFiles } from "./DatabaseFiles.ts"
 import * as MigrationHistory from "./MigrationHistory.ts"
 import { type Store, toDamageError } from "../model/Store.ts"
 
-/** Migrations that are only in the log are compared when they are applied (see Migrator). */
+/**
+ * Returns an error if this binary lists a different text for a migration that the database has already had.
+ * The hashes of those come from the files, or from the snapshot if the files have no position. Migrations
+ * that are only in the log are compared later, when they are applied (see `Migrator`).
+ */
 export const checkMigrations = (
   { snapshot }: Store["recovered"],
   machines: ReadonlyArray<Machine>,
   disk: DatabaseFiles | undefined
 ) => {
-  const section = (disk?.position?.meta ?? snapshot)?.machines?.find((each) => each.migrations !== undefined)
-  if (section?.migrations === undefined || snapshot?.removed?.some(({ name }) => name === section.name))
-    return undefined
+  const meta = disk?.position?.meta ?? snapshot
+  const section = meta?.machines?.find((each) => each.migrations !== undefined)
+  if (section?.migrations === undefined) return undefined
+  const isRemoved = snapshot?.removed?.some(({ name }) => name === section.name)
+  if (isRemoved) return undefined
   const list = machines.find(({ name }) => name === section.name)?.migrations?.list ?? []
   return MigrationHistory.findChanged(section.name, section.migrations, list)
 }
 
-/** How many migrations an imported state of this machine is said to have had, if some have no hash yet. */
+/**
+ * If the section describes an imported database of this machine that `checkImported` must still check,
+ * returns its version and the `count` of migrations that it is said to have had.
+ */
 const findUncheckedImport = (machine: string, section: Section | undefined) => {
   if (section?.name !== machine || section.migrations === undefined) return undefined
   const { hashes, imported = 0 } = section.migrations
@@ -32,8 +48,10 @@ const findUncheckedImport = (machine: string, section: Section | undefined) => {
 }
 
 /**
- * Compares an imported state with the schema of the migrations that it is said to have had, until their
- * hashes are recorded. A restored backup is installed first.
+ * Checks the schema of a database that was imported from outside the cluster. The operator has declared that
+ * it already has the first migrations of the list, so the cluster will only record their hashes, and will not
+ * run them. This check fails with `IncompatibleSchema` unless those migrations would have produced the same
+ * schema. It is repeated at each start, until all their hashes are recorded.
  */
 export const checkImported = Effect.fnUntraced(function* (
   snapshots: SnapshotStore,
@@ -44,12 +62,10 @@ export const checkImported = Effect.fnUntraced(function* (
   const name = disk.machine
   const migrations = machines.find((each) => each.name === name)?.migrations
   if (migrations === undefined) return
-  // A snapshot has a section for each machine, and the database's is the last, because its files follow.
-  if (
-    disk.position === undefined &&
-    snapshot !== undefined &&
-    findUncheckedImport(name, snapshot.machines?.at(-1)) !== undefined
-  )
+  // An import arrives as a restored backup, which is a snapshot in the node's store. It must be installed in
+  // the files before its schema can be read. The database's section is the last one in a snapshot.
+  const isOnlyInSnapshot = disk.position === undefined && snapshot !== undefined
+  if (isOnlyInSnapshot && findUncheckedImport(name, snapshot.machines?.at(-1)) !== undefined)
     yield* DatabaseReplicas.restoreFromStore(
       DatabaseReplicas.make(machines, disk),
       disk,
@@ -72,7 +88,9 @@ export const checkImported = Effect.fnUntraced(function* (
 })
 
 /**
- * The machines in memory reach the position of the files through the log, so it must have that very entry.
+ * Fails if the files are ahead of the snapshot, but the log lacks the entry that they have reached. The
+ * in-memory state machines catch up with the files by replaying the log, so it must have that entry, with the
+ * same term.
  */
 export const checkPosition = (store: Store, disk: DatabaseFiles, snapshotIndex = 0) => {
   if (disk.position === undefined) return Effect.void

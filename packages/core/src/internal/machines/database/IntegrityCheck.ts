@@ -1,10 +1,13 @@
 /**
- * Checks the copy that a backup has made of a database. No digest covers an index, so this finds a damaged
- * one before a command does.
+ * Checks the integrity of the copy of a database that was made for a backup. `DatabaseSnapshots` uses it. The
+ * digests that nodes compare do not cover SQL indexes, so this check can find a damaged index before a
+ * command depends on it.
  *
  * The check can take much longer than the backup, so it runs in the background and keeps the copy until it
- * ends. A finding never stops the node: all nodes may have it, for example after they were restored from the
- * same backup.
+ * ends. Only one check runs at a time, and a backup that is taken meanwhile is not checked.
+ *
+ * Damage is reported in a metric and a warning, but never stops the node. All nodes may have the same damage,
+ * for example after they were restored from the same backup, and then the whole cluster would stop.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -17,7 +20,15 @@ import * as MachineMetrics from "../model/MachineMetrics.ts"
 
 type Check = NonNullable<Copy["checkIntegrity"]>
 
-const report = Effect.fnUntraced(
+/** A check that has been requested, and has not finished yet. */
+interface PendingCheck {
+  readonly check: Check
+  /** Gives up the check's hold on the copy. */
+  readonly release: Effect.Effect<void>
+}
+
+/** Runs a check and reports its result. If the check itself fails, that only causes a warning. */
+const checkAndReport = Effect.fnUntraced(
   function* (machine: string, check: Check) {
     const finding = yield* check
     yield* Metric.update(MachineMetrics.backupDamaged, finding === undefined ? 0 : 1)
@@ -38,40 +49,51 @@ const report = Effect.fnUntraced(
 )
 
 export const make = (machine: string) => {
+  /** Set by `withCheck`, and cleared by `finish`. */
+  let pending: PendingCheck | undefined
+  /** Open while `pending` is set. */
   const hasWork = Latch.makeUnsafe(false)
-  let current: { readonly check: Check; readonly release: Effect.Effect<void> } | undefined
+  /** Set when `run` has ended. A check that was requested after that would never release its copy. */
   let isStopped = false
 
   const finish = Effect.suspend(() => {
-    const release = current?.release ?? Effect.void
-    current = undefined
+    const release = pending?.release ?? Effect.void
+    pending = undefined
     hasWork.closeUnsafe()
     return release
   }).pipe(Effect.uninterruptible)
 
   return {
     /**
-     * Makes a copy and has it checked, unless a check is running. The copy exists until its check and the
-     * Scope have ended.
+     * Makes a copy with `capture`, and requests a check of it unless another is pending. It does not wait for
+     * the check. The copy exists until the caller's Scope has closed and the check has ended.
      */
     withCheck: Effect.fnUntraced(function* <A extends { readonly files: Pick<Copy, "checkIntegrity"> }, E>(
       capture: Effect.Effect<A, E, Scope.Scope>
     ) {
-      const scope = yield* Scope.make()
-      let users = 1
-      const release = Effect.suspend(() => (--users === 0 ? Scope.close(scope, Exit.void) : Effect.void))
+      // The copy may outlive the caller's Scope, so it gets one of its own. Its holders are the caller and
+      // possibly the check, and the last one to release it closes that Scope.
+      const copyScope = yield* Scope.make()
+      let holders = 1
+      const release = Effect.suspend(() => {
+        holders -= 1
+        return holders === 0 ? Scope.close(copyScope, Exit.void) : Effect.void
+      })
       yield* Effect.addFinalizer(() => release)
-      const captured = yield* Scope.provide(capture, scope)
+      const captured = yield* Scope.provide(capture, copyScope)
       const check = captured.files.checkIntegrity
-      if (check !== undefined && current === undefined && users > 0 && !isStopped) {
-        users++
-        current = { check, release }
+      // If the caller's Scope has closed during the capture, the copy is already gone.
+      const hasCopy = holders > 0
+      if (check !== undefined && hasCopy && pending === undefined && !isStopped) {
+        holders += 1
+        pending = { check, release }
         hasWork.openUnsafe()
       }
       return captured
     }),
+    /** Runs the requested checks until it is interrupted, and then releases the copy of an unfinished one. */
     run: hasWork.await.pipe(
-      Effect.flatMap(() => report(machine, current!.check)),
+      Effect.flatMap(() => checkAndReport(machine, pending!.check)),
       Effect.andThen(finish),
       Effect.forever,
       Effect.onExit(() => {

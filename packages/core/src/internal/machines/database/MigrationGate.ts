@@ -1,7 +1,10 @@
 /**
- * Holds the calls of a state machine until its state has all migrations that this binary lists, because the
- * handlers are written for that schema. Migrations are never undone, so the gate opens once, and `Migrator`
- * does that.
+ * The migration gate holds a node's calls to its database until the state has all migrations that this binary
+ * lists. The binary's handlers and queries are written for that schema, and could fail on an older one.
+ * Migrations are never undone, so `Migrator` opens the gate once, and it stays open.
+ *
+ * A call waits for at most the request timeout, and only `maxQueuedRequests` calls may wait. A call that the
+ * gate refuses has had no effect. `Gate` describes the members that callers use.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -20,8 +23,9 @@ import { withMigration } from "../errors/Migrations.ts"
 
 export interface MigrationGate extends Gate {
   readonly refusal: () => SpecificReason
+  /** Lets the waiting calls and all later ones pass. */
   readonly open: () => void
-  /** The node stops: ends all waits. */
+  /** Fails the waiting calls when the node stops. */
   readonly failAll: (reason: SpecificReason) => void
 }
 
@@ -29,46 +33,63 @@ export const make = (node: MachineHost, replica: Replica): MigrationGate => {
   const { rollout, replicas } = node
   const { maxQueuedRequests, requestTimeoutMillis } = node.config
   const opened = Deferred.makeUnsafe<void, SpecificReason>()
-  const startIndex = node.state().commitIndex
-  let waiting = 0
+  const commitIndexAtStart = node.state().commitIndex
+  /** The number of calls that are waiting for the gate to open. */
+  let waitingCalls = 0
 
-  // Until then the log may still create the machine. The only voter passes its check before it has replayed
-  // its log.
-  const hasCaughtUp = () => node.checked.isOpen() && replicas.clock.index >= startIndex
+  /**
+   * Whether this node has applied enough of the log to know if the database exists. Passing the start check
+   * is not sufficient, because the only voter passes it before it has replayed its log.
+   */
+  const hasCaughtUp = () => node.checked.isOpen() && replicas.clock.index >= commitIndexAtStart
+
+  /**
+   * Whether the database is being added to a running cluster. It is then created only when all members run a
+   * binary that has it (see `Rollout`).
+   */
   const isAdding = () => gate.pending !== undefined && hasCaughtUp() && rollout.isWaiting(gate.pending)
-  const findLacking = () => (isAdding() ? rollout.lacking(replica.machine) : [])
 
+  /** The members that keep the database from being added. While there are any, calls fail without waiting. */
+  const findLackingMembers = () => (isAdding() ? rollout.lacking(replica.machine) : [])
+
+  /** The most specific reason why a call cannot pass now. */
   const refusal = (): SpecificReason => {
     const machine = replica.machine.name
-    const lacking = findLacking()
+    const lacking = findLackingMembers()
     if (lacking.length > 0) return new MachineNotActive({ machine, isRemoved: false, lacking })
     const migration = node.health.runningMigration()
-    if (waiting >= maxQueuedRequests)
+    if (waitingCalls >= maxQueuedRequests)
       return withMigration(
         new Overloaded({ bound: "maxQueuedRequests", limit: maxQueuedRequests }),
         migration
       )
-    return NodeState.leaderOf(node.state()) === null
-      ? new NoLeader({ waitedMillis: requestTimeoutMillis })
-      : new MigrationPending({ machine, ...(migration && { migration }) })
+    if (NodeState.leaderOf(node.state()) === null) return new NoLeader({ waitedMillis: requestTimeoutMillis })
+    return new MigrationPending({ machine, ...(migration && { migration }) })
   }
 
   const wait: MigrationGate["wait"] = Effect.suspend(() => {
     if (gate.pending === undefined) return Effect.void
-    if (waiting >= maxQueuedRequests || findLacking().length > 0) return Effect.fail(refusal())
+    if (waitingCalls >= maxQueuedRequests || findLackingMembers().length > 0) return Effect.fail(refusal())
     return Effect.acquireUseRelease(
-      Effect.sync(() => waiting++),
+      Effect.sync(() => {
+        waitingCalls += 1
+      }),
       () =>
         Effect.timeoutOrElse(Deferred.await(opened), {
           duration: requestTimeoutMillis,
           orElse: () => Effect.fail(refusal())
         }),
-      () => Effect.sync(() => waiting--)
+      () =>
+        Effect.sync(() => {
+          waitingCalls -= 1
+        })
     )
   })
 
   const gate: MigrationGate & { pending: Replica | undefined } = {
-    pending: replica.machine.migrations && replica,
+    // The gate is open whenever `pending` is `undefined`. Without a list of migrations, it is open from the
+    // start.
+    pending: replica.machine.migrations === undefined ? undefined : replica,
     isAdding,
     refusal,
     wait,
@@ -76,7 +97,9 @@ export const make = (node: MachineHost, replica: Replica): MigrationGate => {
       gate.pending = undefined
       Deferred.doneUnsafe(opened, Effect.void)
     },
-    failAll: (reason) => void Deferred.doneUnsafe(opened, Effect.fail(reason))
+    failAll: (reason) => {
+      Deferred.doneUnsafe(opened, Effect.fail(reason))
+    }
   }
   return gate
 }

@@ -1,16 +1,20 @@
 /**
- * Decides what it means when the replay of a command has a different result than its evaluation on the leader
- * (see docs/decisions/checked-replay.md). That depends on the _engine_, which for a SQL machine is the
- * version of SQLite:
+ * Decides what it means when a command has a different result on this node than it had on the leader (see
+ * docs/decisions/checked-replay.md). Only the leader runs a command's handler, which is called the
+ * _evaluation_. Every node then _replays_ the handler's writes, and compares their results with the leader's.
+ * What a difference means depends on the _engine version_, which for a SQL machine is the version of SQLite:
  *
- * - **With the leader's engine, the majority is right.** Somebody's files are damaged, perhaps the leader's.
- *   The node keeps its own result and adds it to the digest, so that the next consistency check stops the
- *   minority.
- * - **With a different engine, the entry is right.** The node stops without committing.
+ * - **With the leader's version, the majority is right.** Some node's files are damaged, perhaps those of the
+ *   leader. This node keeps its own result and adds it to its digest, so that the next consistency check
+ *   stops the minority.
+ * - **With a different version, the entry is right,** because the caller has been told the leader's result.
+ *   This node stops with `EngineMismatch`, without committing its files.
  *
- * Every `Migration` entry names the leader's engine, and a leader evaluates commands only while the last one
- * names its own. Such an entry also renames the state. So a command that is not stale was evaluated on the
- * engine that the log named last.
+ * A command's entry does not name a version. Instead, every `Migration` entry names the leader's, and a
+ * leader evaluates commands only while the latest of them names its own. Such an entry also gives the state a
+ * new name, so that commands which were evaluated before it are stale and have no effect (see
+ * `EvaluatedCommand`). So any command that is replayed was evaluated on the version that the log has named
+ * last.
  */
 import * as Struct from "effect/Struct"
 import type { Difference, EngineVersion } from "../model/DatabasePort.ts"
@@ -20,18 +24,33 @@ import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import type { Section } from "../model/SnapshotMeta.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 
+/**
+ * The replicated part of the check. `engine` is the version that the log has named last, and
+ * `engineChangeIndex` is the index at which it replaced a different one. `differences` is a hash of all
+ * results of this node that were not the leader's.
+ */
 type Saved = Pick<Section, "differences" | "engine" | "engineChangeIndex">
 
 export class ReplayCheck {
   private readonly machine: string
   readonly ownEngine: EngineVersion
-  /** Replicated state, which snapshots contain. */
+  /** Snapshots contain this, and `restore` reads it back. */
   saved: Saved = {}
-  /** Set for an export, because the engine of an old archive may no longer be available. */
+  /**
+   * If set, a migration runs even on a different engine version than the leader's, and only causes a finding.
+   * The export of an archive sets it, because the version of an old archive may no longer be available.
+   */
   runsAnyMigration = false
-  /** Lines for the log, at most one for each entry. Whoever applies the entries takes them out. */
+  /**
+   * Messages that are waiting to be logged, at most one for each entry. Whoever applies the entries removes
+   * and logs them.
+   */
   readonly findings: Array<string> = []
-  /** The last entry which suggests that this state differs from the leader's, or 0. */
+  /**
+   * The index of the last entry which suggests that this state differs from the leader's, or 0.
+   * `DatabaseBackend` also sets it, at a stale entry. When it advances, the applier asks for a consistency
+   * check.
+   */
   suspectIndex = 0
 
   constructor(machine: string, ownEngine: EngineVersion) {
@@ -43,23 +62,30 @@ export class ReplayCheck {
     this.saved = Struct.pick(section, ["differences", "engine", "engineChangeIndex"])
   }
 
-  /** Whether the log has last named a different engine than this one. */
+  /**
+   * Whether the version that the log has named last differs from the given one, by default from this node's.
+   * It is `false` if the log has not named any yet.
+   */
   differsFrom({ name }: EngineVersion = this.ownEngine): boolean {
     return this.saved.engine !== undefined && this.saved.engine.name !== name
   }
 
-  /** The entry at `index` names the leader's engine. */
+  /** Records that the `Migration` entry at `index` has named this engine version. */
   setEngine(engine: EngineVersion, index: LogIndex): void {
     this.saved = this.withEngine(engine, index)
   }
 
+  /**
+   * Returns what `setEngine` would save, without changing anything. `MigrationPlan` needs that in advance.
+   */
   withEngine(engine: EngineVersion, index: LogIndex): Saved {
     return { ...this.saved, engine, ...(this.differsFrom(engine) && { engineChangeIndex: index }) }
   }
 
   /**
-   * A migration has no logged result to compare with, and may even fail on one engine only. Throws
-   * `EngineMismatch`.
+   * Throws `EngineMismatch` if this node's engine version is not the leader's, unless `runsAnyMigration` is
+   * set. The node cannot simply try the migration and compare, because the log has no result of it. A
+   * migration may even fail on one version and succeed on another.
    */
   beforeMigration(migration: string, index: number): void {
     if (!this.differsFrom()) return
@@ -71,13 +97,18 @@ export class ReplayCheck {
     )
   }
 
-  /** Throws `EngineMismatch` if the leader had a different engine. */
+  /**
+   * Called for each write whose replay has a different result than its evaluation. Throws `EngineMismatch` if
+   * the leader had a different engine version. Otherwise it adds the result to the hash that the digest
+   * covers.
+   */
   onDifference(command: string, index: number, { detail, result }: Difference): void {
     const finding = `in the command ${command} at index ${index}, ${detail}`
     if (this.differsFrom()) throw this.toMismatch(finding)
     const bytes = new TextEncoder().encode(`${index} ${result}`)
     this.saved = { ...this.saved, differences: StateDigest.ofBytes(bytes, this.saved.differences) }
-    if (this.suspectIndex === index) return
+    const isEntryReported = this.suspectIndex === index
+    if (isEntryReported) return
     this.suspectIndex = index
     this.report(
       `${finding}. Both ran ${this.ownEngine.name}, so one of the two databases is damaged, and the node ` +

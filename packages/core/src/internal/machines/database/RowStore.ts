@@ -1,17 +1,24 @@
 /**
- * The items of a database, as rows of that state. So they are committed, copied and scrubbed with it.
+ * Stores the schedule of a database (its timers, jobs and crons) as rows of that database, for its
+ * `ScheduleTable`. So the scheduled items need not fit in memory, and they are committed, copied and checked
+ * for damage together with the application's rows. If a method of the table throws, the node stops.
  */
 import type { StoredRow, Table } from "../model/DatabasePort.ts"
 import { decodeItem, encodeItem, type Group, type Item, sizeOf } from "../schedule/Item.ts"
 import { type Cursor, type ItemStore, type StoredItem, toGroupKey, toStored } from "../schedule/ItemStore.ts"
 
+/** When the cached items exceed this size, the whole cache is cleared before the next one is added. */
 const maxCachedBytes = 256 * 1024
 
 export class RowStore implements ItemStore {
-  /** A function, because a snapshot may replace the state. */
+  /** Returns the current table. The table itself is not kept, because a snapshot may replace the state. */
   private readonly table: () => Table
-  /** Recent items by id. Most jobs end soon after they were scheduled, and then their rows are never read. */
+  /**
+   * The items that were recently inserted or read, by id. Most jobs end soon after they were scheduled, so
+   * their rows never have to be read.
+   */
   private readonly cache = new Map<string, StoredItem>()
+  /** The sum of `sizeOf` over the items in `cache`. */
   private cachedBytes = 0
 
   constructor(table: () => Table) {
@@ -35,7 +42,8 @@ export class RowStore implements ItemStore {
 
   delete(item: StoredItem): void {
     this.table().delete(item.sequence)
-    if (this.cache.delete(item.id)) this.cachedBytes -= sizeOf(item)
+    const wasCached = this.cache.delete(item.id)
+    if (wasCached) this.cachedBytes -= sizeOf(item)
   }
 
   scan(group: Group, after: Cursor, limit: number): ReadonlyArray<StoredItem> {
@@ -44,6 +52,7 @@ export class RowStore implements ItemStore {
       .map((row) => this.load(row)!)
   }
 
+  /** Returns the item of a row. It is decoded and cached, unless the cache already has it. */
   private load(row: StoredRow | undefined): StoredItem | undefined {
     if (row === undefined) return undefined
     return this.cache.get(row.id) ?? this.remember(toStored(decodeItem(row.value), row.sequence, row.value))

@@ -1,4 +1,12 @@
-/** The node's part in a query that its database has taken off the event loop (see `model/SlowQuery`). */
+/**
+ * The node's part in finishing a _slow query_: one that the database has abandoned because it would block the
+ * event loop (see `model/SlowQuery`). The database runs such a query again, for SQLite with the help of a
+ * child process. This file gives it the `QueryHost` that it needs for that.
+ *
+ * Those later runs see only what has been committed to the database's files, and the node commits only from
+ * time to time. So most of the work here is to commit early, so that they see at least the state that the
+ * first run saw.
+ */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
@@ -8,7 +16,7 @@ import { toQueryFailure } from "../sessions/Channel.ts"
 import type { DatabaseSnapshots } from "./DatabaseSnapshots.ts"
 import type { MachineHost } from "../host/MachineHost.ts"
 
-/** How long a query waits for a commit that it can do without. */
+/** How long a query waits for a commit that it does not need for a correct answer. */
 const optionalCommitMillis = 500
 
 export const make = (
@@ -17,30 +25,45 @@ export const make = (
   readApplied: ReadApplied
 ): FinishSlowQuery => {
   const { config, supervisor } = node
+  /**
+   * The fiber of the latest commit that a query has started. Until it ends, all queries wait for that one.
+   */
   let committing: Fiber.Fiber<void> | undefined
 
-  /** The commit has a fiber of its own, because a caller's interruption must not end it halfway. */
+  /**
+   * Starts a commit unless one is under way, and waits for it for at most `timeoutMillis`. Check `disk.index`
+   * for the result. The commit has a fiber of its own, because the timeout or a caller's interruption must
+   * not end it halfway.
+   */
   const commitWithin = (timeoutMillis: number): Effect.Effect<void> =>
     Effect.suspend(() => {
-      // Before its start check a node saves no state.
+      // Until its start check has passed, a node's state may be wrong, so it is not saved.
       if (!node.checked.isOpen()) return Effect.void
-      // The committer stops the node if a commit fails.
+      // `pollUnsafe` returns an Exit if the fiber has ended. The error of a commit can be ignored here,
+      // because `DatabaseSnapshots.run` stops the node then.
       if (committing === undefined || committing.pollUnsafe() !== undefined)
         committing = supervisor.runFork(Effect.ignore(commitAgain))
       return Effect.asVoid(Effect.timeoutOption(Fiber.await(committing), timeoutMillis))
     })
 
   return (slow, ask) => {
-    const seenIndex = node.applier.appliedIndex()
+    // This function is called in the same step as the first run, so this is the index that it saw.
+    const firstRunIndex = node.applier.appliedIndex()
+
+    /** Commits what has been applied, and returns whether the files have at least reached `firstRunIndex`. */
     const commit = Effect.gen(function* () {
-      // The query may have waited for seconds. Its first state would be linearizable, but `allow` should see
-      // a ban since then.
+      // The query may have waited for seconds since its first run. The state of that run would still give a
+      // linearizable answer. But we try to commit the current state, so that the query's `allow` rule notices
+      // if the caller has been banned meanwhile.
       const currentIndex = node.applier.appliedIndex()
-      // The first wait may be for a commit that has begun too early.
-      for (let attempts = 0; attempts < 2 && disk.index < currentIndex; attempts++)
-        yield* commitWithin(disk.index < seenIndex ? config.requestTimeoutMillis / 2 : optionalCommitMillis)
-      return disk.index >= seenIndex
+      // There are two attempts, because the first may only join a commit that began before `currentIndex`.
+      for (let attempts = 0; attempts < 2 && disk.index < currentIndex; attempts++) {
+        const isRequired = disk.index < firstRunIndex
+        yield* commitWithin(isRequired ? config.requestTimeoutMillis / 2 : optionalCommitMillis)
+      }
+      return disk.index >= firstRunIndex
     })
+
     const finished = slow.finish({
       ask: (state) => {
         try {
@@ -54,6 +77,7 @@ export const make = (
       commitAgain: commitWithin(optionalCommitMillis),
       countRefusals: node.calls.countRefusals
     })
+    // The query fails if the node stops first.
     return Effect.raceFirst(finished, supervisor.ended)
   }
 }
