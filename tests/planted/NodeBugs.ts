@@ -119,7 +119,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "callers are forgotten when the leader steps down",
     test: "core/test/raft/calls/calls-end",
     claim: "every call ends (AGENTS.md, rules)",
-    file: "raft/node/RaftCalls.ts",
+    file: "raft/node/Settlement.ts",
     find: "proposals.failAfter(after.commitIndex)",
     replace: "void proposals",
     unseen: "a call that is forgotten ends with its timeout; calls-end.test.ts sees it"

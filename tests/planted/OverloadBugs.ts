@@ -6,11 +6,11 @@ export const overloadBugs: ReadonlyArray<Bug> = [
   {
     name: "a leader with a long queue refuses the commands that it has just appended",
     claim: "a command that fails with the outcome none is never applied (docs/concepts/overload.md)",
-    file: "raft/node/RaftCalls.ts",
-    find: "admission.onTaken(turn.nowMillis)\n      settle(turn, applier.appliedIndex())",
+    file: "raft/node/Settlement.ts",
+    find: "if (admission.queue.size > 0) admission.onTurn(turn)",
     replace:
-      "admission.onTaken(turn.nowMillis)\n      settle(turn, applier.appliedIndex())\n" +
-      'if (admission.queue.size > 10) refuse(turn.proposed.flat(), new Overloaded({ bound: "maxQueuedRequests", limit: 10 }))',
+      'if (admission.queue.size > 10) refuse(turn.proposed.flat(), toRefusal("TooMuchUncommitted", after))\n' +
+      "if (admission.queue.size > 0) admission.onTurn(turn)",
     // Without the checks of progress, so that the oracle must find it.
     aim: Aims.all(Aims.overloaded("a spike at the followers"), (plan) => ({ ...plan, checksProgress: false }))
   },
@@ -41,8 +41,8 @@ export const overloadBugs: ReadonlyArray<Bug> = [
   {
     name: "a follower gives up on a command that still waits at the leader",
     claim: "patient callers are not refused (docs/concepts/overload.md)",
-    file: "raft/node/RaftCalls.ts",
-    find: "forwarder.reportQueued(turn.nowMillis)",
+    file: "raft/node/Settlement.ts",
+    find: "forwarder.reportQueued(nowMillis)",
     replace: "",
     aim: Aims.overloaded("callers with and without a deadline")
   },

@@ -175,8 +175,8 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "14-happens-before",
-    file: `${core}/raft/node/RaftCalls.ts`,
-    name: "settle",
+    file: `${core}/raft/node/Settlement.ts`,
+    name: "recordAndAnswer",
     uses: "proposals.answerSubmitted",
     text: "Completing a `Deferred` runs its caller. So the first loop records everything, and only the second answers."
   }
