@@ -1,8 +1,13 @@
+/**
+ * The settings of a node with state machines, and their defaults. They extend Raft's own, which are in
+ * `raft/model/ResolvedConfig.ts`. `setting`, `positive` and `natural` each take the default as their last
+ * argument.
+ */
 import * as Schema from "effect/Schema"
 import { natural, positive, ResolvedConfig, setting } from "../../raft/model/ResolvedConfig.ts"
 import * as OptionSchema from "../../util/OptionSchema.ts"
 
-/** The settings of the machines that are options. `RaftConfig` describes them. */
+/** The settings that a user can change. They are documented in `RaftConfig`. */
 export const machineSettings = {
   sessionTimeoutMillis: setting(OptionSchema.Millis, 60_000),
   consistencyCheckIntervalMillis: setting(OptionSchema.Millis, 600_000),
@@ -13,30 +18,35 @@ export const machineSettings = {
 }
 
 /**
- * The settings of a node with state machines, as numbers: those of Raft, and those of the tiers above it.
+ * All settings of a node, with the defaults filled in, and with durations and sizes converted to numbers. The
+ * limits that are declared here directly are not part of `RaftConfig`, so users cannot change them.
  */
 export class MachineConfig extends ResolvedConfig.extend<MachineConfig>("effect-raft/MachineConfig")({
   ...machineSettings,
-  /** Pending requests of one remote client's connection. Further ones fail with `Overloaded`. */
+  /** The most pending requests on one remote client's connection. Further ones fail with `Overloaded`. */
   maxClientRequests: positive(8192),
   /**
-   * Streams of one remote client's connection, and the live queries of its pages. Further ones fail with
-   * `Overloaded`. All users of a web process share them.
+   * The most streams on one remote client's connection. Further ones fail with `Overloaded`. If the client is
+   * a web server, each live query of its pages counts too, so all its users share this limit.
    */
   maxClientStreams: positive(65_536),
   /**
-   * Sessions of one state machine. At the limit, opening one fails with `Overloaded`. The clients' share is
-   * over twice the 10,000 connections of a port, because the session of a crashed client stays until it
-   * expires.
+   * The most sessions of one state machine. At the limit, opening another fails with `Overloaded`.
+   *
+   * Remote clients may use seven eighths of them (see `makeClientOpen`). That is more than twice the 10,000
+   * connections that the port for clients accepts at most, because a client that crashes and restarts opens a
+   * new session while its old one stays until it expires.
    */
   maxSessions: positive(24_000),
   /**
-   * Pending commands of one session. Further ones fail with `Overloaded`; clients wait for capacity first.
+   * The most pending commands of one session. Further ones fail with `Overloaded`, but a client first waits
+   * for capacity.
    */
   maxSessionReplies: positive(4096),
   /**
-   * Bytes of replies that are kept for a session until its client acknowledges them. At the limit, only the
-   * lowest pending command is applied, and others fail with `Overloaded`. A client sends them again later.
+   * The most bytes of replies that are kept for a session until its client acknowledges them. At the limit,
+   * only the pending command with the lowest sequence number is applied. The others fail with `Overloaded`,
+   * and the client sends them again later.
    */
   maxSessionReplyBytes: positive(64 * 1024)
 }) {}

@@ -1,56 +1,77 @@
 /**
- * A query set is a group of live queries of one caller that change together, as those of a web page do. Its
- * subscriber sends changes to the set, and receives transitions. `live/QuerySets.ts` computes them in the
- * node.
+ * The protocol of a _query set_: a group of one caller's live queries whose answers change together, so that
+ * they always come from the same state. A web page has one set, and so never shows a mix of older and newer
+ * answers.
+ *
+ * The subscriber sends a {@link SetChange} to add or remove a query, and receives a {@link Transition} when
+ * answers have changed. `live/QuerySets.ts` computes the transitions in the node, and
+ * `live/RemoteQuerySet.ts` carries them to a remote client.
  */
 import type { SpecificReason } from "../../../RaftError.ts"
 
-/** The key of a refused command is never used, so only newer keys end its watch. */
+/**
+ * The most idempotency keys that a set watches. Beyond that, the oldest watch is dropped. The limit is needed
+ * because the key of a refused command is never stored, so its watch would never end.
+ */
 export const maxWatchedKeys = 128
 
-/** The subscriber chooses the id of a query, and does not use it twice. */
+/** A change to a set. The subscriber chooses the id of each query, and must not reuse it. */
 export type SetChange =
   | { readonly _tag: "Add"; readonly id: number; readonly query: Uint8Array }
   | { readonly _tag: "Remove"; readonly id: number }
   /**
-   * Watches the idempotency key of a pending command, until a transition reports it. Only the latest
-   * {@link maxWatchedKeys} count.
+   * Watches the idempotency key of a pending command, until a transition reports it in `includedKeys`. That
+   * tells the subscriber from when on the answers reflect its command. Only the latest {@link maxWatchedKeys}
+   * keys are watched.
    */
   | { readonly _tag: "WatchKey"; readonly key: string }
 
 export interface QueryFailure {
   readonly reason: SpecificReason
   /**
-   * `false` for a denial, which is a part of the state. After a limit or an exception, the query has left the
-   * set.
+   * Whether the query has been removed from the set, as it is after an exception or when it exceeds a limit.
+   * `false` if an `allow` rule has denied it: the denial depends on the state, so a later state may bring an
+   * answer.
    */
   readonly hasEnded: boolean
 }
 
-/** An encoded answer, which may be a declared error, or why there is none. */
+/**
+ * The encoded answer of a query, or the reason why it has none. An error that the query declares counts as an
+ * answer.
+ */
 export type QueryResult = Uint8Array | QueryFailure
 
 /**
- * The step from one state of a set to the next. Together with all earlier results, it describes the machine
- * after one entry.
+ * What has changed in a set since the previous transition. Once its results are merged into the earlier ones,
+ * they all describe the state machine after the same log entry.
  */
 export interface Transition {
-  /** The index of that entry. It never falls. */
+  /**
+   * The index of that entry, which never decreases within one log. Until the first read of the set is
+   * confirmed, it is `OpenOptions.after`.
+   */
   readonly index: number
   /**
-   * The new results, by the ids of their queries. A query that was added has none until its read is
-   * confirmed.
+   * The new results, by the ids of their queries. A newly added query has no result until the node has
+   * confirmed that its state is recent enough for the read.
    */
   readonly results: ReadonlyMap<number, QueryResult>
-  /** The watched keys whose commands this state is the first to include. */
+  /** The watched keys whose commands have been applied. Each watch is reported once. */
   readonly includedKeys: ReadonlyArray<string>
-  /** The set had to wait for a slot, because one of its queries is slow. */
+  /**
+   * Whether the set had to wait for its turn because one of its queries is slow. Slow live queries share a
+   * limited part of the node's time (see `live/TimeBudget.ts`).
+   */
   readonly isSlow: boolean
 }
 
 export interface OpenOptions {
-  /** The index of the latest state that the subscriber has seen, at any node. */
+  /**
+   * The index of the latest state that the subscriber has seen, at any node. It keeps a subscriber that has
+   * moved to another node from being shown an older state.
+   */
   readonly after: number
-  /** Gets the function that changes the new set, which is empty. */
-  readonly onOpen: (change: (change: SetChange) => void) => void
+  /** Called when a new, empty set has been opened, with the function that changes it. */
+  readonly onOpen: (sendChange: (change: SetChange) => void) => void
 }
