@@ -1,4 +1,8 @@
-/** Why a node stops or does not start whose code does not fit its data. */
+/**
+ * The reasons why a node stops, or does not start, because its code does not fit its data: a version of a
+ * state machine, its Schemas, its SQL migrations, or the version of SQLite. Each message tells the operator
+ * which steps to take.
+ */
 import * as Schema from "effect/Schema"
 import { Stop } from "../../raft/errors/Reason.ts"
 import { LogIndex } from "../../raft/model/LogIndex.ts"
@@ -17,6 +21,7 @@ export class BinaryTooOld extends Stop<BinaryTooOld>()("BinaryTooOld", {
   machine: Schema.String,
   /** The index at which the version changed, or the last index of the snapshot with this version. */
   index: LogIndex,
+  /** The version that the group runs. */
   version: Schema.Natural,
   /** The highest version that this binary supports. */
   supported: Schema.Natural
@@ -39,13 +44,14 @@ export class BinaryTooOld extends Stop<BinaryTooOld>()("BinaryTooOld", {
  */
 export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()("IncompatibleSchema", {
   machine: Schema.String,
+  /** The version with which the data was written. */
   version: Schema.Natural,
   detail: Schema.String,
-  /** The oldest version that this binary supports, if `version` is older. */
+  /** Present if `version` was deleted from the code: the oldest version that this binary supports. */
   firstVersion: Schema.optionalKey(Schema.Natural),
   /**
-   * For an imported database: the number of migrations that make up the expected schema. `detail` lists every
-   * difference.
+   * Present if an imported database does not have the expected schema: the number of migrations that make up
+   * that schema. `detail` then lists every difference.
    */
   importedMigrations: Schema.optionalKey(Schema.Natural)
 }) {
@@ -79,7 +85,10 @@ export class IncompatibleSchema extends Schema.TaggedError<IncompatibleSchema>()
  */
 export class MigrationFailed extends Stop<MigrationFailed>()("MigrationFailed", {
   machine: Schema.String,
-  /** The migration's position and name, such as "migration 3 (0002_prices)". */
+  /**
+   * The migration's position and name, such as "migration 3 (0002_prices)". If the migrations are too large,
+   * it is their range, such as "migrations 3 to 7".
+   */
   migration: Schema.String,
   detail: Schema.String,
   /** Present if the new migrations are too large for one release: the position of the last one that fits. */
@@ -134,9 +143,12 @@ export class EngineMismatch extends Stop<EngineMismatch>()("EngineMismatch", {
   own: EngineVersion,
   /** The versions on the leader that wrote the entry, or on `voter`. */
   needed: EngineVersion,
-  /** The statement or the migration. */
+  /** Describes the SQL statement or the migration that can't be run. */
   detail: Schema.String,
-  /** Present if the node did not request its migration, because this voter could not run it. */
+  /**
+   * Present if the node stopped before it asked the leader to run its new migrations: a voter that has a
+   * different version of SQLite, and so could not run them.
+   */
   voter: Schema.optionalKey(NodeId)
 }) {
   override get message() {

@@ -1,4 +1,14 @@
-/** All reasons with which a method of a state machine can fail, their groups, and their Schemas. */
+/**
+ * Lists all reasons with which a method of a state machine can fail, both Raft's and those of this folder,
+ * and defines their Schemas. A failure has two forms:
+ *
+ * - Inside a node and on the wire, it is a `SpecificReason`, such as `CommandTooLarge`.
+ * - A caller gets a `RaftErrorReason`. There, reasons that callers handle in the same way are wrapped in one of
+ *   four _groups_, such as `InvalidInput`, whose `cause` is the specific reason.
+ *
+ * Each reason's base class decides its group (see `raft/errors/Reason.ts`). A new reason must be added to
+ * `SpecificReason`, or it can't be sent to another process.
+ */
 import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import { CommandFailed, CommandTooLarge, InvalidArgument } from "../../raft/errors/CallErrors.ts"
@@ -29,6 +39,7 @@ import { BinaryTooOld, EngineMismatch, MigrationChanged, MigrationFailed } from 
  * @category models
  */
 export const SpecificReason = Schema.Union([
+  // Without a group
   NotLeader,
   NoLeader,
   Unreachable,
@@ -44,21 +55,21 @@ export const SpecificReason = Schema.Union([
   QueryTooExpensive,
   QueryStalled,
   QuotaExceeded,
-  // InvalidInput
+  // The group `InvalidInput`
   InvalidArgument,
   InvalidCommand,
   InvalidQuery,
   CommandTooLarge,
   IdempotencyKeyReused,
-  // Denied
+  // The group `Denied`
   AccessDenied,
   Forbidden,
-  // RolloutPending
+  // The group `RolloutPending`
   VersionNotActive,
   MachineNotActive,
   MigrationPending,
   ApiMismatch,
-  // NodeStopped
+  // The group `NodeStopped`
   ...raftStops,
   BinaryTooOld,
   MigrationFailed,
@@ -69,6 +80,7 @@ export const SpecificReason = Schema.Union([
 ])
 export type SpecificReason = typeof SpecificReason.Type
 
+/** The specific reasons of a group. With `undefined`, those that belong to no group. */
 type InGroup<Group> = Extract<SpecificReason, { readonly group: Group }>
 
 /**
@@ -112,12 +124,13 @@ export type NodeStopped = ReasonGroup<InGroup<"NodeStopped">>
 export type RaftErrorReason = InGroup<undefined> | InvalidInput | Denied | RolloutPending | NodeStopped
 
 const isSpecific = Schema.is(SpecificReason)
-const isReason = (value: unknown): value is RaftErrorReason =>
+const isRaftErrorReason = (value: unknown): value is RaftErrorReason =>
   isSpecific(value instanceof ReasonGroup ? value.cause : value)
 
+// The encoded form has no groups. Decoding wraps a specific reason in its group, and encoding unwraps it.
 export const RaftErrorReason = SpecificReason.pipe(
   Schema.decodeTo(
-    Schema.declare(isReason, { expected: "a reason of a state machine's method" }),
+    Schema.declare(isRaftErrorReason, { expected: "a reason of a state machine's method" }),
     SchemaTransformation.transform({
       decode: (reason): RaftErrorReason => toGroup<RaftErrorReason>(reason),
       encode: (reason): SpecificReason => specificOf(reason)
@@ -141,9 +154,14 @@ export const RaftErrorSchema = Schema.TaggedStruct("RaftError", { reason: RaftEr
   )
 )
 
-/** Whether the node that was asked is the cause, so that another node may serve the call at once. */
-export const isNodeFault = (reason: Reason): boolean =>
-  isStop(specificOf(reason)) ||
-  [NotLeader, NoLeader, Lagging, OutcomeUnknown, MigrationPending].some(
-    (Class) => specificOf(reason) instanceof Class
-  )
+/** The reasons, other than a stop, that say something about one node and not about the call. */
+const nodeFaultClasses = [NotLeader, NoLeader, Lagging, OutcomeUnknown, MigrationPending]
+
+/**
+ * Whether the cause of a failure lies with the node that was asked, so that another node may be able to serve
+ * the call at once. That does not make it safe to send a command again: check the reason's `outcome` first.
+ */
+export const isNodeFault = (reason: Reason): boolean => {
+  const specific = specificOf(reason)
+  return isStop(specific) || nodeFaultClasses.some((Class) => specific instanceof Class)
+}

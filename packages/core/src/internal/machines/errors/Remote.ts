@@ -1,19 +1,22 @@
-/** The reasons that only a remote client meets. */
+/** The reasons that only a remote client gets, because they concern its connection to the nodes. */
 import * as Schema from "effect/Schema"
 import { type Outcome, Permanent, Temporary } from "../../raft/errors/Reason.ts"
 
 /**
  * No node accepted a remote client's request within `waitedMillis`. The call had no effect.
  *
- * If `isRetryable` is false, the nodes refuse this client. For a client that they have served before, that
- * means that the cluster has been restored or recovered, and a new client is accepted. If that is refused
- * too, its certificate, login or options are at fault.
+ * If `isRetryable` is false, the nodes refuse this client. If they have served it before, the cluster has
+ * since been restored or recovered, and you must create a new client. If the nodes refuse a new client too,
+ * check its certificate, login and options.
  *
  * @since 0.1.0
  * @category errors
  */
 export class Unreachable extends Temporary<Unreachable>()("Unreachable", {
-  /** 0 if the nodes refuse the client or its request, in which case retrying will not help. */
+  /**
+   * How long the client has tried. It is 0 if the nodes refuse the client or its request, in which case
+   * retrying will not help.
+   */
   waitedMillis: Schema.Finite,
   /** The most recent failure. */
   detail: Schema.String
@@ -44,8 +47,8 @@ export class QueryStalled extends Permanent<QueryStalled>()("QueryStalled", {
 }
 
 /**
- * The answer to a remote client is larger than the node may send. With `isApplied` it is the reply to a
- * command, which took effect.
+ * The answer to a remote client is larger than the node may send. If `isApplied` is true, the answer is the
+ * reply to a command, which took effect.
  *
  * @since 0.1.0
  * @category errors
@@ -56,11 +59,12 @@ export class AnswerTooLarge extends Permanent<AnswerTooLarge>()("AnswerTooLarge"
   isApplied: Schema.Boolean
 }) {
   override get message() {
-    const what = this.isApplied ? "The command was applied, but its reply" : "The answer"
-    return `${what} takes ${this.bytes} bytes; at most ${this.maxBytes} are sent to a remote client. Define a query that returns a part of it, or raise maxAnswerBytes on the nodes`
+    const subject = this.isApplied ? "The command was applied, but its reply" : "The answer"
+    return `${subject} takes ${this.bytes} bytes; at most ${this.maxBytes} are sent to a remote client. Define a query that returns a part of it, or raise maxAnswerBytes on the nodes`
   }
 
   override get outcome(): Outcome {
+    // `Outcome` has no value for a command that is known to have taken effect.
     return this.isApplied ? "unknown" : "none"
   }
 }

@@ -1,5 +1,7 @@
 /**
- * The reasons of a call that has to wait until a rollout is finished, which can take much longer than a call.
+ * The reasons why a call can't be served until a new release of the application has been rolled out to the
+ * nodes. They form the group `RolloutPending`. They count as retryable, but a rollout can take much longer
+ * than a call's timeout.
  */
 import * as Schema from "effect/Schema"
 import { makeBase } from "../../raft/errors/Reason.ts"
@@ -16,7 +18,7 @@ const Rollout = makeBase("RolloutPending", { isRetryable: true })
  * @category errors
  */
 export class VersionNotActive extends Rollout<VersionNotActive>()("VersionNotActive", {
-  /** The version that introduced the method. */
+  /** The version that introduced the method, or a field that the call sets. */
   needed: Schema.Natural,
   /** The version that the group runs. */
   current: Schema.Natural
@@ -35,7 +37,9 @@ export class VersionNotActive extends Rollout<VersionNotActive>()("VersionNotAct
 export class MachineNotActive extends Rollout<MachineNotActive>()("MachineNotActive", {
   machine: Schema.String,
   isRemoved: Schema.Boolean,
-  /** The members that have not announced it to the leader. */
+  /**
+   * The members that lack the state machine, or have not connected to the leader to say that they have it.
+   */
   lacking: Schema.Array(NodeId)
 }) {
   override get message() {
@@ -71,14 +75,15 @@ export class MigrationPending extends Rollout<MigrationPending>()("MigrationPend
 
 /**
  * The members have different methods or Schemas for a SQL machine, and this node cannot decode the call
- * exactly. The call had no effect. Sessions and remote clients retry it until a node that understands it has
- * taken over or they time out.
+ * exactly. For example, the call has a field that only another release knows. The call had no effect.
+ * Sessions and remote clients retry it until a node that understands it has taken over or they time out.
  *
  * @since 0.1.0
  * @category errors
  */
 export class ApiMismatch extends Rollout<ApiMismatch>()("ApiMismatch", {
   machine: Schema.String,
+  /** The node that cannot decode the call. */
   nodeId: NodeId,
   detail: Schema.String
 }) {

@@ -17,9 +17,9 @@ export class SessionExpired extends Temporary<SessionExpired>()("SessionExpired"
   outcome: Schema.Literals(["none", "unknown"])
 }) {
   override get message() {
-    const earlier =
+    const warning =
       this.outcome === "unknown" ? "; an earlier attempt of the command may have taken effect" : ""
-    return `Session ${show(this.session)} has expired or was closed${earlier}`
+    return `Session ${show(this.session)} has expired or was closed${warning}`
   }
 }
 
@@ -32,7 +32,9 @@ export class SessionExpired extends Temporary<SessionExpired>()("SessionExpired"
  */
 export class AlreadyAcknowledged extends Permanent<AlreadyAcknowledged>()("AlreadyAcknowledged", {
   session: SessionId,
+  /** The command's number within its session. */
   sequence: Schema.Natural,
+  /** The client has declared that it will not send any command with a lower number again. */
   acknowledgedBelow: Schema.Natural
 }) {
   override get message() {
@@ -65,6 +67,7 @@ export class IdempotencyKeyReused extends Invalid<IdempotencyKeyReused>()("Idemp
  * @category errors
  */
 export class StaleToken extends Permanent<StaleToken>()("StaleToken", {
+  /** The command's fencing token, which is the term of the replaced leader. */
   token: Schema.Natural,
   /** The term of the current leader, which is also its token. */
   term: Term

@@ -1,5 +1,7 @@
 /**
- * What a node offers to `@effect-raft/archive`: its applied entries, and the digests that a majority has
+ * What a node offers to the package `@effect-raft/archive`, which uploads the log and backups for
+ * point-in-time recovery. The archiver reads the node through these functions. It also attaches an
+ * `ArchiveObserver`, to which the node reports its applied entries and the digests that a majority has
  * confirmed.
  */
 import type * as Context from "effect/Context"
@@ -12,25 +14,18 @@ import type { ArchiveObserver, MachineHost } from "./MachineHost.ts"
 
 export type ArchiveSource = ReturnType<typeof make>
 
-/** `context` has the registry and the attributes of the node's metrics. */
+/**
+ * The archive's gauges are registered in `context`, which has the registry and the attributes of the node's
+ * metrics.
+ */
 export const make = (node: MachineHost, context: Context.Context<never>) => ({
   /**
-   * Calls the observer until the Scope closes, first with what is already applied. A node has at most one.
+   * Reports to the observer, and publishes its status as metrics, until the Scope closes. The first report
+   * comes at once, and covers the entries that are already applied. A node can have only one observer, so
+   * check `observer()` first.
    */
   attach: Effect.fnUntraced(function* (observer: ArchiveObserver) {
-    const register = (metric: Metric.Gauge<number>, read: () => number) =>
-      Metric.registerUnsafe(metric, context, {
-        get: () => ({ value: read() }),
-        update: constVoid,
-        modify: constVoid
-      })
-    const gauges = [
-      register(MachineMetrics.archiveLagSeconds, () => (observer.status().lagMillis ?? 0) / 1000),
-      register(MachineMetrics.archiveFailing, () => (observer.status().problem === null ? 0 : 1)),
-      register(MachineMetrics.archiveContinued, () =>
-        observer.status().continuedMarker === undefined ? 0 : 1
-      )
-    ]
+    const gauges = registerGauges(observer, context)
     node.archive.current = observer
     observer.onApplied(node.state().log, node.applier.appliedIndex())
     yield* Effect.addFinalizer(() =>
@@ -40,20 +35,45 @@ export const make = (node: MachineHost, context: Context.Context<never>) => ({
       })
     )
   }, Effect.uninterruptible),
+  /** The attached observer, if there is one. */
   observer: () => node.archive.current,
   /** The node's log, whose last entries may not be committed. */
   log: () => node.state().log,
+  /** The metadata of the node's newest snapshot, if it has one. */
   snapshot: () => node.state().snapshot,
   /**
-   * The index of the last applied change of the machines or migration, or 0. Earlier entries may need an
-   * earlier release.
+   * The index of the last applied entry that upgraded, migrated or removed a state machine, or changed its
+   * version of SQLite; 0 if there is none. Replaying the entries before it may need an earlier release, so
+   * the archiver takes a new backup after it.
    */
   lastChangeIndex: () => node.replicas.lastChangeIndex(),
-  /** From now on the node refuses proposals whenever it leads. Only for a node that is about to stop. */
+  /**
+   * From now on, the node refuses proposals whenever it is the leader. The archiver calls this when the node
+   * is about to stop, because nobody would archive the writes that the node accepted afterwards.
+   */
   refuseProposals: node.refuseProposals,
   /** Waits until the entries that are in the log now are applied. */
   awaitApplied: Effect.suspend(() => node.applier.appliedBeyond(node.state().log.lastIndex - 1)),
-  /** The log's time now, in milliseconds since the epoch. */
+  /**
+   * The current time on the clock that gives log entries their timestamps, in milliseconds since the epoch.
+   */
   logMillis: () =>
     Timestamps.current(node.state(), { nowMillis: node.nowMillis(), wallMillis: node.wallMillis() })
 })
+
+/**
+ * These gauges are never updated. Each one asks the observer for its status whenever the metrics are read.
+ */
+const registerGauges = (observer: ArchiveObserver, context: Context.Context<never>) => {
+  const register = (metric: Metric.Gauge<number>, read: () => number) =>
+    Metric.registerUnsafe(metric, context, {
+      get: () => ({ value: read() }),
+      update: constVoid,
+      modify: constVoid
+    })
+  return [
+    register(MachineMetrics.archiveLagSeconds, () => (observer.status().lagMillis ?? 0) / 1000),
+    register(MachineMetrics.archiveFailing, () => (observer.status().problem === null ? 0 : 1)),
+    register(MachineMetrics.archiveContinued, () => (observer.status().continuedMarker === undefined ? 0 : 1))
+  ]
+}

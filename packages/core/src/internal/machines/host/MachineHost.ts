@@ -1,6 +1,9 @@
 /**
- * What the parts above Raft share: the state machines of a node, and what they may use of Raft (see
- * `RaftHandle`).
+ * The context that the modules above Raft share, and usually call `node`. It extends `RaftHandle`, which is
+ * all that they may use of Raft, with the node's state machines and what those have in common.
+ * `MachineRecovery` builds it when the node starts.
+ *
+ * "Host" here means the node that hosts the state machines, not a computer.
  */
 import type * as MutableRef from "effect/MutableRef"
 import type * as Scope from "effect/Scope"
@@ -21,16 +24,24 @@ import type { SlowSteps } from "../replica/SlowSteps.ts"
 import type { Reply } from "../sessions/EntryResult.ts"
 import type { SpecificReason } from "../../../RaftError.ts"
 
-/** The archiver of a node (see ArchiveSource). Its functions run in the node's fibers, and must not throw. */
+/**
+ * What the node tells its archiver, which attaches itself through `ArchiveSource`. These functions run in the
+ * node's fibers, and must not throw.
+ */
 export interface ArchiveObserver {
   /**
-   * Called after each batch, before a snapshot can remove its entries, and before a caller gets its reply and
-   * may stop the node.
+   * Called after each batch of entries is applied. No snapshot can have removed those entries from `log` yet.
+   * And no caller has its reply yet, so none can have reacted by stopping the node.
    */
   readonly onApplied: (log: RaftLog, appliedIndex: LogIndex.LogIndex) => void
+  /** Called when a majority has turned out to have the same digests of its states as this node. */
   readonly onConfirmed: (digests: RecordedDigests) => void
-  /** At `index`, a member had a different state than the majority. */
+  /**
+   * Called when another member has turned out to have a different state at `index` than a majority that
+   * includes this node.
+   */
   readonly onOutvoted: (index: number) => void
+  /** The archiver's own report, for the node's status and metrics. */
   readonly status: () => ArchiveStatus
 }
 
@@ -40,17 +51,27 @@ export interface MachineHost
     MachineHealth.WithHealth,
     Pick<CheckedNode, "platform"> {
   readonly config: MachineConfig
+  /** What the node's store records about itself, including the fields that the state machines have added. */
   readonly identity: () => StoredIdentity
+  /** This node's running instance of each state machine. */
   readonly replicas: Replicas
   /** What the node found in its store when it started. */
   readonly recovered: RaftHandle<Reply, SpecificReason>["recovered"] & CheckedNode["recovered"]
+  /** Times synchronous work, such as a handler, and warns if it blocks the event loop for too long. */
   readonly slowSteps: SlowSteps
+  /** Knows which members have which state machines, and in which versions. */
   readonly rollout: Rollout
+  /** Knows which release of the application each connected peer runs. */
   readonly releases: Releases
-  /** Tells a test of a defect that no caller sees. */
+  /**
+   * Reports an error in the application's code that no caller sees, so that the application's test can fail.
+   */
   readonly onDefect: OnDefect
-  /** Empty without an archive. */
+  /** The attached archiver, or `undefined` while there is none. Only `ArchiveSource` sets it. */
   readonly archive: MutableRef.MutableRef<ArchiveObserver | undefined>
-  /** Closes after the node's fibers and connections, and before its store. */
+  /**
+   * A Scope that closes after the node's fibers and connections have ended, but while its store is still
+   * open. Its finalizers can therefore save something about the final state.
+   */
   readonly lastScope: Scope.Scope
 }
