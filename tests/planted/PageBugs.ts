@@ -32,8 +32,8 @@ export const pageBugs: ReadonlyArray<Bug> = [
     ...oneState,
     name: "pages: a set sends its results when a time slice ends, before all are up to date",
     file: "machines/live/QuerySets.ts",
-    find: "if (!bringUpToDate()) {\n      onReady()\n      return undefined\n    }",
-    replace: "if (!bringUpToDate()) onReady()"
+    find: "onReady()\n      return undefined",
+    replace: "onReady()"
   },
   {
     ...oneState,
@@ -70,7 +70,7 @@ export const pageBugs: ReadonlyArray<Bug> = [
     ...neverBack,
     name: "pages: a query joins its set without a linearizable read",
     file: "machines/live/QuerySets.ts",
-    find: "host.afterBarrier<true>({ next: () => true, close: watch.close }, onReady)",
+    find: "options.afterBarrier<true>({ next: () => true, close: watch.close }, onReady)",
     replace: "{ next: () => true as const, close: watch.close }\nonReady()"
   },
   {
@@ -157,8 +157,8 @@ export const pageBugs: ReadonlyArray<Bug> = [
     ...included,
     name: "pages: a set watches only the latest key",
     file: "machines/live/QuerySets.ts",
-    find: "if (watchedKeys.size >= maxWatchedKeys)",
-    replace: "if (watchedKeys.size >= Math.min(1, maxWatchedKeys))"
+    find: "if (watched.size >= maxWatchedKeys)",
+    replace: "if (watched.size >= Math.min(1, maxWatchedKeys))"
   },
   {
     ...included,

@@ -304,10 +304,7 @@ it.effect("after hundreds of slow runs outside of any slot, the next slot comes 
       yield* TestClock.adjust(20)
       budget.recordRun(cost, beganMillis)
     }
-    const next = () => {
-      if (budget.isInSlot()) return "answer"
-      throw cost
-    }
+    const next = () => (budget.isInSlot() ? "answer" : new TimeBudget.NeedsSlot(cost))
     const paced = budget.pace({ next, close: constVoid }, constVoid)
     assert.isUndefined(paced.next())
     yield* TestClock.adjust("4 seconds")
