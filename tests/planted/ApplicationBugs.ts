@@ -63,7 +63,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 8,
     claim: exactlyOnce,
     file: "machines/replica/ReplicaTables.ts",
-    find: "items.install()",
+    find: "scheduleRestoration.install()",
     replace: "",
     aim: Aims.powerCuts
   },

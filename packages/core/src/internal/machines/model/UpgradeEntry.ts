@@ -1,10 +1,13 @@
 /**
- * The payload of an `Upgrade` entry: the new version of its state machine as a little-endian float64. The
- * first entry of a machine creates it, so an upgrade to the current version does only that. The version -1
- * removes the machine.
+ * The payload of an `Upgrade` entry: the new version of the entry's state machine, as a little-endian
+ * float64.
+ *
+ * The entry has two more uses. A state machine is created by its first entry, so an upgrade to the version at
+ * which it begins just creates it. And an upgrade to the version `removed` removes it.
  */
 import * as Schema from "effect/Schema"
 
+/** Takes the place of the version in an entry that removes the state machine. */
 export const removed = -1
 
 const versionBytes = 8

@@ -1,9 +1,11 @@
 /**
- * The state machines of a node. They share the log and its clock, and nothing else: each entry belongs to one
- * of them.
+ * The replicas of all state machines on a node. They share the log and its clock, and nothing else. This
+ * class passes each entry to the state machine that it belongs to, and combines their snapshots and digests.
+ * An exception from it stops the node, for example if the log has a state machine that this binary lacks.
  *
- * At most one has a database, and commits it with its own position. After a restart it may be ahead of the
- * others, which begin at the stored snapshot. So it gets no entry and no snapshot up to that position, its
+ * At most one of them has a database in files, which is committed independently of the node's snapshots.
+ * After a restart it may therefore be ahead of the others, which begin at the stored snapshot. While they
+ * replay the log, it gets no entry and no snapshot up to the index that its files have reached, its
  * `openedIndex`.
  */
 import { constVoid } from "effect/Function"
@@ -30,14 +32,14 @@ import { Kind } from "../model/EntryKinds.ts"
 
 /** What the state machines contribute to a snapshot. Later entries do not change it. */
 export interface ReplicasSnapshot {
-  /** Of the last entry. */
+  /** The log's clock at the last entry that the snapshot includes. */
   readonly clock: LogClock
   readonly machines: ReadonlyArray<Section>
   readonly removed: ReadonlyArray<RemovedMachine>
   readonly chunks: Iterable<Uint8Array>
 }
 
-/** Completes the metadata that Raft has made for a snapshot. */
+/** Adds the state machines' fields to the metadata that Raft has made for a snapshot. */
 export const completeMeta = (
   meta: SnapshotMeta,
   { clock, machines, removed }: Omit<ReplicasSnapshot, "chunks">
@@ -53,14 +55,21 @@ export const completeMeta = (
 export class Replicas {
   /** The replicas in the order in which the application lists their machines. */
   readonly listed: ReadonlyArray<Replica.Replica>
-  /** The replicas in the order of their sections in a snapshot. */
+  /**
+   * The replicas in the order of their sections in a snapshot: by id, but with a database last, because its
+   * files end the snapshot (see `Sections`).
+   */
   readonly all: ReadonlyArray<Replica.Replica>
   private readonly byId: ReadonlyMap<MachineId, Replica.Replica>
-  /** The machines that were removed, in that order. This binary may not have them any more. */
+  /**
+   * The state machines that were removed, in the order of their removal. This binary may no longer have them.
+   */
   removed: ReadonlyArray<RemovedMachine> = []
-  /** The number of `Upgrade` entries that were applied. */
+  /**
+   * The number of `Upgrade` entries that were applied. `MachineApplier` watches it to log changes of version.
+   */
   upgrades = 0
-  /** The log's clock at the last entry. The next entry shows whether a new term begins. */
+  /** The log's clock at the last applied entry, or at the end of a snapshot that was restored after it. */
   clock: LogClock = {
     index: LogIndex.zero,
     term: Term.zero,
@@ -73,11 +82,7 @@ export class Replicas {
     machines: ReadonlyArray<Machine>,
     makeReplica: (machine: Machine) => Replica.Replica = Replica.make
   ) {
-    this.all = machines
-      .toSorted(
-        (a, b) => Number(a.databasePort !== undefined) - Number(b.databasePort !== undefined) || a.id - b.id
-      )
-      .map((machine) => makeReplica(machine))
+    this.all = machines.toSorted(compareBySectionOrder).map((machine) => makeReplica(machine))
     this.byId = new Map(this.all.map((replica) => [replica.machine.id, replica]))
     this.listed = machines.map(({ id }) => this.byId.get(id)!)
   }
@@ -86,7 +91,11 @@ export class Replicas {
     return this.byId.get(id)
   }
 
-  /** The log's clock at the next entry. */
+  /**
+   * Computes the log's clock at the entry that is applied next, without advancing it. `uptimeMillis` is the
+   * clock for leases. It leaves out the time between the entries of two terms, so that neither an election
+   * nor a new leader's wall clock can make a lease expire.
+   */
   clockAt({ index, term, timestampMillis }: LogEntry): LogClock {
     const before = this.clock
     const isSameTerm = term === before.term
@@ -103,30 +112,47 @@ export class Replicas {
   routeEntry(entry: LogEntry, decoded?: Tagged): EntryResult.EntryResult {
     const { index } = entry
     const before = this.clock
-    const clock = (this.clock = this.clockAt(entry))
-    // A migration is committed before its entry is applied (see `MigrationPlan`), so nothing may expire or be
-    // scrubbed with it.
+    const clock = this.clockAt(entry)
+    this.clock = clock
+
+    // Time passes for all replicas, except for one that this entry migrates. Its files have already committed
+    // the migration, together with its tables as they were before the entry (see `MigrationPlan`). If
+    // anything expired or was cleaned up now, the replica would differ from what was committed.
     const migrated = entry.kind === Kind.Migration ? this.byId.get(entry.machine) : undefined
-    for (const replica of this.all)
+    for (const replica of this.all) {
       if (index > replica.openedIndex && replica !== migrated) replica.advance(before, clock)
+    }
+    // The entry belongs to no state machine, like a no-op or a change of the membership.
     if (entry.machine === 0) return EntryResult.done
 
     const replica = this.byId.get(entry.machine)
     if (replica === undefined) {
-      if (this.removed.some(({ name }) => machineIdOf(name) === entry.machine)) return EntryResult.ignored
+      // A binary may lack a removed state machine, whose entries can still follow its removal in the log.
+      const wasRemoved = this.removed.some(({ name }) => machineIdOf(name) === entry.machine)
+      if (wasRemoved) return EntryResult.ignored
       throw new Error(describeMissing("a state machine"))
     }
-    if (entry.kind === Kind.Upgrade) this.upgrades += 1
-    if (entry.kind === Kind.Upgrade && UpgradeEntry.fromPayload(entry.payload) === UpgradeEntry.removed) {
-      const { name } = replica.machine
-      if (!this.removed.some((each) => each.name === name)) this.removed = [...this.removed, { name, index }]
-      replica.remove()
-      return EntryResult.done
+    if (entry.kind === Kind.Upgrade) {
+      this.upgrades += 1
+      if (UpgradeEntry.fromPayload(entry.payload) === UpgradeEntry.removed) {
+        this.removeMachine(replica, index)
+        return EntryResult.done
+      }
     }
     return index <= replica.openedIndex ? EntryResult.ignored : replica.applyEntry(entry, clock, decoded)
   }
 
-  /** The index of the last removal of a machine, or the highest `changeIndex`. */
+  /** If the log removes a state machine twice, the index of the first removal is kept. */
+  private removeMachine(replica: Replica.Replica, index: LogIndex.LogIndex): void {
+    const { name } = replica.machine
+    if (!this.removed.some((each) => each.name === name)) this.removed = [...this.removed, { name, index }]
+    replica.remove()
+  }
+
+  /**
+   * The index of the last removal, upgrade or change of the SQLite version. A binary without the old code can
+   * start only from a snapshot that includes this index.
+   */
   lastChangeIndex(): number {
     let index = this.removed.at(-1)?.index ?? 0
     for (const { changeIndex } of this.all) index = Math.max(index, changeIndex())
@@ -134,8 +160,8 @@ export class Replicas {
   }
 
   /**
-   * The index of the saved state from which a machine has started, if the others have started from
-   * `snapshotIndex`.
+   * The index after which the state machine `name` began its replay, if the node started from a snapshot at
+   * `snapshotIndex`. It is later than that for a database whose files were ahead of the snapshot.
    */
   savedIndex(name: string, snapshotIndex: number): number {
     return Math.max(snapshotIndex, this.all.find(({ machine }) => machine.name === name)?.openedIndex ?? 0)
@@ -146,8 +172,9 @@ export class Replicas {
   }
 
   /**
-   * A snapshot after the last entry. Of the SQL machine it has only the sessions and the schedule, which end
-   * the chunks.
+   * A snapshot after the last applied entry. For a state machine in files, it has only the tables, such as
+   * the sessions, and not the state. Those tables end the chunks, so that a copy of the files can follow
+   * them.
    */
   readonly snapshot = (capture = (replica: Replica.Replica) => replica.snapshot()): ReplicasSnapshot => {
     const parts = this.present().map(capture)
@@ -159,7 +186,10 @@ export class Replicas {
     }
   }
 
-  /** Captures the machines with these names for their digests; by default all. */
+  /**
+   * Captures the state machines with these names, by default all, so that their digests can be computed
+   * later.
+   */
   readonly digest = (names?: ReadonlyArray<string>): Captured =>
     this.present()
       .filter(({ machine }) => names?.includes(machine.name) ?? true)
@@ -171,11 +201,13 @@ export class Replicas {
     const parts = machines.map((section): Restoration => {
       const replica = this.byId.get(machineIdOf(section.name))
       if (replica === undefined) throw new Error(describeMissing(`the state machine ${section.name}`))
+      // A database always has the last section, so the writer of this snapshot had no database for it.
       if (replica.isInFiles && section !== machines.at(-1))
         throw new Error(
           `the snapshot has ${section.name} as an in-memory state, but this binary has a database for it`
         )
-      return replica.isInFiles && lastIndex <= replica.openedIndex
+      const filesIncludeSnapshot = replica.isInFiles && lastIndex <= replica.openedIndex
+      return filesIncludeSnapshot
         ? { add: constVoid, finish: constVoid }
         : replica.restore(section, lastIndex)
     })
@@ -200,6 +232,11 @@ export class Replicas {
       }
     }
   }
+}
+
+const compareBySectionOrder = (a: Machine, b: Machine): number => {
+  const rank = ({ databasePort }: Machine) => (databasePort === undefined ? 0 : 1)
+  return rank(a) - rank(b) || a.id - b.id
 }
 
 const describeMissing = (what: string): string =>

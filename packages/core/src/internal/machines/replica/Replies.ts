@@ -1,4 +1,7 @@
-/** Encodes what a replica has returned for an entry, for a session or for a caller. */
+/**
+ * Converts the result of applying an entry into the bytes of a reply, which is sent to a caller or kept for a
+ * retry.
+ */
 import { CommandFailed } from "../../../RaftError.ts"
 import type { Applied } from "../../raft/calls/Proposals.ts"
 import { messageOf } from "../../util/ErrorText.ts"
@@ -9,16 +12,21 @@ import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import type { EntryResult, Reply } from "../sessions/EntryResult.ts"
 import { answerCodec, type SessionAnswer } from "../sessions/SessionRecord.ts"
 
-/** Encodes a reply. If it does not match its schema, only the call fails, not the node. */
+/**
+ * Encodes what a handler has returned, with the Schemas of the version that the handler belongs to. A result
+ * that does not match its Schema gives a `CommandFailed` instead of an exception, so that only this call
+ * fails, and the node keeps running.
+ */
 export const encodeReply = (
   machine: Machine,
   index: LogIndex,
   result: CommandResult
 ): Uint8Array | CommandFailed => {
+  // The reply of a SQL command comes from the log, where the leader has put it already encoded.
   if (result.encoded !== undefined) return result.encoded
   try {
-    const author = result.version === machine.version ? machine : Versions.at(machine, result.version)
-    return author.encodeReply(result)
+    const handlerVersion = result.version === machine.version ? machine : Versions.at(machine, result.version)
+    return handlerVersion.encodeReply(result)
   } catch (cause) {
     return new CommandFailed({
       index,
@@ -28,7 +36,10 @@ export const encodeReply = (
   }
 }
 
-/** Encodes the reply to a proposal, unless it was forwarded and the leader has done so. */
+/**
+ * Encodes the reply to a proposal. If the proposal was forwarded, the leader has already done so. An entry
+ * without a command has an empty reply.
+ */
 export const encodeApplied = (
   machine: Machine,
   { index, reply }: Applied<Reply | Uint8Array>
@@ -48,7 +59,10 @@ export const encodeApplied = (
   }
 }
 
-/** The answer to the proposal of a session's record, forwarded or not. */
+/**
+ * Extracts the answer from the result of proposing a session's record. It arrives as bytes if the record was
+ * forwarded to the leader.
+ */
 export const toSessionAnswer = ({ reply }: { readonly reply: EntryResult | Uint8Array }): SessionAnswer => {
   if (reply instanceof Uint8Array) return answerCodec.decode(reply)
   if (reply._tag !== "SessionAnswer") throw new Error(`A session's record has the result ${reply._tag}`)
