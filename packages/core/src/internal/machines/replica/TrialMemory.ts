@@ -4,8 +4,8 @@
  *
  * A trial needs memory for two further states: the copy, and what `migrate` makes of it. The size of the heap
  * doesn't tell how much that is, because it includes the application's own memory. So the size of the state
- * is estimated from its values. Whatever can't be measured is assumed to fit, and that includes a
- * `Structure`, which may hide its contents.
+ * is estimated from its values. Whatever can't be measured is assumed to fit, and that includes a `Structure`
+ * (a state that the application implements itself, without a Schema), which may hide its contents.
  */
 import * as Effect from "effect/Effect"
 import * as HashSet from "effect/HashSet"
@@ -52,17 +52,18 @@ const outsideLatin1 = /[\u0100-\uffff]/
 export const fits = Effect.fnUntraced(function* (heap: Heap["Service"], replica: Replica) {
   if (heap.isLimitEnforced === false) return true
   if (!Versions.at(replica.machine, replica.version()).hasSchema) return true
-  // Even if the whole heap is state, there is space for it twice more.
+  // Even if everything in the heap is state, there is space for two more of it.
   if (heap.allocatedBytes() <= heap.limitBytes / 3) return true
 
-  const stateBytes = yield* estimateBytes(
-    replica.view().state,
-    Math.max(smallStateBytes, heap.limitBytes / 3)
-  )
-  // The copy also has the replica's tables, but `migrate` doesn't copy those again.
+  // A state above a third of the limit can't fit three times, so its exact size doesn't matter.
+  const maxBytes = Math.max(smallStateBytes, heap.limitBytes / 3)
+  const stateBytes = yield* estimateBytes(replica.view().state, maxBytes)
+  // The copy also has the idempotency keys, the schedule and the sessions, but `migrate` doesn't copy those
+  // again.
   const tableBytes = replica.keys.bytes + replica.schedule.bytes + replica.sessions.bytes
   if (stateBytes + tableBytes <= smallStateBytes) return true
 
+  /** Whether the trial fits into a heap of which `usedBytes` are taken. */
   const fitsBeside = (usedBytes: number): boolean => {
     // The estimate can be too high, but the state can't be larger than the heap that contains it.
     const trialBytes = Math.min(2 * stateBytes + tableBytes, 2 * usedBytes)
@@ -74,8 +75,9 @@ export const fits = Effect.fnUntraced(function* (heap: Heap["Service"], replica:
 })
 
 /**
- * The size of the heap without garbage. The result of the last collection won't do, because it may date from
- * before this node had loaded its state.
+ * Requests a garbage collection, and returns the size of the heap after it. The result of the last collection
+ * won't do, because it may date from before this node had loaded its state. `usedBytes` changes only with a
+ * collection, so a new value shows that one has happened. After the timeout, this returns the old value.
  */
 const measureAfterCollection = Effect.fnUntraced(function* (heap: Heap["Service"]) {
   const previousBytes = heap.usedBytes()
@@ -88,8 +90,8 @@ const measureAfterCollection = Effect.fnUntraced(function* (heap: Heap["Service"
 })
 
 /**
- * Estimates the memory that a copy of an immutable state takes. It stops counting once it is above
- * `maxBytes`, because a third of the heap's limit is already too much.
+ * Estimates the memory that a copy of an immutable state takes, by a depth-first walk through its values. It
+ * stops counting once the sum is above `maxBytes`.
  */
 export const estimateBytes = Effect.fnUntraced(function* (state: unknown, maxBytes: number) {
   /** For each object on the path to the current value, the children that are still to be counted. */
@@ -121,6 +123,9 @@ const estimateOwnBytes = (value: unknown): number => {
   return Predicate.isObjectOrArray(value) ? bytesPer.object : bytesPer.numberOrBoolean
 }
 
-/** Lists the values of a Struct, or the pairs of key and value of a Record, as a Map would. */
+/**
+ * Lists what to count for a plain object. For a Record, those are the pairs of key and value, as for a Map.
+ * For a Struct, they are the values, and only unusually long keys, which probably are data.
+ */
 const listFields = (object: object): ReadonlyArray<unknown> =>
   Object.keys(object).length > maxStructFields ? Object.entries(object) : withLongKeys(object)

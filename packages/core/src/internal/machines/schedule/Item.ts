@@ -1,5 +1,9 @@
 /**
- * A scheduled command or job, and its record in snapshots, rows and evaluated commands. Little-endian:
+ * An _item_ of a state machine's schedule: a timer (a command that runs later), a job, or a cron.
+ *
+ * Its binary form is a _record_. Records are stored in snapshots, in the rows of a SQL machine, and in the
+ * log entries of the SQL commands that have scheduled them. A record has four parts, and its lengths are
+ * little-endian:
  *
  * | bytes | what                                 |
  * | ----- | ------------------------------------ |
@@ -12,26 +16,44 @@ import * as Bytes from "effect/Bytes"
 import * as Predicate from "effect/Predicate"
 import { isLastError, type LastError } from "./LastError.ts"
 
-/** What items are counted and found by. */
+/** The fields by which a `ScheduleTable` groups its items, so that it can count and find them. */
 export interface Group {
-  /** A "Cron" never runs itself: at each due time it adds a pending item (see ScheduleRules). */
+  /**
+   * A "Failed" item gets no more attempts. A "Cron" never runs itself: at each due time it adds a pending
+   * item (see `ScheduleRules.ts`).
+   */
   readonly state: "Pending" | "Failed" | "Cron"
+  /** A pending item of the kind "Command" is a timer. */
   readonly kind: "Command" | "Job"
+  /** The name of the command or job. */
   readonly name: string
 }
 
-/** Items are values: a table may return a new object each time, so compare ids. */
+/** A table may return a new object for the same item each time, so compare items by their ids. */
 export interface Item extends Group {
-  /** ASCII, and unique among all machines, also after a restore. */
+  /**
+   * Consists of ASCII characters. It is unique among all state machines, even after a restore from a backup.
+   */
   readonly id: string
+  /**
+   * The key by which a handler can cancel or replace the item. A table has at most one item with each key.
+   */
   readonly key: string | undefined
-  /** In the log's time, in milliseconds since the epoch. For a failed item, when it has failed. */
+  /**
+   * When the item is due, in milliseconds since the epoch by the clock of the log's timestamps. For a failed
+   * item, this is when it failed.
+   */
   readonly dueMillis: number
   /** Whether an operator may cancel it. */
   readonly isCancellable: boolean
+  /** How many attempts have failed or crashed so far. */
   readonly attempts: number
+  /**
+   * How many of the latest attempts in a row have ended with the loss of their leader, and without a report
+   * (see `Attempts.ts`).
+   */
   readonly crashes: number
-  /** The term of an attempt that was recorded and has not finished. */
+  /** The term of an attempt whose start is recorded in the log, and whose end is not. */
   readonly startedTerm: number | undefined
   readonly lastError: LastError | undefined
   /** The expression and the time zone of a cron. */
@@ -59,9 +81,12 @@ export const makeItem = (
   payload: fields.payload
 })
 
-/** The size with which an item counts against limits. It is about that of its record. */
+/** Roughly what a record takes for its lengths, its numbers and the punctuation of its JSON. */
+const overheadBytes = 40
+
+/** The size with which an item counts against limits. It is close to the size of its record. */
 export const sizeOf = ({ cron = "", id, key = "", lastError = "", name, payload }: Item): number =>
-  40 +
+  overheadBytes +
   id.length +
   name.length +
   key.length +
@@ -69,7 +94,9 @@ export const sizeOf = ({ cron = "", id, key = "", lastError = "", name, payload 
   cron.length +
   payload.byteLength
 
-/** JSON writes `null` for a missing field that others follow. */
+/**
+ * The JSON array in a record. Missing fields at the end are left out, and any other missing field is `null`.
+ */
 type Fields = readonly [
   id: string,
   name: string,
@@ -83,61 +110,72 @@ type Fields = readonly [
   cron?: string | null
 ]
 
+/** The size of the two lengths with which a record begins. */
 const headBytes = 8
-const flags = { job: 1, notCancellable: 2, failed: 4 }
-const [encoder, decoder] = [new TextEncoder(), new TextDecoder("utf-8", { fatal: true })]
 
-/** The record has a buffer of its own. */
+/**
+ * The bits of the field `flags`. No bit is needed for the state "Cron", because only a cron has the field
+ * `cron`.
+ */
+const flagBits = { job: 1, notCancellable: 2, failed: 4 }
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder("utf-8", { fatal: true })
+
+/** Returns a record that fills a buffer of its own. `MemoryStore` relies on that. */
 export const encodeItem = (item: Item): Uint8Array => {
   const { attempts, crashes, cron, dueMillis, id, key, lastError, name, payload, startedTerm } = item
-  const bits =
-    (item.kind === "Job" ? flags.job : 0) |
-    (item.isCancellable ? 0 : flags.notCancellable) |
-    (item.state === "Failed" ? flags.failed : 0)
-  const fields = [id, name, bits, dueMillis, attempts, crashes, key, startedTerm, lastError, cron]
+  const flags =
+    (item.kind === "Job" ? flagBits.job : 0) |
+    (item.isCancellable ? 0 : flagBits.notCancellable) |
+    (item.state === "Failed" ? flagBits.failed : 0)
+  const fields = [id, name, flags, dueMillis, attempts, crashes, key, startedTerm, lastError, cron]
   while (fields.at(-1) === undefined) fields.pop()
-  const text = encoder.encode(JSON.stringify(fields))
-  const record = new Uint8Array(headBytes + text.byteLength + payload.byteLength)
+  const json = encoder.encode(JSON.stringify(fields))
+  const record = new Uint8Array(headBytes + json.byteLength + payload.byteLength)
   const view = new DataView(record.buffer)
   view.setUint32(0, record.byteLength, true)
-  view.setUint32(4, text.byteLength, true)
-  record.set(text, headBytes)
-  record.set(payload, headBytes + text.byteLength)
+  view.setUint32(4, json.byteLength, true)
+  record.set(json, headBytes)
+  record.set(payload, headBytes + json.byteLength)
   return record
 }
 
-/** The length of the record that `bytes` begin with; infinite if they are too few to tell. */
+/** The length of the record with which `bytes` begin, or `Infinity` if its head is incomplete. */
 const recordLength = (bytes: Uint8Array): number =>
-  bytes.byteLength < headBytes ? Infinity : readLength(bytes, 0)
+  bytes.byteLength < headBytes ? Infinity : readUint32(bytes, 0)
 
-const readLength = (bytes: Uint8Array, at: number): number =>
+const readUint32 = (bytes: Uint8Array, at: number): number =>
   (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
 
-/** An entry could not name another id, so its item would never end. */
+/**
+ * From 1 to 255 printable ASCII characters. A `Fire` or `Done` entry stores the length of the id in one byte,
+ * so it could not name any other id, and that item would never finish.
+ */
 const validId = /^[ -~]{1,255}$/
 
-/** The payload is a view of `record`. Throws if the record is invalid. */
+/** Throws if the record is invalid. The payload of the result is a view of `record`, and not a copy. */
 export const decodeItem = (record: Uint8Array): Item => {
-  const payloadStart = headBytes + readLength(record, 4)
+  const payloadStart = headBytes + readUint32(record, 4)
   if (recordLength(record) !== record.byteLength || payloadStart > record.byteLength)
     throw new RangeError("the length of a scheduled item is invalid")
-  const [id, name, bits, dueMillis, attempts, crashes, key, startedTerm, lastError, cron] = JSON.parse(
+  const [id, name, flags, dueMillis, attempts, crashes, key, startedTerm, lastError, cron] = JSON.parse(
     decoder.decode(record.subarray(headBytes, payloadStart))
   ) as Fields
   const isValid =
     [id, name, key ?? "", cron ?? ""].every(Predicate.isString) &&
     (Predicate.isNullish(lastError) || isLastError(lastError)) &&
-    [bits, dueMillis, attempts, crashes, startedTerm ?? 0].every(Number.isFinite) &&
+    [flags, dueMillis, attempts, crashes, startedTerm ?? 0].every(Number.isFinite) &&
     validId.test(id)
   if (!isValid) throw new RangeError("a field of a scheduled item is invalid")
   return {
     id,
     name,
-    kind: bits & flags.job ? "Job" : "Command",
-    state: bits & flags.failed ? "Failed" : Predicate.isString(cron) ? "Cron" : "Pending",
+    kind: flags & flagBits.job ? "Job" : "Command",
+    state: decodeState(flags, cron),
     key: key ?? undefined,
     dueMillis,
-    isCancellable: (bits & flags.notCancellable) === 0,
+    isCancellable: (flags & flagBits.notCancellable) === 0,
     attempts,
     crashes,
     startedTerm: startedTerm ?? undefined,
@@ -147,36 +185,54 @@ export const decodeItem = (record: Uint8Array): Item => {
   }
 }
 
-/** About 2 ms of decoding. */
+const decodeState = (flags: number, cron: string | null | undefined): Item["state"] => {
+  if (flags & flagBits.failed) return "Failed"
+  return Predicate.isString(cron) ? "Cron" : "Pending"
+}
+
+/** How much a reader decodes in one step. That takes about 2 ms. */
 const stepBytes = 64 * 1024
-/** Far above any item, so that a wrong length does not make a reader collect the whole snapshot. */
+
+/**
+ * Far more than any item takes. Without this limit, a corrupt length would make a reader buffer the whole
+ * snapshot in search of the record's end.
+ */
 const maxRecordBytes = 16 * 1024 * 1024
 
-/** Decodes consecutive records from chunks of any size, in steps. Throws if they are invalid. */
+/**
+ * Reads the consecutive records of a snapshot, and calls `onItem` for each. `add` takes chunks of any size,
+ * and only queues them. `step` decodes a small part, so that a large schedule doesn't block the event loop,
+ * and `finish` decodes all that is left. Both throw if a record is invalid.
+ */
 export const makeReader = (onItem: (item: Item) => void) => {
-  const queued: Array<Uint8Array> = []
-  let rest: Uint8Array = new Uint8Array()
+  /** The bytes that have been added but not read yet, in pieces of at most `stepBytes`. */
+  const pieces: Array<Uint8Array> = []
+  /** Between steps, the beginning of a record whose end is in a later piece. */
+  let undecoded: Uint8Array = new Uint8Array()
 
+  /** Decodes the records that the next piece completes. Returns whether more pieces are queued. */
   const step = (): boolean => {
-    const chunk = queued.shift()
-    if (chunk === undefined) return false
-    rest = Bytes.concat([rest, chunk])
-    for (let length = recordLength(rest); length <= rest.byteLength; length = recordLength(rest)) {
-      onItem(decodeItem(rest.subarray(0, length)))
-      rest = rest.subarray(length)
+    const piece = pieces.shift()
+    if (piece === undefined) return false
+    undecoded = Bytes.concat([undecoded, piece])
+    while (true) {
+      const length = recordLength(undecoded)
+      if (length > undecoded.byteLength) break
+      onItem(decodeItem(undecoded.subarray(0, length)))
+      undecoded = undecoded.subarray(length)
     }
-    if (rest.byteLength > maxRecordBytes) throw new RangeError("a scheduled item is too large")
-    return queued.length > 0
+    if (undecoded.byteLength > maxRecordBytes) throw new RangeError("a scheduled item is too large")
+    return pieces.length > 0
   }
 
   return {
     add: (chunk: Uint8Array): void => {
-      for (let at = 0; at < chunk.byteLength; at += stepBytes) queued.push(chunk.subarray(at, at + stepBytes))
+      for (let at = 0; at < chunk.byteLength; at += stepBytes) pieces.push(chunk.subarray(at, at + stepBytes))
     },
     step,
     finish: (): void => {
-      while (step());
-      if (rest.byteLength > 0) throw new RangeError("the last scheduled item is incomplete")
+      while (pieces.length > 0) step()
+      if (undecoded.byteLength > 0) throw new RangeError("the last scheduled item is incomplete")
     }
   }
 }

@@ -1,10 +1,14 @@
 /**
- * Why the last attempt of a scheduled item has failed. That is part of the replicated state, so it is either
- * a text that a leader has put into the log, or a code. A rule never stores or compares words of its own,
- * because the next release may reword them.
+ * Why the last attempt of a timer or job has failed.
+ *
+ * This is part of the replicated state, so it must be the same on every node, whatever its release. It is
+ * therefore either a text that a leader has put into the log, or a code. The rules that apply entries
+ * (`ScheduleRules.ts`) never store or compare texts of their own, because the next release might reword them.
+ * A code is turned into words only by `describeLastError`.
  */
 import * as Schema from "effect/Schema"
 
+/** Nodes cut texts to this length when they apply an entry, so all releases must agree on it. */
 const maxErrorLength = 500
 
 export const LastError = Schema.Union([
@@ -15,7 +19,7 @@ export type LastError = typeof LastError.Type
 
 export const isLastError = Schema.is(LastError)
 
-const texts = {
+const textOfCode = {
   Crashed: "its leader crashed, hung or was cut off during the attempt",
   Deposed: "its node lost leadership during the attempt",
   Threw: "its handler threw",
@@ -23,15 +27,19 @@ const texts = {
 }
 
 export const describeLastError = (error: LastError): string =>
-  typeof error === "string" ? error : texts[error.code]
+  typeof error === "string" ? error : textOfCode[error.code]
 
-/** Shortens a text. UTF-8 cannot store a lone surrogate, so a restored node would have another text. */
+/**
+ * Makes an error fit to be stored. A text is cut to the maximum length, and any lone surrogate in it is
+ * replaced. UTF-8 cannot store one, so a node that is restored from a snapshot would otherwise have a
+ * different text.
+ */
 export const toLastError = (error: LastError): LastError =>
   typeof error === "string" ? error.slice(0, maxErrorLength).toWellFormed() : error
 
 /**
- * Keeps only the beginning of a text, for a leader that is short of memory. The dots are ASCII, because with
- * an ellipsis V8 would need two bytes for each character of the text.
+ * Keeps only the beginning of a text, for a state machine that is over its memory quota. The three dots are
+ * ASCII, because with an ellipsis character V8 would need two bytes for each character of the text.
  */
 export const toShortError = (error: LastError): LastError => {
   const keptLength = 60
