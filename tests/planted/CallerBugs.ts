@@ -85,15 +85,15 @@ export const callerBugs: ReadonlyArray<Bug> = [
     claim: firstReply,
     file: "machines/definition/Authorization.ts",
     find: "isRetry?.() === true ?",
-    replace: 'isRetry?.() === true && caller.kind !== "web" ?',
+    replace: 'isRetry?.() === true && sender.kind !== "web" ?',
     machine: "Journals"
   },
   {
     name: "a web user with the id of an operator operates",
     claim: "a web user never operates (the module Caller)",
     file: "machines/definition/Authorization.ts",
-    find: 'const operates = kind !== "web" && (',
-    replace: "const operates = (",
+    find: 'const operateVerdict = kind !== "web" && (',
+    replace: "const operateVerdict = (",
     machine: "Journals"
   }
 ]

@@ -1,10 +1,17 @@
-/** The list of migrations in the definition of a database. */
+/**
+ * The limits on the list of migrations in a SQL machine's definition, and the names that migrations have in
+ * messages. A migration's _position_ is its number in the list, counted from 1. A _batch_ is a run of
+ * consecutive migrations that is applied as one log entry.
+ */
 import type { Migration } from "../model/DatabasePort.ts"
 import type { MigrationBatch } from "../model/PeerMessage.ts"
 
-/** The metadata of every snapshot has a hash for each migration. */
+/** The list is limited because the metadata of every snapshot has a hash for each migration. */
 const maxMigrations = 2_000
-/** The pending migrations of a release are one message and one entry. */
+/**
+ * The largest batch, and so also the largest single migration. The pending migrations of a release travel to
+ * the leader in one message, and become one entry.
+ */
 export const maxBatchBytes = 512 * 1024
 const maxNameLength = 100
 
@@ -23,7 +30,7 @@ export const describeBatch = ({ migrations, position }: MigrationBatch): string 
     ? describeMigration({ name: migrations[0]!.name, position })
     : `migrations ${position} to ${position + migrations.length - 1}`
 
-/** The size of a migration in an entry. */
+/** The size with which a migration counts against `maxBatchBytes`. */
 export const measureBytes = (migration: Migration): number =>
   new TextEncoder().encode(JSON.stringify(migration)).byteLength
 

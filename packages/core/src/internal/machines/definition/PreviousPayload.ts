@@ -1,7 +1,11 @@
 /**
- * Converts the payload that a handler passes to `previous`. The types demand the old payload, but they also
- * accept one with more fields, or with instances of other classes. If the old handler stored such a value,
- * the state would differ from what its snapshot restores.
+ * Converts the payload that a command's handler passes to `previous`, the handler that it replaces (see
+ * `Inheritance`).
+ *
+ * The types demand a payload of the previous version, but they also accept one with more fields, or with
+ * instances of other classes. Suppose that the old handler stored such a value in the state. A snapshot would
+ * drop the extra fields, so a node that restored it would have a different state than a node that had applied
+ * the command.
  */
 import { identity, memoize } from "effect/Function"
 import * as Result from "effect/Result"
@@ -17,26 +21,10 @@ import { payloadOf } from "./Codecs.ts"
 import { formatIssue } from "./DefinitionCheck.ts"
 import type { AnySchemas } from "./Machine.ts"
 
-const dropFields = SchemaTransformation.transform<object, object>({ decode: () => ({}), encode: identity })
-
 /**
- * For the type side of a Schema: an AST whose decoding copies the declared fields at every depth, and makes
- * new instances.
- */
-const toCopying: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => {
-  // A Struct without fields accepts any object as it is.
-  if (AST.isObjects(ast) && ast.propertySignatures.length + ast.indexSignatures.length === 0)
-    return withEncoding(ast, [new AST.Link(ast, dropFields)])
-  const link = Classes.findLink(ast)
-  return link === undefined
-    ? mapChildren(ast, toCopying)
-    : withEncoding(ast, [new AST.Link(toCopying(link.to), link.transformation)])
-})
-
-/**
- * Returns a function that makes a payload of `earlier` from a value that has its fields, and throws if the
- * Schema refuses that value. If `later` has the same payload, the function is `identity`, so nothing is
- * copied or checked.
+ * Returns a function that makes a payload of `earlier` from a value that has its fields. That function throws
+ * a `CommandDefect` if the Schema refuses the value. If the payload of `later` is the same, down to its
+ * classes, the function is `identity`, so nothing is copied or checked.
  */
 export const makeConverter = (
   tag: string,
@@ -57,3 +45,20 @@ export const makeConverter = (
     )
   }
 }
+
+const dropFields = SchemaTransformation.transform<object, object>({ decode: () => ({}), encode: identity })
+
+/**
+ * Takes the AST of a `Schema.toType`, and returns one whose decoding makes a copy. The copy has only the
+ * declared fields at every depth, and new instances of the declared classes. Parsing already does that for a
+ * Struct with fields, so only two cases need a change.
+ */
+const toCopying: (ast: AST.AST) => AST.AST = memoize((ast: AST.AST): AST.AST => {
+  // A Struct without fields would pass on any object as it is.
+  if (AST.isObjects(ast) && ast.propertySignatures.length + ast.indexSignatures.length === 0)
+    return withEncoding(ast, [new AST.Link(ast, dropFields)])
+  const classLink = Classes.findLink(ast)
+  if (classLink === undefined) return mapChildren(ast, toCopying)
+  // A class would only test for an instance. Make it copy the fields and construct a new one.
+  return withEncoding(ast, [new AST.Link(toCopying(classLink.to), classLink.transformation)])
+})

@@ -1,12 +1,16 @@
 /**
- * The forms that the methods of a state machine have had in its versions.
+ * Decides which changes of a method are compatible, and keeps track of the forms that it has had in the
+ * versions of its state machine. Each such form is a _variant_.
  *
  * A method keeps its variant from one version to the next if its Schemas stay the same, or only gain errors
  * and optional fields. Then the later version reads all that the earlier one writes, and a call that sets no
- * new field is valid in both. After any other change the next version has a new variant, and keeps the
+ * new field is valid in both. After any other change, the next version has a new variant, and keeps the
  * earlier one for the clients that still send it.
+ *
+ * Schemas are compared by their _signatures_ (see `SchemaSignature`), which map the path of each part to a
+ * description of its type, as in `{ "payload": "Struct", "payload.note": "optional String" }`. In a path,
+ * `.name` leads to a field, `[…]` into a collection, and `(…)` to a member of a union.
  */
-import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import { formatWords } from "../model/FormatWords.ts"
 import * as Signature from "../model/Signature.ts"
@@ -16,7 +20,7 @@ import * as SchemaSignature from "../state/SchemaSignature.ts"
 import { schemaOf } from "../state/StateShape.ts"
 import * as Classes from "./Classes.ts"
 
-/** The variants of one kind of method in `version`, after those of the version before it. */
+/** Returns the variants of one kind of method in `version`. `previous` has those of the version before it. */
 export const next = (
   kind: MethodKind,
   previous: Variants | undefined,
@@ -33,12 +37,15 @@ export const next = (
         : { name, schemas, since: version, until: version, additions: [] }
     )
   }
-  for (const variant of previous?.values() ?? [])
-    if (variants.get(variant.name)?.since !== variant.since)
-      variants.set(`${variant.name}@${variant.since}`, variant)
+  // Keep the variants that have been replaced or dropped, now or earlier, under a tag of their own.
+  for (const variant of previous?.values() ?? []) {
+    const isContinued = variants.get(variant.name)?.since === variant.since
+    if (!isContinued) variants.set(`${variant.name}@${variant.since}`, variant)
+  }
   return variants
 }
 
+/** Continues a variant in `version`, whose `schemas` are compatible with it. */
 const extend = (variant: Variant, version: number, schemas: AnySchemas): Variant => {
   const { additions, schemas: before } = variant
   const hasNewFields = !isSame(toPayloadSignature(before), toPayloadSignature(schemas))
@@ -52,6 +59,7 @@ const extend = (variant: Variant, version: number, schemas: AnySchemas): Variant
 
 // --- signatures ---------------------------------------------------------------------------------------
 
+/** The signature of a method's Schemas, with `path` as the beginning of all its paths. */
 export const toSignature = (path: string, schemas: AnySchemas): Signature.Signature => ({
   [path]: describeCodecs(schemas),
   ...SchemaSignature.of({
@@ -61,6 +69,7 @@ export const toSignature = (path: string, schemas: AnySchemas): Signature.Signat
   })
 })
 
+/** Such as "a method with a payload codec". Signatures are stored, so this text must not change. */
 const describeCodecs = ({ codecs = {} }: AnySchemas): string =>
   [
     formatWords.method,
@@ -70,8 +79,9 @@ const describeCodecs = ({ codecs = {} }: AnySchemas): string =>
   ].join(" ")
 
 /**
- * `freesSpace` decides whether an entry is applied, so nodes must agree on it. It makes no new variant for
- * clients.
+ * Like `toSignature`, with the flag `freesSpace`. That flag decides whether an entry is applied while the
+ * machine is over its quota, so all nodes must agree on it. It does not concern clients, so changing it
+ * begins no new variant.
  */
 export const toCommandSignature = (
   path: string,
@@ -85,6 +95,7 @@ const toPayloadSignature = (schemas: AnySchemas) => SchemaSignature.of({ payload
 
 const toSuccessSignature = ({ codecs, success }: AnySchemas): Signature.Signature => ({
   codec: String(codecs?.success !== undefined),
+  // If there is a Schema, its description replaces this one.
   success: "none",
   ...SchemaSignature.of({ success })
 })
@@ -94,72 +105,62 @@ const isSame = (a: Signature.Signature, b: Signature.Signature): boolean =>
 
 // --- compatible changes -------------------------------------------------------------------------------
 
+/** Whether a method keeps its variant when its Schemas change from `earlier` to `later`. */
 const isCompatible = (kind: MethodKind, earlier: AnySchemas, later: AnySchemas): boolean => {
-  // Nothing is known about what a hand-written codec does with a new field.
-  const fits = (part: "payload" | "success") => (later.codecs?.[part] ? isSame : onlyGainsOptionalFields)
+  if (describeCodecs(earlier) !== describeCodecs(later)) return false
+  // A query with a hand-written codec leaves out the first byte of its answers, until it gains an `error`.
+  // The reply of a command always has that byte.
+  if (kind !== "command" && isBareAnswer(earlier) !== isBareAnswer(later)) return false
+  // We cannot know what a hand-written codec does with a new field, so its Schema must stay the same.
+  const isPayloadCompatible = later.codecs?.payload ? isSame : onlyGainsOptionalFields
+  const isSuccessCompatible = later.codecs?.success ? isSame : onlyGainsOptionalFields
   return (
-    describeCodecs(earlier) === describeCodecs(later) &&
-    (kind === "command" || isBareAnswer(earlier) === isBareAnswer(later)) &&
-    fits("payload")(toPayloadSignature(earlier), toPayloadSignature(later)) &&
-    fits("success")(toSuccessSignature(earlier), toSuccessSignature(later)) &&
+    isPayloadCompatible(toPayloadSignature(earlier), toPayloadSignature(later)) &&
+    isSuccessCompatible(toSuccessSignature(earlier), toSuccessSignature(later)) &&
     keepsErrors(earlier, later)
   )
 }
 
-/**
- * Each error is encoded with its own tag (`Codecs.binary`), so only those members of its union matter that
- * may match it. They include its own Schema, and must stay the same, in the same order.
- */
-const keepsErrors = (earlier: AnySchemas, later: AnySchemas): boolean => {
-  const listErrors = ({ error }: AnySchemas) => [...new Set(listMembers((error ?? Schema.Union([])).ast))]
-  return listErrors(earlier).every((error) => {
-    const listMatching = (schemas: AnySchemas) =>
-      listErrors(schemas)
-        .filter((other) => mayTake(other, error))
-        .map((ast) => SchemaSignature.of({ error: schemaOf(ast) }))
-    const before = listMatching(earlier)
-    const after = listMatching(later)
-    return (
-      before.length === after.length && before.every((each, at) => onlyGainsOptionalFields(each, after[at]!))
-    )
-  })
-}
-
-const listMembers = (ast: AST.AST): ReadonlyArray<AST.AST> =>
-  AST.isUnion(ast) && ast.encoding === undefined && ast.checks === undefined
-    ? ast.types.flatMap(listMembers)
-    : [ast]
-
 const onlyGainsOptionalFields = (before: Signature.Signature, after: Signature.Signature): boolean =>
   findOtherChange(before, after) === undefined
 
-/** The path of the outermost difference, other than an added optional field. */
+/** The path of the outermost difference, other than an added optional field. `undefined` if there is none. */
 const findOtherChange = (before: Signature.Signature, after: Signature.Signature): string | undefined => {
-  const added = Object.keys(after).filter((path) => !(path in before) && isOptionalField(after, path))
-  const isAdded = (path: string) =>
-    added.some((field) => path.startsWith(field) && /^($|[.[(])/.test(path.slice(field.length)))
-  const kept = Object.entries(after).filter(([path]) => path in before || !isAdded(path))
-  return Signature.difference(before, Object.fromEntries(kept))?.path ?? findRowChange(before, after)
+  const addedFields = Object.keys(after).filter((path) => !(path in before) && isOptionalField(after, path))
+  const withoutAddedFields = Object.entries(after).filter(
+    ([path]) => path in before || !addedFields.some((field) => isWithin(path, field))
+  )
+  const difference = Signature.difference(before, Object.fromEntries(withoutAddedFields))
+  return difference?.path ?? findRowLayoutChange(before, after)
 }
 
 /**
- * `SchemaBinary` writes the Structs of an array in one way up to this number of fields, and in another way
- * above it.
+ * Whether `path` is `field` or a part of it. For the field `a.b`, that is `a.b.c` or `a.b[]`, but not `a.bc`.
+ */
+const isWithin = (path: string, field: string): boolean =>
+  path.startsWith(field) && /^($|[.[(])/.test(path.slice(field.length))
+
+/**
+ * `SchemaBinary` writes the Structs in an array as _rows_. Up to this number of fields, a row has a bit mask
+ * of the fields that are present. Above it, rows have another layout. So even an optional field is a breaking
+ * change if it takes a Struct across this limit.
  */
 const maxRowFields = 30
 
 /**
- * The path of a Struct whose number of fields crosses that limit. Any Struct counts, because a recursive one
- * may be in an array.
+ * The path of a Struct whose number of fields crosses `maxRowFields`. Every Struct counts, even if its path
+ * shows no array, because a recursive one may also occur inside an array.
  */
-const findRowChange = (before: Signature.Signature, after: Signature.Signature): string | undefined => {
-  const [oldCounts, newCounts] = [countFields(before), countFields(after)]
+const findRowLayoutChange = (before: Signature.Signature, after: Signature.Signature): string | undefined => {
+  const oldCounts = countFields(before)
+  const newCounts = countFields(after)
   const isWide = (count = 0) => count > maxRowFields
   return Object.keys(before).find(
     (path) => path in after && isWide(oldCounts.get(path)) !== isWide(newCounts.get(path))
   )
 }
 
+/** The number of fields of each Struct, by its path. */
 const countFields = (signature: Signature.Signature): ReadonlyMap<string | undefined, number> => {
   const counts = new Map<string | undefined, number>()
   for (const parent of Object.keys(signature).map(parentOf)) counts.set(parent, (counts.get(parent) ?? 0) + 1)
@@ -170,16 +171,17 @@ const countFields = (signature: Signature.Signature): ReadonlyMap<string | undef
 const parentOf = (path: string): string | undefined => /^(.*)\.[^.[(]*$/.exec(path)?.[1]
 
 /**
- * Whether the bytes may lack this field. In a Struct with a Record, they may already have its name as a key.
+ * Whether the path names a field that is optional in its encoded form, so that earlier bytes, which lack it,
+ * remain valid. That is not enough in a Struct that is also a Record, because earlier bytes may already use
+ * the field's name as a key.
  */
 const isOptionalField = (signature: Signature.Signature, path: string): boolean => {
   const parent = parentOf(path)
+  if (parent === undefined) return false
   const encodedType = signature[path]!.split(`${formatWords.encodedAs} `).at(-1)!
-  return (
-    parent !== undefined &&
-    encodedType.startsWith(formatWords.optional) &&
-    !Object.keys(signature).some((other) => other.startsWith(`${parent}[key`))
-  )
+  if (!encodedType.startsWith(formatWords.optional)) return false
+  const isInRecord = Object.keys(signature).some((other) => other.startsWith(`${parent}[key`))
+  return !isInRecord
 }
 
 /** The path of the outermost difference between two payloads, other than an added optional field. */
@@ -187,38 +189,76 @@ export const findBreakingChange = (earlier: AnySchemas, later: AnySchemas): stri
   findOtherChange(toPayloadSignature(earlier), toPayloadSignature(later))
 
 /**
- * Whether a client with the earlier Schemas reads the later success correctly. The bytes of a value do not
- * name its type, so the only differences may be added fields, and optional ones that are gone.
+ * Whether a client with the earlier Schemas can read the later `success` without misreading it. The bytes of
+ * a value do not name its type, so each part that the client knows must keep its type. Parts may be added,
+ * and optional ones may be gone.
  */
 export const hasCompatibleSuccess = (earlier: AnySchemas, later: AnySchemas): boolean => {
   if (earlier.success === undefined) return true
   const before = toSuccessSignature(earlier)
   const after = toSuccessSignature(later)
-  return (
-    findRowChange(before, after) === undefined &&
-    Object.entries(before).every(
-      ([path, type]) => (after[path] ?? (type.startsWith(formatWords.optional) ? type : "")) === type
-    )
+  if (findRowLayoutChange(before, after) !== undefined) return false
+  return Object.entries(before).every(([path, type]) =>
+    after[path] === undefined ? type.startsWith(formatWords.optional) : after[path] === type
   )
 }
 
+// --- errors -------------------------------------------------------------------------------------------
+
 /**
- * Whether `other` may match an error of `member`, before or after it is encoded. A union encodes and decodes
- * a value with the first member that matches, so such a member changes the bytes or the meaning of those
- * errors. In case of doubt, two members overlap.
+ * Whether each error of `earlier` is still encoded and decoded as before.
+ *
+ * An error is encoded with its own tag (see `Codecs.binary`), so other errors can be added freely. But a
+ * union handles a value with the first member that matches it. So the members that may match an existing
+ * error, which include its own Schema, must stay the same and in the same order. They may only gain optional
+ * fields.
  */
-const mayTake = (other: AST.AST, member: AST.AST): boolean =>
+const keepsErrors = (earlier: AnySchemas, later: AnySchemas): boolean =>
+  listErrors(earlier).every((error) => {
+    const before = listOverlapping(earlier, error)
+    const after = listOverlapping(later, error)
+    return (
+      before.length === after.length && before.every((each, at) => onlyGainsOptionalFields(each, after[at]!))
+    )
+  })
+
+/** The signatures of those errors of a method that may match a value of `error`, in their order. */
+const listOverlapping = (schemas: AnySchemas, error: AST.AST): ReadonlyArray<Signature.Signature> =>
+  listErrors(schemas)
+    .filter((other) => mayOverlap(other, error))
+    .map((ast) => SchemaSignature.of({ error: schemaOf(ast) }))
+
+const listErrors = ({ error }: AnySchemas): ReadonlyArray<AST.AST> =>
+  error === undefined ? [] : [...new Set(listMembers(error.ast))]
+
+/** Flattens nested unions. A union with a transformation or a check of its own counts as one member. */
+const listMembers = (ast: AST.AST): ReadonlyArray<AST.AST> =>
+  AST.isUnion(ast) && ast.encoding === undefined && ast.checks === undefined
+    ? ast.types.flatMap(listMembers)
+    : [ast]
+
+/**
+ * Whether the Schema `other` may match a value of `member`, either before or after that value is encoded. In
+ * case of doubt, the answer is yes.
+ */
+const mayOverlap = (other: AST.AST, member: AST.AST): boolean =>
   [AST.toType, AST.toEncoded].some((side) => mayMatch(unwrap(side(other)), unwrap(side(member))))
 
+/** Looks through a `suspend`, and takes the Struct of a class. */
 const unwrap = (ast: AST.AST): AST.AST =>
   AST.isSuspend(ast) ? unwrap(ast.thunk()) : (Classes.findLink(ast)?.to ?? ast)
 
+/**
+ * Two Schemas are known not to match only if they differ in their JavaScript type, in a literal, or in a tag.
+ */
 const mayMatch = (other: AST.AST, member: AST.AST): boolean => {
-  const types = [typeOf(other), typeOf(member)]
-  if (types.includes(undefined)) return true
-  if (types[0] !== types[1]) return false
+  const otherType = typeOf(other)
+  const memberType = typeOf(member)
+  if (otherType === undefined || memberType === undefined) return true
+  if (otherType !== memberType) return false
   if (AST.isLiteral(other) && AST.isLiteral(member)) return other.literal === member.literal
   if (!AST.isObjects(other) || !AST.isObjects(member)) return true
+  // A tag is a required field with a literal. A value of `member` must be able to have each tag of `other`.
   return other.propertySignatures.every(({ name, type: tag }) => {
     if (!AST.isLiteral(tag) || AST.isOptional(tag)) return true
     const field = member.propertySignatures.find((each) => each.name === name)
