@@ -1,7 +1,7 @@
 /**
  * Synchronous conversion between values and bytes.
  *
- * A state machine derives its codecs from its Schemas. Write one yourself only for a hot command whose
+ * A state machine derives its codecs from its Schemas. Write one yourself only for a frequent command whose
  * encoding shows up in a profile, or for the snapshots of a `StateMachine.Structure`.
  *
  * @since 0.1.0
@@ -10,9 +10,14 @@ import * as Schema from "effect/Schema"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 
 /**
- * Both functions throw on invalid input. The caller owns the encoded bytes, and equal values must encode to
- * equal bytes on every node. A decoded value may contain views of the bytes: a state machine must copy any
- * part of a command that it keeps, or the whole log block stays in memory.
+ * Converts values of type `A` to bytes and back. Both functions throw on invalid input.
+ *
+ * The bytes that `encode` returns belong to its caller, so the codec must not reuse them. Equal values must
+ * encode to equal bytes on every node.
+ *
+ * A decoded value may contain views of the bytes instead of copies. The bytes of a command are part of a
+ * larger block of log entries, so a state machine must copy any part of a command that it keeps. Otherwise
+ * the whole block stays in memory.
  *
  * @since 0.1.0
  * @category models
@@ -23,8 +28,8 @@ export interface BinaryCodec<A> {
 }
 
 /**
- * Effect's compact binary encoding of a Schema, which tolerates added optional fields. It is compiled on
- * first use, because most processes need only a few of their codecs.
+ * Effect's compact binary encoding of a Schema, which tolerates added optional fields. The encoder and the
+ * decoder are each compiled on first use, because most processes need only a few of their codecs.
  *
  * **Example**
  *
@@ -41,12 +46,17 @@ export interface BinaryCodec<A> {
  */
 export const fromSchema = <A, E>(schema: Schema.ConstraintCodec<A, E>): BinaryCodec<A> => {
   let encoder: ReturnType<typeof SchemaBinary.encoder<typeof schema>> | undefined
-  let decode: ((bytes: Uint8Array<ArrayBuffer>) => A) | undefined
+  let decodeSync: ((encoded: Uint8Array<ArrayBuffer>) => A) | undefined
   return {
-    // The encoder reuses its buffer.
-    encode: (value) => (encoder ??= SchemaBinary.encoder(schema)).encode(value).slice(),
-    decode: (bytes) =>
-      (decode ??= Schema.decodeSync(SchemaBinary.toCodec(schema)))(bytes as Uint8Array<ArrayBuffer>)
+    encode: (value) => {
+      encoder ??= SchemaBinary.encoder(schema)
+      // The encoder reuses its buffer, so without a copy the next call would overwrite these bytes.
+      return encoder.encode(value).slice()
+    },
+    decode: (encoded) => {
+      decodeSync ??= Schema.decodeSync(SchemaBinary.toCodec(schema))
+      return decodeSync(encoded as Uint8Array<ArrayBuffer>)
+    }
   }
 }
 

@@ -25,8 +25,8 @@ const utf8 = new TextEncoder()
 
 /**
  * The index of a key's group, from 0 to `count - 1`: the unsigned CRC-32 (IEEE, as in zlib) of its bytes,
- * modulo `count`. A string is encoded as UTF-8. This never changes, and in Python it is
- * `zlib.crc32(key.encode()) % count`.
+ * modulo `count`. A string is encoded as UTF-8. This mapping will never change, so a client in another
+ * language can compute it too. In Python it is `zlib.crc32(key.encode()) % count`.
  *
  * **Example**
  *
@@ -44,7 +44,7 @@ export const indexOf = (key: string | Uint8Array, count: number): number =>
   Crc32.compute(typeof key === "string" ? utf8.encode(key) : key) % count
 
 /**
- * The `groupId` of the group with this index, from "0-of-8" to "7-of-8".
+ * The `groupId` of the group with this index. With 8 groups, the ids run from "0-of-8" to "7-of-8".
  *
  * @since 0.1.0
  * @category functions
@@ -52,8 +52,8 @@ export const indexOf = (key: string | Uint8Array, count: number): number =>
 export const idOf = (index: number, count: number): string => `${index}-of-${count}`
 
 /**
- * The `preferredLeader` of the group with this index: round-robin over the sorted ids, so that all nodes
- * agree.
+ * The `preferredLeader` of the group with this index. The groups are assigned to the nodes round-robin. The
+ * ids are sorted first, so that all nodes get the same result, in whatever order they list them.
  *
  * @since 0.1.0
  * @category functions
@@ -68,9 +68,12 @@ export const preferredLeaderOf = (index: number, nodeIds: ReadonlyArray<string>)
  * @category models
  */
 export interface Groups<Methods> {
-  /** The group that owns a key; see {@link indexOf}. */
+  /** The methods of the group that owns a key; see {@link indexOf}. */
   readonly forKey: (key: string | Uint8Array) => Methods
-  /** All groups by index, for scatter-gather. Their answers do not reflect a single point in time. */
+  /**
+   * The methods of all groups, by index, for a call that must ask each of them. Their answers do not reflect
+   * a single point in time.
+   */
   readonly all: ReadonlyArray<Methods>
 }
 
@@ -120,7 +123,7 @@ const maxCount = 1024
 
 /**
  * Defines `count` groups of a `StateMachine` or `SqlMachine`. Once they have data, only a split changes the
- * count; see the guide "Split a group". Throws unless it is an integer from 1 to 1024.
+ * count; see the guide "Split a group". Throws unless `count` is an integer from 1 to 1024.
  *
  * **Example**
  *
@@ -160,45 +163,59 @@ export const Service =
       throw new RangeError(`${name}: invalid count ${count}: expected an integer from 1 to ${maxCount}`)
     const Key = Context.Service<Self, Groups<Methods>>()(name)
 
-    // Merged layers start and stop concurrently.
-    const build = <A, E, R>(makeLayer: (index: number) => Layer.Layer<A, E, R>) =>
-      Effect.suspend(() => {
-        const contexts: Array<Context.Context<A>> = []
-        const layers = Array.from({ length: count }, (_, index) =>
-          Layer.tap(Layer.fresh(makeLayer(index)), (context) =>
-            Effect.sync(() => (contexts[index] = context))
-          )
-        )
-        return Effect.as(Layer.build(Layer.mergeAll(Layer.empty, ...layers)), contexts)
-      })
-    const groupsOf = (contexts: ReadonlyArray<Context.Context<Machine>>): Groups<Methods> => {
+    const toGroups = (contexts: ReadonlyArray<Context.Context<Machine>>): Groups<Methods> => {
       const all = contexts.map((context) => Context.get(context, machine))
       return { all, forKey: (key) => all[indexOf(key, count)]! }
     }
 
-    const statics: Pick<Class<Self, Name, Methods>, "layerClient" | "layerMemory"> = {
-      layerClient: (options) =>
-        Effect.flatMap(
-          Effect.andThen(checkSameCore([machine]), OptionSchema.decode(clientSchema, options)),
-          ({ connectTimeoutMillis }) =>
-            build((index) =>
-              machine.layerClient({
-                ...options,
-                groupId: idOf(index, count),
-                endpoints: options.endpoints(index)
-              })
-            ).pipe(
-              Effect.updateService(RaftClientTransport, (transport) =>
-                GroupCountCheck.around(
-                  transport,
-                  GroupId.make(idOf(0, count)),
-                  options.endpoints(0),
-                  connectTimeoutMillis
-                )
-              )
-            )
-        ).pipe(Effect.map(groupsOf), Layer.effect(Key)),
-      layerMemory: build(() => machine.layerMemory).pipe(Effect.map(groupsOf), Layer.effect(Key))
+    const buildClients = (options: ClientOptions, connectTimeoutMillis: number) => {
+      const clientOf = (index: number) =>
+        machine.layerClient({ ...options, groupId: idOf(index, count), endpoints: options.endpoints(index) })
+      // If somebody raises the count without a split, the added groups start empty, and would answer for keys
+      // whose data is elsewhere. So this transport connects to the other groups only after a node of group 0
+      // has confirmed the count.
+      const withCountCheck = (transport: RaftClientTransport["Service"]) =>
+        GroupCountCheck.around(
+          transport,
+          GroupId.make(idOf(0, count)),
+          options.endpoints(0),
+          connectTimeoutMillis
+        )
+      return buildEach(count, clientOf).pipe(Effect.updateService(RaftClientTransport, withCountCheck))
     }
-    return Object.assign(Key, statics, { count })
+
+    const layers: Pick<Class<Self, Name, Methods>, "layerClient" | "layerMemory"> = {
+      layerClient: (options) =>
+        checkSameCore([machine]).pipe(
+          Effect.andThen(OptionSchema.decode(clientSchema, options)),
+          Effect.flatMap(({ connectTimeoutMillis }) => buildClients(options, connectTimeoutMillis)),
+          Effect.map(toGroups),
+          Layer.effect(Key)
+        ),
+      layerMemory: buildEach(count, () => machine.layerMemory).pipe(Effect.map(toGroups), Layer.effect(Key))
+    }
+    return Object.assign(Key, layers, { count })
   }
+
+/**
+ * Builds one layer for each group in the current Scope, and returns their contexts by the index of the group.
+ *
+ * The layers are merged so that they start and stop concurrently. But they all provide the same service, of
+ * which the merged context keeps only one. So each layer's context is recorded when that layer has been
+ * built.
+ */
+const buildEach = <A, E, R>(count: number, makeLayer: (index: number) => Layer.Layer<A, E, R>) =>
+  Effect.suspend(() => {
+    const contexts: Array<Context.Context<A>> = []
+    const layers = Array.from({ length: count }, (_, index) =>
+      // `layerMemory` is the same layer for all groups. Without `fresh` it would be built only once, and they
+      // would share one state.
+      Layer.tap(Layer.fresh(makeLayer(index)), (context) =>
+        Effect.sync(() => {
+          contexts[index] = context
+        })
+      )
+    )
+    // `Layer.empty` is there because the type of `mergeAll` demands at least one argument.
+    return Effect.as(Layer.build(Layer.mergeAll(Layer.empty, ...layers)), contexts)
+  })

@@ -4,7 +4,7 @@
  * You implement {@link OnDiskStateMachine}: apply a batch of commands, flush, export and install. Raft
  * replicates the commands, returns their results, compacts its log without copying your data, and streams a
  * copy to a node that needs one. After a restart, the node resumes where the engine left off. The guide
- * "Replicate your own storage engine" builds a store on it.
+ * "Replicate your own storage engine" builds a key-value store with this module.
  *
  * @since 0.1.0
  */
@@ -55,9 +55,9 @@ export class OnDiskRaft extends Context.Service<
      * change the bytes until the call completes.
      *
      * The command is applied at most once. If `error.outcome` is "none", it was not applied, and you can send
-     * it again. If it is "unknown", as after `OutcomeUnknown`, it may have been or may still be, and the same
-     * holds after an interruption. To retry safely in that case, include an id in the command so that your
-     * `apply` can detect duplicates.
+     * it again. If the outcome is "unknown", as after `OutcomeUnknown`, the command may have been applied, or
+     * may still be applied later. The same holds if you interrupt the call. To retry safely in those cases,
+     * include an id in the command so that your `apply` can detect duplicates.
      *
      * Fails with `NoLeader` if no leader has accepted it within `requestTimeout`, with `Overloaded` if too
      * many calls are waiting, and with `InvalidInput` if the command exceeds `maxCommandBytes`.
@@ -78,7 +78,8 @@ export class OnDiskRaft extends Context.Service<
      *
      * Fails with `NoLeader` if the read is not confirmed, or this node has not caught up, within
      * `requestTimeout`. If the node stops, it interrupts `query`, and the read fails with `NodeStopped`. Make
-     * a query that awaits a promise uninterruptible, so that the engine is not closed under it.
+     * a query that awaits a promise uninterruptible, so that the engine is not closed while the promise is
+     * still using it.
      */
     readonly read: <A, E, R>(
       query: Effect.Effect<A, E, R>,
@@ -130,16 +131,17 @@ export const layer = (
   )
 
 /**
- * Prepares the empty store of one node, so that it starts a new cluster from a copy of the data. `bytes` is
- * an `OnDiskRaft.export`, or anything else that your `install` can read, such as the export of a database
- * that was never replicated.
+ * Prepares one node's empty store (its `RaftStorage`), so that the node starts a new cluster from a copy of
+ * the data. `bytes` is an `OnDiskRaft.export`, or anything else that your `install` can read, such as the
+ * export of a database that was never replicated.
  *
  * `options` are the same as for {@link layer}. When the node starts, the copy **replaces whatever its engine
  * contains**. Seed only one node, and start the other `members` with empty directories and engines: they get
- * the data from it, and become voters. Each seeded node starts a cluster of its own.
+ * the data from the seeded node, and become voters. If you seed several nodes, each of them starts a cluster
+ * of its own.
  *
- * Fails with `InvalidOptions` if the store has data. If it fails or is interrupted later, no node can start
- * on the store until you have seeded it again.
+ * Fails with `InvalidOptions` if the store has data. If seeding fails or is interrupted after it has begun to
+ * write, no node can start on the store until you have seeded it again.
  *
  * @since 0.1.0
  * @category functions
@@ -148,6 +150,6 @@ export const seed = <E, R>(
   options: OnDiskService.Options,
   bytes: Stream.Stream<Uint8Array, E, R>
 ): Effect.Effect<void, E | InvalidOptions | StorageError, Exclude<R, Scope.Scope> | RaftStorage> =>
-  Effect.flatMap(OptionSchema.decode(OnDiskService.schema, options), (numeric) =>
-    OnDiskService.seed(numeric, bytes)
+  Effect.flatMap(OptionSchema.decode(OnDiskService.schema, options), (decoded) =>
+    OnDiskService.seed(decoded, bytes)
   )

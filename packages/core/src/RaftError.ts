@@ -1,13 +1,14 @@
 /**
- * The error that any call to a group can fail with.
+ * The error that any call to a Raft cluster can fail with.
  *
  * There is one error type, `RaftError`, with a tagged `reason`. Handle one reason with
  * `Effect.catchReason("RaftError", "Overloaded", ...)`. To handle all of them, you need only two properties:
  * `isRetryable` says whether the same call may succeed later, and `outcome` whether the command may have
  * taken effect.
  *
- * A reason has its own tag only if a caller would do something different about it. Four reasons are groups,
- * whose `cause` says exactly what happened: `InvalidInput`, `Denied`, `RolloutPending` and `NodeStopped`.
+ * A reason has its own tag only if a caller would do something different about it. Four reasons are _groups_
+ * of situations that call for the same response: `InvalidInput`, `Denied`, `RolloutPending` and
+ * `NodeStopped`. The `cause` of a group is the _specific reason_, which says exactly what happened.
  *
  * @since 0.1.0
  */
@@ -76,8 +77,8 @@ export {
 } from "./internal/raft/errors/Unavailable.ts"
 
 /**
- * Each of these appears in the error type of only one method: `changeMembership`, `transferLeadership` and
- * `committed`.
+ * The reasons with which a state machine's methods never fail. Each appears in the error type of only one
+ * method: `changeMembership`, `transferLeadership` and `committed`, respectively.
  */
 type OtherReason = MembershipRejected | TransferFailed | Compacted
 
@@ -114,6 +115,8 @@ type OtherReason = MembershipRejected | TransferFailed | Compacted
  */
 export type RaftError<Reason extends AnyReason = RaftErrorReason> = Generic.RaftError<Reason>
 
+// The class is defined in the Raft layer, which doesn't know the reasons of state machines. This is the same
+// class, with a type that lists all reasons, so that `instanceof` narrows to `AnyRaftError`.
 export const RaftError: {
   readonly prototype: AnyRaftError
   new <Reason extends AnyReason>(fields: { readonly reason: Reason }): RaftError<Reason>
@@ -136,7 +139,8 @@ export type AnyReason = RaftErrorReason | OtherReason
 export type AnyRaftError = RaftError<AnyReason>
 
 /**
- * Creates a `RaftError`, and puts the reason into its group if it has one.
+ * Creates a `RaftError` from a specific reason. If the reason belongs to a group, the error's `reason` is
+ * that group, with the given reason as its `cause`.
  *
  * @since 0.1.0
  * @category functions
@@ -144,6 +148,7 @@ export type AnyRaftError = RaftError<AnyReason>
 export const fromReason = <Reason extends SpecificReason | OtherReason>(
   reason: Reason
 ): Generic.RaftError<RaftErrorReason | Extract<Reason, OtherReason>> =>
-  // The compiler checks that every reason has its place. It cannot see that an `OtherReason` stays what it
-  // is.
+  // The type argument makes the compiler check that `AnyReason` covers every specific reason, directly or in
+  // a group. The cast is needed because the compiler cannot see that the result has an `OtherReason` only if
+  // that reason was passed in.
   Generic.fromReason<AnyReason>(reason) as Generic.RaftError<RaftErrorReason | Extract<Reason, OtherReason>>
