@@ -35,7 +35,10 @@ const maxWindowEntries = 10_000
 /** A smaller window would cover only a moment of a busy leader's writes. */
 const minWindowBytes = 512 * 1024
 
-/** Unless the state is larger, the window is this share of the log bytes that the snapshot covers. */
+/**
+ * Within the configured limits, the window is this share of the log bytes that the snapshot covers, unless
+ * the state or `minWindowBytes` is larger.
+ */
 const windowShareOfCovered = 1 / 4
 
 /**

@@ -19,7 +19,7 @@ const writesPerTimeout = 4
 const maxElectionTimeouts = 20
 
 /**
- * If the last write has ended this long ago, the timeouts are no longer stretched, because the disk may have
+ * If the last write ended this long ago, the timeouts are no longer stretched, because the disk may have
  * recovered. This is longer than any election, whose random timeout is less than twice the stretched one.
  */
 const forgetAfterElectionTimeouts = 3 * maxElectionTimeouts

@@ -80,8 +80,7 @@ export const make = (raft: Raft, engine: Engine, cost: EngineCost): Application<
   let pendingResults: Array<Uint8Array> = []
   /**
    * What `apply` returns for an entry that the engine has not applied yet. It ends the applier's batch there,
-   * and has the engine apply more before the next one. `withBatch` sets it, and so before any call to
-   * `apply`.
+   * and has the engine apply more before the next one. `withBatch` sets it before the first call to `apply`.
    */
   let notYet: NotYet | undefined
 

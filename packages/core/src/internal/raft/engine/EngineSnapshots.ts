@@ -94,9 +94,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
 
   /** Asks the engine for its size, if it reports one. It never fails. */
   const updateSize =
-    engine.sizeBytes === undefined
-      ? Effect.void
-      : engine.sizeBytes.pipe(Effect.map(onSizeReported), Effect.catchCause(onSizeFailed))
+    engine.sizeBytes?.pipe(Effect.map(onSizeReported), Effect.catchCause(onSizeFailed)) ?? Effect.void
 
   /**
    * The metadata of a mark at the same index as `meta`, which may be that of a copy. A mark is recognized by
