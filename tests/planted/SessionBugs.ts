@@ -57,7 +57,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     seed: 161,
     claim: "a command that may have happened did not surely not happen (RaftError.outcome)",
     file: "machines/sessions/Session.ts",
-    find: "mayHaveTakenEffect && !isFinal(error) ? unknownOutcome(error) : error",
+    find: "mayHaveTakenEffect && !coversEarlierAttempts(error) ? unknownOutcome(error) : error",
     replace: "mayHaveTakenEffect ? error : error"
   },
   {

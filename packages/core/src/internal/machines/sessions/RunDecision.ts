@@ -1,9 +1,14 @@
 /**
- * Decides whether a command runs. Every replica asks when it applies the command's entry, and that decision
- * counts. The leader of a SQL machine also asks before it evaluates the command, to predict that decision.
+ * Decides whether a command runs. It does not run if its timer is gone or not due, if its session or its
+ * idempotency key already has a reply or refuses it, or if it is stale.
  *
- * The `allow` rules and the quotas are checked later, as part of running the command, and their refusal is
- * its reply.
+ * Every replica asks when it applies the command's entry, and that is the decision that counts. The leader of
+ * a SQL machine also asks earlier, to predict that decision before it _evaluates_ the command: it runs the
+ * handler, and puts the resulting writes into the entry. Such an entry is _stale_ if it was evaluated on a
+ * different state than the one to which it is applied.
+ *
+ * The `allow` rules and the quotas are not checked here. They are part of running the command, and their
+ * refusal becomes its reply.
  */
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"
@@ -12,9 +17,9 @@ import * as EntryResult from "./EntryResult.ts"
 import type { KeyTable } from "./KeyTable.ts"
 import type { SessionTable } from "./SessionTable.ts"
 
-/** A command of a caller or of the schedule. */
+/** A command that may run. It comes from a caller or from the schedule. */
 export interface Candidate extends Envelope {
-  /** The item of the schedule that the entry fires. */
+  /** Present if the entry fires a timer: the id of that timer in the schedule. */
   readonly timerId?: string
 }
 
@@ -25,7 +30,7 @@ export interface Tables {
   }
   readonly sessions: Pick<SessionTable, "findAnswer">
   readonly keys: Pick<KeyTable, "findReply">
-  /** Whether the command must be left to a later evaluation. Only a SQL machine has this. */
+  /** Whether the command is stale, and must be left to a later evaluation. Only a SQL machine has this. */
   readonly isStale?: ((command: Envelope, at: ApplyMeta) => boolean) | undefined
 }
 
@@ -36,12 +41,14 @@ type RunDecision =
   | typeof run
   | Extract<EntryResult.EntryResult, { readonly _tag: "Ignored" | "SessionAnswer" | "KeyReply" | "Stale" }>
 
-/** Changes no table. */
+/** Only reads the tables, so it is safe to call for a prediction. */
 export const decideWhetherToRun = (tables: Tables, command: Candidate, at: ApplyMeta): RunDecision => {
   const { caller, key, session, timerId } = command
   if (timerId !== undefined) {
     const item = tables.schedule.get(timerId)
-    // The leader only estimates the timestamp of its entry. If that is too early, it proposes another one.
+    // The timer may have been cancelled or fired since it was proposed. Or it may not be due yet, because the
+    // leader can only estimate the timestamp that its entry will get. In that case the leader proposes
+    // another entry.
     if (item?.state !== "Pending" || at.timestampMillis < item.dueMillis) return EntryResult.ignored
   }
 
@@ -51,7 +58,8 @@ export const decideWhetherToRun = (tables: Tables, command: Candidate, at: Apply
   const reply = key && tables.keys.findReply(toCall(key, caller))
   if (reply !== undefined) return { _tag: "KeyReply", reply }
 
-  // This comes last, because the leader does not evaluate a duplicate. Its entry would be stale at every
-  // attempt.
+  // This check must come last. The leader proposes a duplicate without evaluating it, and such an entry
+  // counts as stale. If this check came first, every attempt would be stale, and the caller would never get
+  // the kept reply.
   return tables.isStale?.(command, at) === true ? EntryResult.stale : run
 }

@@ -1,9 +1,14 @@
 /**
- * Limits how many commands a process has on their way to the leader. The others wait here.
+ * Limits how many commands of a session are in flight to the leader. The others wait here, in the caller's
+ * process, until they are _admitted_. Each session has one such queue.
  *
- * A leader pays for each command that it receives, also for one that it drops. With cheap handlers, a load
- * spike would use up all its time like that. So most of the queue stands where it costs least, at the caller.
- * A command keeps its place while it backs off, so retries replace new commands instead of adding to them.
+ * A leader spends time on each command that it receives, even on one that it then drops. If handlers are
+ * cheap, a load spike could use up all of its time that way. So most commands wait at the caller, where that
+ * costs least. A command still counts as in flight while it backs off between attempts, so retries replace
+ * new commands instead of adding to them.
+ *
+ * A command is refused if too many are waiting, or if it has waited for its whole timeout. It has not been
+ * sent then, so it has had no effect.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -22,16 +27,21 @@ import type { Deadline } from "./Deadline.ts"
 /** Bounds the memory of the waiting commands. */
 const maxWaitingCommands = 65_536
 
+/** The advice in the warning that is logged about refused commands. */
 const describeCause = () =>
   "This process is sending commands faster than the cluster can answer them. Send fewer, make them cheaper, or look for the cause in the leader's log"
 
-interface Command {
+interface QueuedCommand {
+  /** Succeeds when the command may be sent, and fails if it has waited for too long. */
   readonly admitted: Deferred.Deferred<void, RaftError>
-  /** Whether it counts in `running`. It may be interrupted after it was admitted, but before it is sent. */
-  isRunning: boolean
+  /**
+   * Whether the command has been admitted, and so counts in `inFlight`. If so, it must be subtracted again,
+   * even if it is interrupted before it is sent.
+   */
+  isInFlight: boolean
 }
 
-interface Host {
+interface Dependencies {
   /** The time that a command has for all its waits and attempts. */
   readonly timeoutMillis: number
   readonly nowMillis: () => number
@@ -41,74 +51,95 @@ interface Host {
 
 export class SendQueue {
   /**
-   * Why the latest attempt has failed, if nothing was answered since. If there is no leader, the waiting
-   * commands fail with that.
+   * The error of the session's latest failed attempt. `Session` sets it, and the next command that succeeds
+   * clears it. If it says that no leader can be reached, refused commands get this error.
    */
   lastError: RaftError | undefined
   /**
-   * The migration for which an attempt has failed, if nothing was answered since. The commands here wait for
-   * it too.
+   * The running migration because of which an attempt has failed. It is set and cleared like `lastError`. The
+   * commands in this queue are held up by the migration too, so their errors name it.
    */
   migration: Maintenance | undefined
-  private readonly host: Host
-  private readonly waiting: AdmissionQueue<Command>
-  private readonly limit: ConcurrencyLimit
+  private readonly dependencies: Dependencies
+  private readonly waiting: AdmissionQueue<QueuedCommand>
+  private readonly concurrency: ConcurrencyLimit
+  /**
+   * In a flood, thousands of commands are refused with the same reason. They share one error, because
+   * creating it is expensive.
+   */
   private readonly toError = rememberLast(fromReason)
-  private running = 0
+  /** The number of commands that have been started or admitted, and have not ended. */
+  private inFlight = 0
 
-  constructor(host: Host) {
-    this.host = host
-    this.limit = new ConcurrencyLimit(host.nowMillis)
-    this.waiting = new AdmissionQueue((limit) =>
-      host.countRefusals({ kind: "QueueTimeout", bound: "sessionWaitMillis", limit }, 1, describeCause)
+  constructor(dependencies: Dependencies) {
+    this.dependencies = dependencies
+    this.concurrency = new ConcurrencyLimit(dependencies.nowMillis)
+    // A command whose caller gives up because the queue is too long is counted as a refusal too.
+    this.waiting = new AdmissionQueue((waitedMillis) =>
+      dependencies.countRefusals(
+        { kind: "QueueTimeout", bound: "sessionWaitMillis", limit: waitedMillis },
+        1,
+        describeCause
+      )
     )
   }
 
-  /** Whether a new command may be sent at once. If so, call `end` afterwards, and otherwise `enqueue`. */
+  /**
+   * Counts a new command as in flight if it may be sent at once, and returns whether it may. If so, call
+   * `end` when the command has ended. If not, call `enqueue`.
+   */
   tryStart(): boolean {
-    if (this.waiting.size > 0 || !this.limit.allows(this.running)) return false
-    this.running += 1
+    if (this.waiting.size > 0 || !this.concurrency.allows(this.inFlight)) return false
+    this.inFlight += 1
     return true
   }
 
   /**
-   * Waits until the command is admitted, and then runs `send`, which must not call `end`. Call it in the same
-   * step as `tryStart`.
+   * Waits until the command is admitted, and then runs `send`. The queue calls `end` for such a command, so
+   * `send` must not. Call this right after `tryStart`, without yielding in between.
    */
   enqueue<A>(deadline: Deadline, send: () => Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> {
-    const arrivedMillis = this.host.nowMillis()
+    const arrivedMillis = this.dependencies.nowMillis()
     if (this.waiting.refusesNew(arrivedMillis)) return this.refuse(1, flooded)
     if (this.waiting.size >= maxWaitingCommands)
       return this.refuse(1, new Overloaded({ bound: "maxWaitingCommands", limit: maxWaitingCommands }))
     deadline.start()
     return Effect.uninterruptibleMask((restore) => {
       const admitted = Deferred.makeUnsafe<void, RaftError>()
-      const place = this.waiting.add({ admitted, isRunning: false }, arrivedMillis)
-      // The others may have ended since `tryStart`.
-      if (this.waiting.size === 1) this.startWaiting()
-      // Without the yield, the command would run inside of the call that ended another one.
+      const place = this.waiting.add({ admitted, isInFlight: false }, arrivedMillis)
+      // This Effect runs later than `tryStart`. If the other commands have ended in between, no call of `end`
+      // would come to admit this one.
+      if (this.waiting.size === 1) this.admitWaiting()
+      // Completing the Deferred resumes this fiber synchronously. Without the yield, the command would be
+      // sent from inside the `end` of another one.
       const sent = Effect.flatMap(Deferred.await(admitted), () => Effect.flatMap(Effect.yieldNow, send))
       return Effect.onExit(restore(sent), (exit) => Effect.sync(() => this.leave(place, exit)))
     })
   }
 
-  /** A command that was sent has ended. */
+  /** Records that a command is no longer in flight, and admits waiting commands in its place. */
   end(exit: Exit.Exit<unknown, unknown>): void {
-    this.running -= 1
+    this.inFlight -= 1
     if (exit._tag === "Success") {
-      this.limit.onAnswered()
-      this.lastError = this.migration = undefined
+      this.concurrency.onAnswered()
+      this.lastError = undefined
+      this.migration = undefined
     }
-    if (this.waiting.size > 0) this.startWaiting()
+    if (this.waiting.size > 0) this.admitWaiting()
   }
 
-  private leave(place: Place<Command>, exit: Exit.Exit<unknown, RaftError>): void {
-    if (Exit.hasInterrupts(exit)) this.waiting.abandon(place, this.host.nowMillis())
-    if (place.call.isRunning) this.end(exit)
+  /** Called when an enqueued command ends in any way, whether or not it was admitted. */
+  private leave(place: Place<QueuedCommand>, exit: Exit.Exit<unknown, RaftError>): void {
+    if (Exit.hasInterrupts(exit)) this.waiting.abandon(place, this.dependencies.nowMillis())
+    if (place.call.isInFlight) this.end(exit)
   }
 
-  private startWaiting(): void {
-    const { nowMillis, runFork, timeoutMillis } = this.host
+  /**
+   * Refuses the commands that have waited for their whole timeout, and admits as many of the others as the
+   * limit allows. The queue has no timer, so overdue commands are noticed only here.
+   */
+  private admitWaiting(): void {
+    const { nowMillis, runFork, timeoutMillis } = this.dependencies
     const overdue = this.waiting.expire(nowMillis() - timeoutMillis)
     if (overdue.length > 0) {
       const refusal = this.refuse(
@@ -119,20 +150,24 @@ export class SendQueue {
         chunk.forEach(({ admitted }) => Deferred.doneUnsafe(admitted, refusal))
       )
     }
-    while (this.waiting.size > 0 && this.limit.allows(this.running)) {
-      this.running += 1
+    while (this.waiting.size > 0 && this.concurrency.allows(this.inFlight)) {
+      this.inFlight += 1
       const command = this.waiting.take()!.call
-      command.isRunning = true
+      command.isInFlight = true
       Deferred.doneUnsafe(command.admitted, Exit.void)
     }
   }
 
-  private refuse(count: number, given: Overloaded): Exit.Exit<never, RaftError> {
+  /**
+   * Returns the failure for `count` refused commands. If the session cannot reach a leader, that is why the
+   * queue is long, so they get that error, and are not counted as an overload.
+   */
+  private refuse(count: number, overloaded: Overloaded): Exit.Exit<never, RaftError> {
     const { lastError } = this
     if (lastError?.reason._tag === "NoLeader" || lastError?.reason._tag === "Unreachable")
       return Exit.fail(lastError)
-    const reason = withMigration(given, this.migration)
-    this.host.countRefusals(reason, count, describeCause)
+    const reason = withMigration(overloaded, this.migration)
+    this.dependencies.countRefusals(reason, count, describeCause)
     return Exit.fail(this.toError(reason))
   }
 }

@@ -1,6 +1,10 @@
 /**
- * The payload of `Session` entries (thesis, section 6.3): opens a session, applies a client's command once,
- * keeps a session alive, or closes it. `model/Envelope.ts` has its bytes.
+ * The messages of the session protocol (Raft thesis, section 6.3), and their encodings.
+ *
+ * A _record_ is the payload of a `Session` entry. It opens a session, carries a command that must be applied
+ * only once, keeps a session alive, or closes it. Its byte layout is defined in `model/Envelope.ts`. A
+ * client's `Session` sends records, and the replicated `SessionTable` responds to each with a
+ * {@link SessionAnswer}.
  */
 import * as Bytes from "effect/Bytes"
 import * as Schema from "effect/Schema"
@@ -22,10 +26,16 @@ export interface Command extends SessionCommand {
 
 export type SessionRecord = Open | Command | KeepAlive | Close
 
-/** What a client proposes. The node that receives an `Open` adds its own limits. */
+/**
+ * A record as a client sends it. An `Open` has no limits yet, because the node that receives it adds them
+ * from its own configuration.
+ */
 export type Request = Pick<Open, "_tag"> | Command | KeepAlive | Close
 
-/** The record that opens a session with the limits of this node. They are part of the log from then on. */
+/**
+ * The record that opens a session with the limits of this node. The limits thereby become part of the log, so
+ * nodes with different configurations still apply the same ones.
+ */
 export const makeOpen = (config: MachineConfig): Open => ({
   _tag: "Open",
   limits: {
@@ -36,7 +46,10 @@ export const makeOpen = (config: MachineConfig): Open => ({
   maxSessions: config.maxSessions
 })
 
-/** Like `makeOpen`, for a remote client. The last eighth of the table is reserved for the nodes' sessions. */
+/**
+ * Like `makeOpen`, but for a remote client. The last eighth of the session table is reserved for the nodes'
+ * own sessions, so that clients cannot lock the nodes out.
+ */
 export const makeClientOpen = (config: MachineConfig): Open => ({
   ...makeOpen(config),
   maxSessions: Math.ceil((7 / 8) * config.maxSessions)
@@ -46,7 +59,10 @@ export const makeClientOpen = (config: MachineConfig): Open => ({
 export const encode = (record: SessionRecord): Uint8Array =>
   Envelope.encode({ session: record, body: record._tag === "Command" ? record.command : new Uint8Array() })
 
-/** Decodes a payload. The command is a view of it. Throws if it is invalid. */
+/**
+ * Decodes the payload of an entry, and throws if it is invalid. The `command` of the result shares its memory
+ * with `payload`.
+ */
 export const decode = (payload: Uint8Array): SessionRecord => {
   const { session } = Envelope.parseRecord(payload)
   return session._tag === "Command"
@@ -54,7 +70,10 @@ export const decode = (payload: Uint8Array): SessionRecord => {
     : session
 }
 
-/** Answers are short-lived: a connection keeps a copy. */
+/**
+ * Allocates encoded answers as slices of a larger buffer. A slice keeps the whole buffer in memory, but
+ * answers are short-lived, because a connection copies them.
+ */
 const slab = new ByteSlab()
 
 /** The limit that was reached, by its name in `MachineConfig`. */
@@ -64,12 +83,14 @@ const SessionBound = Schema.Literals(["maxSessions", "maxSessionReplies", "maxSe
 export const SessionAnswer = Schema.TaggedUnion({
   Opened: { session: SessionId, limits: SessionLimits },
   /**
-   * The encoded reply, and where the command was applied. `isRepeated`: it was applied by an earlier entry.
+   * The command's encoded reply, and the index and term at which it was applied. `isRepeated` means that this
+   * entry is a duplicate, and an earlier one has applied the command.
    */
   Applied: { index: LogIndex, term: Term, reply: Schema.Uint8Array, isRepeated: Schema.Boolean },
   /**
-   * The state machine threw on the command, or applied it and its reply does not match the schema
-   * (`reason.isApplied`). `isRepeated`: that happened at an earlier entry.
+   * The state machine has thrown on the command. Or, if `reason.isApplied`, it has applied the command, but
+   * the reply does not match its Schema or was too large to be kept for a retry. `isRepeated` means that this
+   * happened at an earlier entry.
    */
   Failed: { reason: CommandFailed, isRepeated: Schema.Boolean },
   /** The session was kept alive or closed. */
@@ -87,12 +108,18 @@ export type SessionAnswer = typeof SessionAnswer.Type
 
 const schemaCodec = BinaryCodec.fromSchema(SessionAnswer)
 
+/** The first byte of an encoded answer. */
 const answerCodes = { other: 0, applied: 1, repeated: 2 } as const
-const appliedHeadBytes = 1 + 2 * 8
+
+// The offsets in an encoded `Applied` answer.
+const indexOffset = 1
+const termOffset = indexOffset + 8
+const replyOffset = termOffset + 8
 
 /**
- * Encodes an answer, for a node that has forwarded the entry, or for a remote client. Nearly every answer is
- * `Applied`, so that has a fixed layout. A decoded reply is a view of the bytes.
+ * The encoding in which an answer is sent to a remote client, or to the node that has forwarded the entry.
+ * Nearly every answer is `Applied`, so that one has a fixed layout and skips the Schema. A decoded `reply`
+ * shares its memory with the encoded bytes.
  *
  * | first byte                               | then                                    |
  * | ---------------------------------------- | --------------------------------------- |
@@ -103,28 +130,26 @@ export const answerCodec: BinaryCodec.BinaryCodec<SessionAnswer> = {
   encode: (answer) => {
     if (answer._tag !== "Applied")
       return Bytes.concat([Uint8Array.of(answerCodes.other), schemaCodec.encode(answer)])
-    const bytes = slab.take(appliedHeadBytes + answer.reply.byteLength)
+    const bytes = slab.take(replyOffset + answer.reply.byteLength)
     const view = Envelope.viewOf(bytes)
     bytes[0] = answer.isRepeated ? answerCodes.repeated : answerCodes.applied
-    view.setFloat64(1, answer.index, true)
-    view.setFloat64(9, answer.term, true)
-    bytes.set(answer.reply, appliedHeadBytes)
+    view.setFloat64(indexOffset, answer.index, true)
+    view.setFloat64(termOffset, answer.term, true)
+    bytes.set(answer.reply, replyOffset)
     return bytes
   },
   decode: (bytes) => {
     const code = bytes[0]
     if (code === answerCodes.other) return schemaCodec.decode(bytes.subarray(1))
-    if (
-      (code !== answerCodes.applied && code !== answerCodes.repeated) ||
-      bytes.byteLength < appliedHeadBytes
-    )
+    const isApplied = code === answerCodes.applied || code === answerCodes.repeated
+    if (!isApplied || bytes.byteLength < replyOffset)
       throw new Error(`Cannot decode a session's answer of ${bytes.byteLength} bytes with the code ${code}`)
     const view = Envelope.viewOf(bytes)
     return {
       _tag: "Applied",
-      index: view.getFloat64(1, true) as LogIndex,
-      term: view.getFloat64(9, true) as Term,
-      reply: bytes.subarray(appliedHeadBytes),
+      index: view.getFloat64(indexOffset, true) as LogIndex,
+      term: view.getFloat64(termOffset, true) as Term,
+      reply: bytes.subarray(replyOffset),
       isRepeated: code === answerCodes.repeated
     }
   }

@@ -1,7 +1,19 @@
 /**
- * The signature of a Schema: whatever determines the bytes of a value, or which values are valid. Annotations
- * and the order of fields are not part of it. Transformations and filters are functions, so only their
- * presence is.
+ * Derives the _signature_ of a Schema: a description as plain data, with which a node can tell whether a
+ * Schema differs from the one that its stored data or its peers have. A signature maps the path of each part
+ * of the Schema to a few words about that part:
+ *
+ * ```text
+ * state              Struct
+ * state.name         Option
+ * state.name[value]  String isMinLength{"minLength":1}
+ * ```
+ *
+ * It covers whatever determines the bytes of a value, or which values are valid. Annotations and the order of
+ * fields are left out. Transformations and custom filters are functions, so it records only their presence.
+ *
+ * Signatures are stored. If this file produced other paths or words for the same Schema, nodes would refuse
+ * their own data.
  */
 import * as Predicate from "effect/Predicate"
 import type * as SchemaAST from "effect/SchemaAST"
@@ -10,8 +22,8 @@ import type { Signature } from "../model/Signature.ts"
 import { fieldIdOf } from "./StateShape.ts"
 
 /**
- * The signature of the Schemas that are given by their paths. All classes are alike in it, unless `nameClass`
- * tells them apart.
+ * Returns one signature for several Schemas, whose keys in `schemas` become the roots of the paths. All
+ * classes get the same word in it, unless `nameClass` tells them apart.
  */
 export const of = (
   schemas: Readonly<Record<string, { readonly ast: SchemaAST.AST } | undefined>>,
@@ -19,57 +31,66 @@ export const of = (
 ): Signature => {
   const signature: Record<string, string> = {}
   /**
-   * The path of each suspended Schema. It is described only once, because recursive ones have very many
-   * paths.
+   * Where each suspended Schema within the current root was first described. Later occurrences only refer to
+   * that path, because a recursive Schema can be reached by very many paths.
    */
-  const described = new Map<SchemaAST.AST, string>()
-  const add = (path: string, ...words: ReadonlyArray<string | false | undefined>) =>
-    void (signature[path] = [signature[path], ...words].filter(Boolean).join(" "))
+  const pathsOfSuspended = new Map<SchemaAST.AST, string>()
+
+  /** Appends words to the description of a path, and skips those that are `false` or `undefined`. */
+  const addWords = (path: string, ...words: ReadonlyArray<string | false | undefined>): void => {
+    signature[path] = [signature[path], ...words].filter(Boolean).join(" ")
+  }
+
+  /** Describes `ast` at `path`, followed by what it is encoded as, and then its parts at longer paths. */
   const visit = (ast: SchemaAST.AST, path: string): void => {
     const fieldId = fieldIdOf(ast)
-    add(
+    addWords(
       path,
       ast.context?.isOptional === true && formatWords.optional,
       fieldId !== undefined && `${formatWords.fieldId}(${fieldId})`,
       ast._tag !== "Suspend" && nameOf(ast, nameClass),
-      ...checksOf(ast.checks).toSorted(),
+      ...checkNamesOf(ast.checks).toSorted(),
       ast.encoding && formatWords.encodedAs
     )
     const encoded = ast.encoding?.at(-1)?.to
     if (encoded !== undefined) visit(encoded, path)
     else if (ast._tag === "Suspend") {
       const target = ast.thunk()
-      if (described.has(target)) return add(path, `${formatWords.sameAs} ${described.get(target)}`)
-      described.set(target, path)
+      if (pathsOfSuspended.has(target))
+        return addWords(path, `${formatWords.sameAs} ${pathsOfSuspended.get(target)}`)
+      pathsOfSuspended.set(target, path)
       visit(target, path)
     }
-    // An encoding without parts, such as a JSON string, does not show what it contains.
+    // If the encoded form has parts, they were described above. If it has none, as with a JSON string, it
+    // does not show what it contains, so the parts of the decoded type are described instead.
     if (encoded !== undefined && partsOf(encoded).length > 0) return
-    for (const [step, part] of partsOf(ast).toSorted(([a], [b]) => (a < b ? -1 : 1))) visit(part, path + step)
+    const sortedParts = partsOf(ast).toSorted(([a], [b]) => (a < b ? -1 : 1))
+    for (const [suffix, part] of sortedParts) visit(part, path + suffix)
   }
+
   for (const [path, schema] of Object.entries(schemas)) {
-    described.clear()
+    pathsOfSuspended.clear()
     if (schema !== undefined) visit(schema.ast, path)
   }
   return signature
 }
 
-const literalOf = (value: unknown): string =>
+const formatLiteral = (value: unknown): string =>
   typeof value === "string"
     ? JSON.stringify(value)
     : `${String(value)}${typeof value === "bigint" ? "n" : ""}`
 
+/** The word for the type of `ast` itself, without its parts and its checks. */
 const nameOf = (ast: SchemaAST.AST, nameClass?: (ast: SchemaAST.Declaration) => string): string => {
   switch (ast._tag) {
     case "Declaration":
       return representationOf(ast.annotations) ?? nameClass?.(ast) ?? formatWords.class
     case "Literal":
-      return literalOf(ast.literal)
-    case "Enum":
-      return `${formatWords.enum}(${ast.enums
-        .map(([, value]) => literalOf(value))
-        .toSorted()
-        .join(", ")})`
+      return formatLiteral(ast.literal)
+    case "Enum": {
+      const values = ast.enums.map(([, value]) => formatLiteral(value))
+      return `${formatWords.enum}(${values.toSorted().join(", ")})`
+    }
     case "Objects":
       return formatWords.struct
     case "Arrays":
@@ -81,36 +102,39 @@ const nameOf = (ast: SchemaAST.AST, nameClass?: (ast: SchemaAST.Declaration) => 
   }
 }
 
-const partsOf = (ast: SchemaAST.AST): ReadonlyArray<readonly [step: string, SchemaAST.AST]> => {
-  const numbered = (prefix: string, parts: ReadonlyArray<SchemaAST.AST>) =>
-    parts.map((part, at) => [`[${prefix}${parts.length === 1 ? "" : at}]`, part] as const)
+/** A direct child of a Schema, and what it appends to its parent's path. */
+type Part = readonly [suffix: string, ast: SchemaAST.AST]
+
+/** Gives a single part the suffix `[prefix]`, and several parts `[prefix0]`, `[prefix1]` and so on. */
+const numbered = (prefix: string, parts: ReadonlyArray<SchemaAST.AST>): ReadonlyArray<Part> =>
+  parts.map((part, at) => [`[${prefix}${parts.length === 1 ? "" : at}]`, part])
+
+const partsOf = (ast: SchemaAST.AST): ReadonlyArray<Part> => {
   switch (ast._tag) {
-    case "Declaration":
-      return /HashMap|ReadonlyMap/.test(nameOf(ast))
-        ? ast.typeParameters.map((part, at) => [at === 0 ? "[key]" : "[value]", part])
-        : numbered("value", ast.typeParameters)
-    case "Objects":
-      return [
-        ...ast.propertySignatures.map(({ name, type }) => [`.${String(name)}`, type] as const),
-        ...numbered(
-          "key",
-          ast.indexSignatures.map(({ parameter }) => parameter)
-        ),
-        ...numbered(
-          "value",
-          ast.indexSignatures.map(({ type }) => type)
-        )
-      ]
+    case "Declaration": {
+      const isMap = /HashMap|ReadonlyMap/.test(nameOf(ast))
+      if (!isMap) return numbered("value", ast.typeParameters)
+      return ast.typeParameters.map((part, at) => [at === 0 ? "[key]" : "[value]", part])
+    }
+    case "Objects": {
+      const fields = ast.propertySignatures.map(({ name, type }): Part => [`.${String(name)}`, type])
+      const keys = ast.indexSignatures.map(({ parameter }) => parameter)
+      const values = ast.indexSignatures.map(({ type }) => type)
+      return [...fields, ...numbered("key", keys), ...numbered("value", values)]
+    }
     case "Arrays":
       return [...ast.elements.map((part, at) => [`[${at}]`, part] as const), ...numbered("", ast.rest)]
     case "TemplateLiteral":
       return numbered("part", ast.parts)
     case "Union": {
-      // Members that can be told apart may be in any order. Of others, the first one that matches is used.
-      const keys = ast.types.map(keyOf)
+      // A member's path has its name and not its index, so members with different names may be reordered.
+      // Among those with the same name the order matters, because the first one that matches is used. They
+      // are numbered: `(Struct)`, `(Struct 2)`.
+      const names = ast.types.map(memberNameOf)
       return ast.types.map((member, at) => {
-        const earlier = keys.slice(0, at).filter((key) => key === keys[at]).length
-        return [`(${keys[at]}${earlier === 0 ? "" : ` ${earlier + 1}`})`, member]
+        const name = names[at]
+        const earlierCount = names.slice(0, at).filter((other) => other === name).length
+        return [earlierCount === 0 ? `(${name})` : `(${name} ${earlierCount + 1})`, member]
       })
     }
     default:
@@ -118,33 +142,41 @@ const partsOf = (ast: SchemaAST.AST): ReadonlyArray<readonly [step: string, Sche
   }
 }
 
-/** The name of a union's member: its tags, or else its type. */
-const keyOf = (member: SchemaAST.AST): string => {
+/**
+ * The name of a union's member. It consists of the member's _tags_, the values of its required literal
+ * fields, such as `_tag`. A member without tags is named after its type.
+ */
+const memberNameOf = (member: SchemaAST.AST): string => {
   const ast = member.encoding?.at(-1)?.to ?? member
-  const tags = (ast._tag === "Objects" ? ast.propertySignatures : []).flatMap(({ type }) =>
+  const fields = ast._tag === "Objects" ? ast.propertySignatures : []
+  const tags = fields.flatMap(({ type }) =>
     type._tag === "Literal" && type.context?.isOptional !== true ? [String(type.literal)] : []
   )
   return tags.length > 0 ? tags.toSorted().join(" ") : nameOf(ast)
 }
 
-const checksOf = (checks: ReadonlyArray<SchemaAST.Check<unknown>> = []): ReadonlyArray<string> =>
+/** One word for each check. Checks that have no stable name all get the same word. */
+const checkNamesOf = (checks: ReadonlyArray<SchemaAST.Check<unknown>> = []): ReadonlyArray<string> =>
   checks.flatMap((check) =>
     check._tag === "FilterGroup"
-      ? checksOf(check.checks)
+      ? checkNamesOf(check.checks)
       : [representationOf(check.annotations) ?? formatWords.filter]
   )
 
 /**
- * Effect's stable name of a built-in declaration or check, with its arguments: `isMaxLength{"maxLength":3}`.
+ * Effect's stable name for a built-in declaration or check, with its arguments, such as
+ * `isMaxLength{"maxLength":3}`. Returns `undefined` if it has none.
  */
 const representationOf = (
   annotations: { readonly representation?: unknown } | undefined
 ): string | undefined => {
-  const found = annotations?.representation
-  if (!Predicate.hasProperty(found, "id")) return undefined
-  const payload = Predicate.hasProperty(found, "payload") ? found.payload : null
-  const name = String(found.id).replace("effect/schema/", "")
-  return payload === null
-    ? name
-    : name + JSON.stringify(payload, (_, value: unknown) => (typeof value === "bigint" ? `${value}` : value))
+  const representation = annotations?.representation
+  if (!Predicate.hasProperty(representation, "id")) return undefined
+  const payload = Predicate.hasProperty(representation, "payload") ? representation.payload : null
+  const name = String(representation.id).replace("effect/schema/", "")
+  if (payload === null) return name
+  // `JSON.stringify` would throw on a bigint.
+  return (
+    name + JSON.stringify(payload, (_, value: unknown) => (typeof value === "bigint" ? `${value}` : value))
+  )
 }

@@ -1,9 +1,13 @@
 /**
- * The digest of a value with a Schema, in steps.
+ * Computes the _digest_ of a state that has a Schema: a hash with which nodes check that their states are
+ * equal. It walks the value along its shapes (see `StateShape`), and pauses after each step's worth of work,
+ * so that a large state does not block the event loop.
  *
- * It is computed from the value and not from its snapshot, so it depends neither on the order within a map or
- * a set nor on where a snapshot is cut. An absent field adds nothing, so an optional field that is not used
- * yet keeps the digest.
+ * The digest is computed from the value and not from its snapshot. So it depends neither on the order within
+ * a map or a set, nor on where a snapshot is cut. An absent field adds nothing, so adding an optional field
+ * to the Schema does not change the digest until the field is used.
+ *
+ * Digests are recorded, and compared between nodes, so the arithmetic in this file must not change.
  */
 import { memoize } from "effect/Function"
 import type * as AST from "effect/SchemaAST"
@@ -12,63 +16,96 @@ import * as StateDigest from "../model/StateDigest.ts"
 import * as LoneSurrogates from "./LoneSurrogates.ts"
 import * as Shape from "./StateShape.ts"
 
+/**
+ * Returns a function that does one step of the work at each call, and returns the digest after the last one.
+ */
 export const make = (ast: AST.AST, state: unknown): StateDigest.Steps => {
   const steps = digestOf(ast, state, { units: 0 })
   return () => steps.next().value
 }
 
+/**
+ * Returns the digest of a value, and yields at the end of each step. All levels of the recursion share
+ * `step`, which counts the units of work since the last yield.
+ *
+ * A container is digested from its children. So is a long string or byte array, whose children are its
+ * slices. A value that cannot be taken apart is encoded, and its bytes are hashed.
+ */
 function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Generator<undefined, number> {
-  if (step.units++ >= Shape.stepUnits) {
+  if (step.units >= Shape.stepUnits) {
     yield
     step.units = 0
+  } else {
+    step.units += 1
   }
+
   const shape = Shape.of(ast)
   if (shape._tag === "Transformed") return yield* digestOf(shape.inner, shape.unwrap(value), step)
-  if (value === undefined) return 0
+  if (value === undefined) return absentDigest
+
   if (shape._tag === "Choice") {
     const member = Shape.memberOf(shape, value)
     if (member !== undefined) return yield* digestOf(member, value, step)
   } else if (typeof value !== "object" || value === null || value instanceof Uint8Array) {
     const scalar =
       value instanceof Uint8Array ? value : ((value as string | number | symbol | null)?.toString() ?? "null")
-    if (scalar.length <= Shape.sliceLength || shape._tag !== "Collection") {
+    const isSliced = scalar.length > Shape.sliceLength && shape._tag === "Collection"
+    if (!isSliced) {
       step.units += Shape.unitsOfLength(scalar.length)
       return typeof scalar === "string" ? ofText(scalar, typeof value) : ofBytes(scalar)
     }
   }
+
   if (shape._tag === "Fields" && shape.is(value)) {
-    let digest = 1
+    // The fields are summed, so their order in the Schema does not matter.
+    let digest = fieldsSeed
     for (const field of shape.fields) {
       const child: unknown = Reflect.get(value as object, field.name)
-      const part = child === undefined ? 0 : yield* digestOf(field.ast, child, step)
-      if (part !== 0) digest = (digest + mix(ofLabel(field), part)) % modulus
+      const childDigest = child === undefined ? absentDigest : yield* digestOf(field.ast, child, step)
+      if (childDigest !== absentDigest) digest = (digest + mix(ofLabel(field), childDigest)) % modulus
     }
     return digest
   }
+
   if (shape._tag === "Collection" && shape.is(value)) {
-    let digest = 2
+    // The items of a list are chained, so their order matters. Those of a map or a set are summed.
+    let digest = collectionSeed
     for (const item of shape.items(value as never)) {
-      const part = yield* digestOf(shape.item, item, step)
-      digest = shape.isOrdered ? mix(digest, part) : (digest + mix(3, part)) % modulus
+      const itemDigest = yield* digestOf(shape.item, item, step)
+      digest = shape.isOrdered
+        ? mix(digest, itemDigest)
+        : (digest + mix(unorderedItemSeed, itemDigest)) % modulus
     }
     return digest
   }
-  step.units += opaqueUnits + Shape.unitsOf(value)
+
+  // The shape is opaque, or the value does not fit it.
+  step.units += encoderUnits + Shape.unitsOf(value)
   try {
     return ofBytes(makeCodec(ast).encode(value))
   } catch (cause) {
+    // Running out of stack or memory says nothing about the value, and another node may have more of them.
     if (isShortage(cause)) throw cause
     return invalidDigest
   }
 }
 
+/** The digest of `undefined`. A field with this digest is left out of its Struct's digest. */
+const absentDigest = 0
+
+// These are arbitrary, but distinct, so that different kinds of values get different digests.
+const fieldsSeed = 1
+const collectionSeed = 2
+const unorderedItemSeed = 3
+
 /**
- * The digest of a value that does not match its Schema. A state without a digest would pass every comparison.
+ * The digest of a value that does not match its Schema. Throwing instead would leave the state without a
+ * digest, and such a state would pass every comparison.
  */
 const invalidDigest = 4
 
-/** The units of work that one call of an encoder costs. */
-const opaqueUnits = 4
+/** The units of work that one call of an encoder costs, in addition to those of its value. */
+const encoderUnits = 4
 
 const makeCodec = memoize(LoneSurrogates.makeCodec)
 
@@ -79,7 +116,13 @@ const ofBytes = (bytes: Uint8Array): number => StateDigest.ofBytes(bytes) % modu
 
 const ofLabel = memoize(({ label }: Shape.Field) => ofText(label, "label"))
 
-/** The digest of a scalar as text. `kind` tells 1 from "1". */
+/**
+ * Hashes a scalar that was converted to text. `kind` is its `typeof`, or "label", and tells 1 from "1". Only
+ * its second letter is used, which differs among "string", "number", "boolean", "bigint" and "symbol".
+ *
+ * The hash has two halves of 32 bits. `low` is computed like FNV-1a, and `high` mixes in each of its
+ * intermediate values.
+ */
 const ofText = (text: string, kind: string): number => {
   let low = scramble(kind.charCodeAt(1))
   let high = 0x9e3779b9
@@ -87,20 +130,25 @@ const ofText = (text: string, kind: string): number => {
     low = Math.imul(low ^ text.charCodeAt(at), 0x01000193)
     high = Math.imul(high ^ low ^ (high >>> 15), 0x85ebca6b)
   }
-  return join(high, low)
+  return to52Bits(high, low)
 }
 
+/**
+ * Combines two digests into one that depends on their order. Dividing a digest by 2 ** 32 gives its upper
+ * bits, and a bitwise operator takes its lower 32.
+ */
 const mix = (first: number, second: number): number => {
   const high = scramble(scramble(first / 2 ** 32) + ~(second / 2 ** 32))
   const low = scramble(scramble(first ^ 0x9e3779b9) + (second | 0) + high)
-  return join(high ^ scramble(low), low)
+  return to52Bits(high ^ scramble(low), low)
 }
 
-/** The finalizer of MurmurHash3. */
+/** Spreads each of 32 bits over all others. This is the finalizer of MurmurHash3. */
 const scramble = (bits: number): number => {
   const once = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b)
   const twice = Math.imul(once ^ (once >>> 13), 0xc2b2ae35)
   return twice ^ (twice >>> 16)
 }
 
-const join = (high: number, low: number): number => (high >>> 12) * 2 ** 32 + (low >>> 0)
+/** Joins the upper 20 bits of `high` and all 32 bits of `low` into a number below `modulus`. */
+const to52Bits = (high: number, low: number): number => (high >>> 12) * 2 ** 32 + (low >>> 0)

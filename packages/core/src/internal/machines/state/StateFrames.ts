@@ -1,16 +1,27 @@
 /**
- * The frames of an encoded state: a byte for the kind, four for the length of the payload, and the payload.
+ * The framing of an encoded state. `StateCodec` turns a state into a sequence of _frames_. This file writes
+ * them into chunks of bytes, and finds them there again.
+ *
+ * A frame has one byte for its kind, four bytes for the length of its payload (little-endian), and the
+ * payload. A state is either a single frame, or a container that is written piece by piece:
  *
  * ```text
- * value = Whole | Open (Items | value)* Close | Open (Field (Items | value))* Close
+ * state     = Whole | container
+ * container = Open (Items | container)* Close          a collection
+ *           | Open (Field (Items | container))* Close  a Struct or a Tuple
  * ```
+ *
+ * The payloads are:
+ *
+ * - `Whole`: the whole state, in `SchemaBinary`.
+ * - `Open`: the id of the container, such as "list".
+ * - `Items`: some items of a collection, or the value of one field, in `SchemaBinary`.
+ * - `Field`: the label of the field whose value follows.
+ * - `Close`: nothing.
  */
 import * as Bytes from "effect/Bytes"
 
-/**
- * `Whole` has a value, and `Items` some items of a collection or one field, both in `SchemaBinary`. `Open`
- * has the id of a container, and `Field` the label of a field.
- */
+/** A kind is stored as its index in this list plus one, so the order must not change. */
 const kinds = ["Whole", "Open", "Items", "Field", "Close"] as const
 
 export interface Frame {
@@ -20,10 +31,14 @@ export interface Frame {
 
 const headerBytes = 5
 
-/** A longer frame is cut, so that a chunk fits into every message. */
+/** Longer output is cut into several chunks, so that a chunk fits into every message. */
 const maxChunkBytes = 256 * 1024
 
-/** Each chunk ends after at most one frame with data, so it takes one step to make it. */
+/**
+ * Writes frames into chunks. Each `Whole` or `Items` frame takes a step of encoding, so a chunk ends after
+ * such a frame. That way, taking the next chunk costs at most one step. The small frames of other kinds join
+ * the next chunk.
+ */
 export function* toChunks(frames: Iterable<Frame>): Generator<Uint8Array> {
   let parts: Array<Uint8Array> = []
   for (const { kind, payload } of frames) {
@@ -41,28 +56,31 @@ export function* toChunks(frames: Iterable<Frame>): Generator<Uint8Array> {
 
 /** Finds the frames in chunks that may be cut anywhere. */
 export class FrameReader {
+  /** The bytes that were added and have not been taken yet. `bufferedBytes` is their total length. */
   private readonly chunks: Array<Uint8Array> = []
-  private bytes = 0
+  private bufferedBytes = 0
+  /** The header of the next frame, if it has been taken already and its payload is still incomplete. */
   private header: { readonly kind: Frame["kind"]; readonly length: number } | undefined
 
   add(chunk: Uint8Array): void {
     this.chunks.push(chunk)
-    this.bytes += chunk.byteLength
+    this.bufferedBytes += chunk.byteLength
   }
 
+  /** Whether everything that was added has been returned as frames. */
   get isEmpty(): boolean {
-    return this.bytes === 0 && this.header === undefined
+    return this.bufferedBytes === 0 && this.header === undefined
   }
 
-  /** The next frame, if it is complete. */
+  /** Returns the next frame, or `undefined` if it is not complete yet. Throws if its kind is unknown. */
   next(): Frame | undefined {
-    if (this.header === undefined && this.bytes >= headerBytes) {
+    if (this.header === undefined && this.bufferedBytes >= headerBytes) {
       const header = this.take(headerBytes)
       const kind = kinds[header[0]! - 1]
       if (kind === undefined) throw new Error(`invalid encoded state: unknown frame kind ${header[0]}`)
       this.header = { kind, length: new DataView(header.buffer, header.byteOffset).getUint32(1, true) }
     }
-    if (this.header === undefined || this.bytes < this.header.length) return undefined
+    if (this.header === undefined || this.bufferedBytes < this.header.length) return undefined
     const { kind, length } = this.header
     this.header = undefined
     return { kind, payload: this.take(length) }
@@ -71,17 +89,18 @@ export class FrameReader {
   /** Takes the next bytes as a copy, so that a decoded byte array does not keep a whole chunk in memory. */
   private take(length: number): Uint8Array {
     const taken = new Uint8Array(length)
-    let used = 0
-    for (let at = 0; at < length;) {
-      const chunk = this.chunks[used]!
-      const part = chunk.subarray(0, length - at)
-      taken.set(part, at)
-      at += part.byteLength
-      if (part.byteLength === chunk.byteLength) used++
-      else this.chunks[used] = chunk.subarray(part.byteLength)
+    let filledBytes = 0
+    let emptiedChunks = 0
+    while (filledBytes < length) {
+      const chunk = this.chunks[emptiedChunks]!
+      const part = chunk.subarray(0, length - filledBytes)
+      taken.set(part, filledBytes)
+      filledBytes += part.byteLength
+      if (part.byteLength === chunk.byteLength) emptiedChunks += 1
+      else this.chunks[emptiedChunks] = chunk.subarray(part.byteLength)
     }
-    this.chunks.splice(0, used)
-    this.bytes -= length
+    this.chunks.splice(0, emptiedChunks)
+    this.bufferedBytes -= length
     return taken
   }
 }
