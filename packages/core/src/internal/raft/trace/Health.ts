@@ -98,8 +98,8 @@ export const make = (node: Sources) => {
    */
   let isDiverged = false
   /**
-   * Whether the start check is waiting for something that may take hours, such as a migration. The node may
-   * then be ready although it is unchecked. The start check supplies this function.
+   * Whether the start check is waiting for a running migration, which may take hours. The node may then be
+   * ready although it is unchecked. The start check supplies this function.
    */
   let isCheckHeldUp = (): boolean => false
 
