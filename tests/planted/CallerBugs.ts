@@ -76,7 +76,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
     name: "a node that is behind denies a command without a linearizable read",
     claim: "a call sees the access that was granted before it (paper, 8)",
     file: "service/layers/AuthorizedChannel.ts",
-    find: "send() : confirm()",
+    find: "send() : confirmDenial()",
     replace: "send() : Effect.fail(fromReason(denial))",
     machine: "Journals"
   },

@@ -1,5 +1,11 @@
 /**
- * Opens connections to the nodes of one cluster.
+ * Opens a client's connections to the nodes of one cluster. Each `Router` has a dialer, and `Subscriptions`
+ * has another.
+ *
+ * It combines `Endpoints`, which chooses the next node and the pause before it, with `Spares`, which keeps
+ * handshakes running and holds unused connections. The dialer adds the timeouts, and checks that all nodes
+ * belong to the same cluster. A failed attempt ends with `ConnectFailed`, and it is up to the caller to try
+ * again.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -17,10 +23,10 @@ import { steppedTimeout } from "../../util/SteppedTimeout.ts"
 import { Endpoints } from "./Endpoints.ts"
 import * as Spares from "./Spares.ts"
 
-/** The decoded `ClientOptions`. */
+/** The decoded `ClientOptions`, and what else the parts of one client share. */
 export interface Settings {
   readonly transport: RaftClientTransport["Service"]
-  /** Without duplicates, or two probes would use the same connection. */
+  /** Must have no duplicates, or two questions of `StalledLeaderProbe` would claim the same connection. */
   readonly endpoints: ReadonlyArray<string>
   readonly clusterName: ClusterName
   /** The configured cluster, or the one to which the client connected first. All its dialers share it. */
@@ -33,14 +39,22 @@ export interface Settings {
   readonly maxCalls: number
 }
 
-/** The delay before a retry doubles from the first of these to the second. */
+/**
+ * The pause after a round in which all endpoints have failed doubles from the first of these to the second.
+ */
 const initialBackoffMillis = 4
 export const maxBackoffMillis = 250
 
-/** The deadline of a handshake, during which the client may try other nodes. */
+/**
+ * The deadline of a handshake, in connect timeouts. After the first of them the client tries other nodes, but
+ * lets the handshake continue, because dialling a slow node again would add to its work.
+ */
 const connectTimeoutsPerHandshake = 8
 
-/** A dial that no host has answered has cost no node any work, and the next one may find a new address. */
+/**
+ * The shorter deadline of a dial that the host has not answered at all. Starting over wastes no work of a
+ * node, and the name may resolve to a new address by then.
+ */
 const connectTimeoutsPerDial = 2
 
 export type Dialer = ReturnType<typeof make>
@@ -50,11 +64,11 @@ export const make = (settings: Settings) => {
   const endpoints = new Endpoints(settings.endpoints)
 
   const pauseMillis = (): number =>
-    endpoints.pauseMillis(initialBackoffMillis, maxBackoffMillis, spares.findNew())
-  /** Closed during a pause. */
+    endpoints.pauseMillis(initialBackoffMillis, maxBackoffMillis, spares.findNeverUsed())
+  /** Closed during a pause. Opening it ends the pause early. */
   const mayDial = Latch.makeUnsafe(true)
 
-  /** Pauses if all nodes have failed. */
+  /** Pauses if a round of the endpoints has just ended without success. */
   const backOff = Effect.gen(function* () {
     const millis = pauseMillis()
     if (millis === 0) return
@@ -70,16 +84,20 @@ export const make = (settings: Settings) => {
   }
 
   /**
-   * The node has checked the cluster, unless it has none yet or another connection has set the client's
-   * meanwhile.
+   * Fails unless the node belongs to the client's cluster. If the client has no cluster id yet, it adopts the
+   * node's.
+   *
+   * The node checks the id during the handshake, but that is not enough: the node may have no cluster yet, or
+   * another connection may have set the client's id since this dial began.
    */
   const checkCluster = (endpoint: string, { handshake }: ClientConnection) => {
-    // It may create another cluster while the connection is open.
+    // Such a node could create a different cluster while the connection is open.
     if (handshake.clusterId === null) {
       const detail = `node ${handshake.nodeId} does not belong to a cluster yet. Its log and its status say what it is waiting for`
       return Effect.fail(new ConnectFailed({ endpoint, detail, isRefusal: false }))
     }
     const clusterId = MutableRef.updateAndGet(settings.clusterId, (id) => id ?? handshake.clusterId)
+    // The expected name and group are taken from the handshake, because the node has already checked them.
     const detail = checkHello({ ...handshake, clusterId, machineName }, handshake)
     return detail === undefined
       ? Effect.void
@@ -91,8 +109,11 @@ export const make = (settings: Settings) => {
       Effect.fail(new ConnectFailed({ endpoint, detail: `no reply within ${millis} ms`, isRefusal: false }))
     )
 
-  /** Both when a handshake ends, for which nobody may be waiting, and when a spare is used again. */
-  const markConnected = (endpoint: string) => Effect.sync(() => endpoints.connected(endpoint))
+  /**
+   * Runs when a handshake succeeds, even if nobody is waiting for it any more, and again in `connect`, which
+   * may return a spare without a new handshake.
+   */
+  const markConnected = (endpoint: string) => Effect.sync(() => endpoints.recordConnected(endpoint))
 
   const spares = Spares.make((endpoint, handler) => {
     const clusterId = MutableRef.get(settings.clusterId)
@@ -105,20 +126,25 @@ export const make = (settings: Settings) => {
     )
   })
 
+  /** Waits for the next endpoint for one connect timeout. Its handshake continues in `spares` after that. */
   const openNext = Effect.gen(function* () {
     yield* backOff
-    const endpoint = endpoints.next(spares.findNew())
+    const endpoint = endpoints.next(spares.findNeverUsed())
     return yield* spares.open(endpoint).pipe(failAfter(endpoint, connectTimeoutMillis))
   })
 
   return {
     endpoints,
     beginRound,
+    /** Whether `connect` would begin with a pause. */
     mustPause: () => pauseMillis() > 0,
     isPausing: () => !mayDial.isOpen(),
-    /** Waits for a connection to one node, until its handshake's deadline. */
+    /** Connects to the given endpoint without a pause, and waits for as long as the handshake may take. */
     awaitHandshake: spares.open,
-    /** Tries the next node for the connect timeout, unless a handshake with an earlier one finishes first. */
+    /**
+     * Makes one attempt to connect to the next node. If a handshake from an earlier attempt succeeds first,
+     * it returns that connection instead.
+     */
     connect: Effect.tap(Effect.raceFirst(spares.awaitAny, openNext), ({ endpoint }) =>
       markConnected(endpoint)
     )

@@ -1,50 +1,79 @@
 /**
- * Selects the node to which a client connects next, and how long it pauses before.
+ * Decides which node a client dials next, and how long it pauses first. It also remembers what has gone
+ * wrong, for the client's error messages. It does no I/O and reads no clock. Each `Dialer` has one instance,
+ * to which the dialer's users report what happens.
  *
- * It cycles through the configured endpoints, and follows redirects to the leader, also to addresses that
- * were not configured: the handshake checks that the node belongs to the right cluster. A redirect that
- * failed is ignored for a while, because the other nodes may reach an address that this client cannot.
+ * An _endpoint_ is the address at which a node listens for clients. The client cycles through the configured
+ * endpoints. A _round_ is as many failures as there are configured endpoints, and the client pauses after
+ * each round.
+ *
+ * A _redirect_ is a node's answer that gives the leader's address. The client follows it even to an address
+ * that is not configured, which is safe because the handshake checks that the node belongs to the right
+ * cluster. If the dial fails, redirects to that address are ignored for a while, because the other nodes may
+ * reach an address that this client cannot.
  */
 import type { ConnectFailed } from "../ports/RaftClientTransport.ts"
 import { Unreachable } from "../../../RaftError.ts"
 
-/** For how many failures per endpoint a failed redirect is ignored. */
+/**
+ * Redirects to an address that was down are ignored until this many rounds of further outages have passed.
+ */
 const ignoredRounds = 2
+
+/**
+ * Bounds the memory for addresses that were down, of which redirects can name any number. With more than this
+ * many for each configured endpoint, all are forgotten.
+ */
+const maxIgnoredPerEndpoint = 4
 
 /** Why a client has left a node. */
 export interface Departure {
+  /** A description for error messages. */
   readonly problem: string
   /**
-   * "Down": it does not respond. "Leaderless": it knows of no leader. "Declined": it cannot serve for another
-   * reason.
+   * - "Down": the node does not respond.
+   * - "Leaderless": it responds, but knows of no leader.
+   * - "Declined": it cannot serve the client for another reason, for example because it is a follower.
    */
   readonly state: "Down" | "Leaderless" | "Declined"
 }
 
 export class Endpoints {
   /**
-   * The client could not reach the last leader, so its calls don't wait for dials to the next ones either. A
-   * follower forwards them, until `LeaderSearch` gets through.
+   * Set when the client could not reach the leader, as behind a load balancer or a tunnel. Later leaders are
+   * probably out of reach too, so the client follows no redirects, and lets a follower forward its commands.
+   * Cleared when `LeaderSearch` reaches the leader, or when the follower does not forward.
    */
   isLeaderHidden = false
   readonly configured: ReadonlyArray<string>
-  private at = 0
-  private hint: string | undefined
-  /** The latest dial follows a redirect to an address that is not configured. */
-  private isDetour = false
-  /** How often a node was down. Used instead of a clock. */
+
+  // Where to go next.
+
+  /** Modulo the length of `configured`, the index of the next endpoint in the cycle. */
+  private cycleIndex = 0
+  /** The address from an accepted redirect, until `next` returns it. */
+  private redirectTarget: string | undefined
+  /** Whether the latest dial follows a redirect to an address that is not configured. */
+  private isDialUnconfigured = false
+  /** How often any node was found to be down. It serves as the clock for `ignoredUntil`. */
   private outages = 0
+  /** For each address that was down, the value of `outages` from which redirects to it are followed again. */
   private readonly ignoredUntil = new Map<string, number>()
-  /** Failures since a node last served the client, and how many of the latest ones were refusals. */
+  /** Failed dials and departures since a node last served the client. They determine the pauses. */
   private failures = 0
-  private refusals = 0
-  /** The last refusal since a node accepted a connection. */
-  private refusal: string | undefined
+  /** How many dials in a row a node has refused, for example because it belongs to another cluster. */
+  private refusalsInARow = 0
+
+  // What to say in errors.
+
+  /** The message of the last refusal since a node accepted a connection. */
+  private lastRefusal: string | undefined
   private lastProblem: string | undefined
-  /** The node that last answered that it knows of no leader. */
-  private leaderless: string | undefined
-  /** The leader's last known address, and why the client could not connect to it. */
+  /** The node that last answered that it knows of no leader, until that is out of date. */
+  private leaderlessEndpoint: string | undefined
+  /** The address in the last redirect. */
   private leaderAt: string | undefined
+  /** Why the client could not connect to the leader's address. */
   private leaderProblem: string | undefined
 
   constructor(configured: ReadonlyArray<string>) {
@@ -52,16 +81,46 @@ export class Endpoints {
   }
 
   /**
-   * The next endpoint to connect to: a redirect, else one that has just answered, else the next in the cycle.
+   * Chooses the endpoint to connect to. The target of a redirect comes first. Then comes `ready`, an endpoint
+   * whose handshake has already finished, and then the next one in the cycle.
    */
-  next(answered?: string): string {
-    const hint = this.hint
-    this.hint = undefined
-    this.isDetour = hint !== undefined && !this.configured.includes(hint)
-    const endpoint = hint ?? answered ?? this.configured[this.at++ % this.configured.length] ?? ""
-    // For a call whose timeout is shorter than that for connecting.
+  next(ready?: string): string {
+    const { redirectTarget } = this
+    this.redirectTarget = undefined
+    this.isDialUnconfigured = redirectTarget !== undefined && !this.configured.includes(redirectTarget)
+    const endpoint = redirectTarget ?? ready ?? this.advanceCycle()
+    // A call whose timeout is shorter than the connect timeout fails before the first dial does. Its error
+    // should still name the node.
     this.lastProblem ??= `${endpoint} did not answer`
     return endpoint
+  }
+
+  private advanceCycle(): string {
+    const endpoint = this.configured[this.cycleIndex % this.configured.length] ?? ""
+    this.cycleIndex += 1
+    return endpoint
+  }
+
+  /**
+   * How long to pause before the next connection. There is a pause only at the end of a round. It is
+   * `firstMillis` after the first round, and doubles with each further one. `ready` is as in `next`.
+   */
+  pauseMillis(firstMillis: number, maxMillis: number, ready?: string): number {
+    const { redirectTarget } = this
+    // A connection that is already open needs no pause, but only if `next` will choose it. Otherwise
+    // redirects in a circle would be followed at full speed for as long as it lies unused.
+    const isReadyNext = ready !== undefined && (redirectTarget === undefined || redirectTarget === ready)
+    if (isReadyNext) return 0
+    const rounds = this.failures / this.configured.length
+    // A redirect from the last node of the first round still belongs to that round.
+    if (rounds === 1 && redirectTarget !== undefined) return 0
+    const isEndOfRound = rounds > 0 && Number.isInteger(rounds)
+    return isEndOfRound ? Math.min(maxMillis, firstMillis * 2 ** (rounds - 1)) : 0
+  }
+
+  /** Begins a first round, so that all endpoints are tried before the next pause. */
+  forgetFailures(): void {
+    this.failures = 0
   }
 
   /** The configured endpoints other than this one. The one that was down most recently comes last. */
@@ -71,111 +130,123 @@ export class Endpoints {
   }
 
   /**
-   * The pause before the next connection: none while there are nodes that were not tried in this round, and
-   * twice as long after each round. A redirect at the end of the first round is still a part of it. There is
-   * no pause either if the next endpoint is one that has just `answered`.
+   * Where to look for a leader that advertises `leaderAt`, the likeliest address first. If that address is
+   * unknown or not configured, the leader may be behind any endpoint. That includes `current`, the one in
+   * use, which may be a load balancer.
    */
-  pauseMillis(firstMillis: number, maxMillis: number, answered?: string): number {
-    if (answered !== undefined && (this.hint ?? answered) === answered) return 0
-    const rounds = this.failures / this.configured.length
-    if (rounds === 1 && this.hint !== undefined) return 0
-    return rounds > 0 && Number.isInteger(rounds) ? Math.min(maxMillis, firstMillis * 2 ** (rounds - 1)) : 0
-  }
-
-  /** Where to look for a leader that advertises `leaderAt`, the likeliest address first. */
   findLeaderAddresses(leaderAt: string | null, current: string): ReadonlyArray<string> {
     const all = [...this.otherThan(current), current]
     if (leaderAt === null) return all
     return all.includes(leaderAt) ? [leaderAt] : [leaderAt, ...all]
   }
 
-  forgetFailures(): void {
-    this.failures = 0
-  }
-
-  /** A node has redirected the client to `endpoint`. Returns whether the redirect will be followed. */
-  follow(endpoint: string): boolean {
-    this.leaderless = undefined
+  /** Records a redirect to `endpoint`, and returns whether `next` will follow it. */
+  followRedirect(endpoint: string): boolean {
+    this.leaderlessEndpoint = undefined
     this.leaderAt = endpoint
     if (this.isLeaderHidden) return false
     const ignoredUntil = this.ignoredUntil.get(endpoint) ?? 0
     if (ignoredUntil > this.outages) {
-      // Only a redirect leads to an address that was not configured. So it must be tried again even if no
-      // other node is ever down.
+      // The cycle never leads to an address that is not configured, and `outages` stands still while no other
+      // node is down. So each ignored redirect shortens the wait, or the address might never be tried again.
       if (!this.configured.includes(endpoint)) this.ignoredUntil.set(endpoint, ignoredUntil - 1)
       return false
     }
-    this.hint = endpoint
+    this.redirectTarget = endpoint
     return true
   }
 
   /**
-   * The node at `current` has named another leader. Returns whether the client has somewhere better to go. A
-   * leader without an address may be at any endpoint that was not tried yet.
+   * Called when the node at `current` has refused a call and named another leader. Returns whether the client
+   * should leave to look for that leader. If not, the leader counts as hidden from now on.
    */
-  leaveFor(leaderAt: string | null, current: string): boolean {
-    this.isLeaderHidden ||=
-      leaderAt === null
-        ? this.failures + 1 >= this.configured.length
-        : leaderAt === current || !this.follow(leaderAt)
-    if (this.isLeaderHidden) this.leaderless = undefined
+  decideToLeave(leaderAt: string | null, current: string): boolean {
+    if (!this.isLeaderHidden) this.isLeaderHidden = !this.headForLeader(leaderAt, current)
+    if (this.isLeaderHidden) this.leaderlessEndpoint = undefined
     return !this.isLeaderHidden
   }
 
-  /** Returns whether all nodes have refused this client, so that waiting does not help. */
-  cannotConnect({ endpoint, isRefusal, message }: ConnectFailed): boolean {
-    if (isRefusal) this.refusal = message
-    const refusals = isRefusal ? this.refusals + 1 : 0
-    this.left(endpoint, { problem: message, state: "Down" }, false)
-    // The node that has sent the client there can forward, so the round must not end before it is tried
-    // again.
-    if (this.isDetour) this.failures = Math.max(0, this.failures - 2)
-    if (endpoint === this.leaderAt) this.leaderProblem = message
-    // The next call asks all of them again.
-    this.refusals = refusals % this.configured.length
-    return refusals === this.configured.length
-  }
-
-  /** A node has accepted a connection, so redirects to it work. */
-  connected(endpoint: string): void {
-    this.ignoredUntil.delete(endpoint)
-    this.refusal = undefined
+  /** Follows the redirect if it is usable. Returns whether there is an address left to try for the leader. */
+  private headForLeader(leaderAt: string | null, current: string): boolean {
+    // A leader without a known address may be at any endpoint that this round has not tried yet.
+    if (leaderAt === null) return this.failures + 1 < this.configured.length
+    // The leader's address has led to this follower, as a load balancer's can.
+    if (leaderAt === current) return false
+    return this.followRedirect(leaderAt)
   }
 
   /**
-   * The error after waiting for `waitedMillis`. It is permanent if the only nodes that answer refuse the
-   * client, as after the recovery of one node.
+   * Records a failed dial. Returns whether all nodes have refused this client, so that waiting does not help.
+   */
+  recordConnectFailure({ endpoint, isRefusal, message }: ConnectFailed): boolean {
+    if (isRefusal) this.lastRefusal = message
+    // Count first, because `recordDeparture` resets the count.
+    const refusalsInARow = isRefusal ? this.refusalsInARow + 1 : 0
+    this.recordDeparture(endpoint, { problem: message, state: "Down" }, false)
+    // The follower that has redirected the client can forward its commands, so the round must not end before
+    // it is tried again. Take back two failures: this dial, and the departure from the follower.
+    if (this.isDialUnconfigured) this.failures = Math.max(0, this.failures - 2)
+    if (endpoint === this.leaderAt) this.leaderProblem = message
+    // Once all nodes have refused, the count returns to 0, so that the next call asks all of them again.
+    this.refusalsInARow = refusalsInARow % this.configured.length
+    return refusalsInARow === this.configured.length
+  }
+
+  /** Records that a node has accepted a connection, so that redirects to it are followed again. */
+  recordConnected(endpoint: string): void {
+    this.ignoredUntil.delete(endpoint)
+    this.lastRefusal = undefined
+  }
+
+  /**
+   * Records that the client has left a node. If the node had served the client, earlier failures are
+   * forgotten, and the cycle continues after that node.
+   */
+  recordDeparture(endpoint: string, { problem, state }: Departure, hasServed: boolean): void {
+    if (hasServed) {
+      this.leaderlessEndpoint = undefined
+      this.leaderProblem = undefined
+      this.ignoredUntil.delete(endpoint)
+      if (this.configured.includes(endpoint)) this.cycleIndex = this.configured.indexOf(endpoint) + 1
+    }
+    this.failures = hasServed ? 0 : this.failures + 1
+    this.refusalsInARow = 0
+    this.lastProblem = problem
+    if (state === "Leaderless") this.leaderlessEndpoint = endpoint
+    else if (this.leaderlessEndpoint === endpoint) this.leaderlessEndpoint = undefined
+    if (state === "Down") this.recordOutage(endpoint)
+  }
+
+  /**
+   * Skips an endpoint that is down if it is the next in the cycle, and ignores redirects to it for a while.
+   */
+  private recordOutage(endpoint: string): void {
+    const { configured, ignoredUntil } = this
+    if (configured[this.cycleIndex % configured.length] === endpoint) this.cycleIndex += 1
+    if (ignoredUntil.size > configured.length * maxIgnoredPerEndpoint) ignoredUntil.clear()
+    this.outages += 1
+    ignoredUntil.set(endpoint, this.outages + ignoredRounds * configured.length)
+  }
+
+  /**
+   * The error for a request that no node has accepted within `waitedMillis`. If the only nodes that answer
+   * refuse the client, as after a cluster was recovered from one node, it reports the refusal instead. Its
+   * `waitedMillis` is then 0, which marks it as not retryable.
    */
   unreachable(waitedMillis: number, detail: string): Unreachable {
-    const { refusal } = this
+    const { lastRefusal } = this
     return new Unreachable(
-      refusal === undefined ? { waitedMillis, detail } : { waitedMillis: 0, detail: refusal }
+      lastRefusal === undefined ? { waitedMillis, detail } : { waitedMillis: 0, detail: lastRefusal }
     )
   }
 
-  /** The client has left a node. If that had served it, earlier failures are forgotten. */
-  left(endpoint: string, { problem, state }: Departure, hasServed: boolean): void {
-    if (hasServed) {
-      this.leaderless = this.leaderProblem = undefined
-      this.ignoredUntil.delete(endpoint)
-      if (this.configured.includes(endpoint)) this.at = this.configured.indexOf(endpoint) + 1
-    }
-    this.failures = hasServed ? 0 : this.failures + 1
-    this.refusals = 0
-    this.lastProblem = problem
-    if (state === "Leaderless") this.leaderless = endpoint
-    else if (this.leaderless === endpoint) this.leaderless = undefined
-    if (state !== "Down") return
-    // If it is the next one in the cycle, skip it.
-    if (this.configured[this.at % this.configured.length] === endpoint) this.at += 1
-    if (this.ignoredUntil.size > this.configured.length * 4) this.ignoredUntil.clear()
-    this.ignoredUntil.set(endpoint, ++this.outages + ignoredRounds * this.configured.length)
-  }
-
-  /** Why requests fail. That other nodes cannot be reached is not the reason while one answers. */
+  /**
+   * Tells the user why requests fail. A node that answers but knows of no leader takes precedence over
+   * `problem`, which may only say that some other node is down.
+   */
   explain(problem = this.lastProblem ?? "no node has been contacted yet"): string {
-    if (this.leaderless !== undefined)
-      return `${this.leaderless} answers, but knows of no leader. Start the other nodes: a majority of the members must be up and connected. If this node is no longer a member, use other endpoints`
+    if (this.leaderlessEndpoint !== undefined)
+      return `${this.leaderlessEndpoint} answers, but knows of no leader. Start the other nodes: a majority of the members must be up and connected. If this node is no longer a member, use other endpoints`
     return this.leaderProblem === undefined || this.leaderProblem === problem
       ? problem
       : `${problem}; the leader could not be reached: ${this.leaderProblem}`

@@ -1,13 +1,18 @@
 /**
- * The channel to a cluster, for a process that need not be one of its nodes.
+ * The channel from a remote client to one state machine of a cluster. The client's process need not be a
+ * node. This file checks the client's options and turns each operation into a request. `Router` sends the
+ * calls, and `Subscriptions` serves the streams.
  *
- * It gets the addresses of some nodes, finds the leader through any of them, follows it when it changes, and
- * uses one connection for all calls. A call is only retried if that is safe: a query unless its node has
- * stopped responding, and a command only while it certainly had no effect. Otherwise the call fails with
- * `QueryStalled` or `OutcomeUnknown`, and the caller decides.
+ * Given the addresses of some nodes, the channel finds the leader through any of them, and follows it when it
+ * changes. All calls share one connection to the leader, except that `queryAt: "any"` gives queries their
+ * own.
  *
- * After an interruption the node drops a call that still waits. A command that was already sent may also be
- * applied.
+ * A call is retried only if that is safe: a query unless its node has stopped responding, and a command only
+ * if it has certainly had no effect. Otherwise the call fails with `QueryStalled` or `OutcomeUnknown`, and
+ * the caller decides what to do.
+ *
+ * If a call is interrupted, the node drops it if it is still waiting there. A command that was already sent
+ * may still be applied.
  */
 import * as Effect from "effect/Effect"
 import * as MutableRef from "effect/MutableRef"
@@ -25,11 +30,13 @@ import { ClusterId } from "../../raft/model/ClusterIdentity.ts"
 import { ClusterName, GroupId } from "../../raft/model/NodeId.ts"
 
 export interface RemoteChannel extends NodeChannel {
+  /** The number of calls that have not ended yet, for tests. */
   readonly pendingCalls: () => number
 }
 
 export const defaultTimeoutMillis = 10_000
 
+/** Decodes `ClientOptions`. A duration such as the option `timeout` becomes the field `timeoutMillis`. */
 export const schema = OptionSchema.struct<ClientOptions>()({
   endpoints: Schema.Array(Schema.String).check(
     Schema.isMinLength(1, { expected: "the address of at least one node" })
@@ -48,10 +55,10 @@ export const schema = OptionSchema.struct<ClientOptions>()({
 /** Creates a channel that is closed with the Scope. It connects with the first call. */
 export const make = Effect.fnUntraced(function* (
   machineName: string,
-  given: ClientOptions
+  givenOptions: ClientOptions
 ): Effect.fn.Return<RemoteChannel, InvalidOptions, RaftClientTransport | Scope.Scope> {
   const transport = yield* RaftClientTransport
-  const options = yield* OptionSchema.decode(schema, given)
+  const options = yield* OptionSchema.decode(schema, givenOptions)
   for (const endpoint of options.endpoints) {
     const problem = transport.validateAddress(endpoint)
     if (problem !== undefined)
@@ -67,37 +74,43 @@ export const make = Effect.fnUntraced(function* (
     machineName,
     transport
   }
-  const anyNode = yield* Router.make(settings, "any")
-  const leader = yield* Router.make(settings, "leader", anyNode)
-  const reader = options.queryAt === "any" ? anyNode : leader
+  // Even with `queryAt: "leader"`, this router takes the queries that the leader's release does not
+  // understand. It connects only when it gets a call.
+  const anyNodeRouter = yield* Router.make(settings, "any")
+  const leaderRouter = yield* Router.make(settings, "leader", anyNodeRouter)
+  const queryRouter = options.queryAt === "any" ? anyNodeRouter : leaderRouter
   return {
-    sendCommand: (command, options) =>
-      options?.failFast === true
-        ? leader.callFailingFast((id) => ({ _tag: "Propose", id, command, failFast: true }))
-        : leader.call((id) => ({ _tag: "Propose", id, command }), false),
-    // A record whose answer is lost is retried by `Session`, which knows whether an earlier attempt may have
-    // been applied.
+    sendCommand: (command, sendOptions) =>
+      sendOptions?.failFast === true
+        ? leaderRouter.callFailingFast((id) => ({ _tag: "Propose", id, command, failFast: true }))
+        : leaderRouter.call((id) => ({ _tag: "Propose", id, command }), "command"),
+    // If the answer to a session's record is lost, the router does not send the record again. `Session` does,
+    // because it must keep track of whether an earlier attempt may have been applied.
     sendRecord: (request, deadline) => {
       const { decode } = SessionRecord.answerCodec
+      // A remote client may not choose the limits of its session, so the node writes the `Open` record
+      // itself.
       if (request._tag === "Open")
         return Effect.map(
-          leader.call((id) => ({ _tag: "OpenSession", id }), false),
+          leaderRouter.call((id) => ({ _tag: "OpenSession", id }), "command"),
           decode
         )
       const record = SessionRecord.encode(request)
-      return Effect.map(
+      // A client that is closing should not wait for a cluster that is gone. Its session then simply expires.
+      const answer =
         request._tag === "Close"
-          ? leader.callFailingFast((id) => ({ _tag: "Session", id, record, failFast: true }))
-          : leader.call((id) => ({ _tag: "Session", id, record }), false, deadline),
-        decode
-      )
+          ? leaderRouter.callFailingFast((id) => ({ _tag: "Session", id, record, failFast: true }))
+          : leaderRouter.call((id) => ({ _tag: "Session", id, record }), "command", deadline)
+      return Effect.map(answer, decode)
     },
-    query: (query, options) => {
-      const consistency = options?.consistency === "stale" ? "stale" : "linearizable"
-      return reader.call((id) => ({ _tag: "Query", id, consistency, query }), true)
+    query: (query, askOptions) => {
+      // The client protocol has no "lease" consistency, so such a query is sent as a linearizable one.
+      const consistency = askOptions?.consistency === "stale" ? "stale" : "linearizable"
+      return queryRouter.call((id) => ({ _tag: "Query", id, consistency, query }), "query")
     },
     subscribe: yield* Subscriptions.make(settings),
     attributes: () => ({ "raft.group": settings.groupId }),
-    pendingCalls: () => (leader === reader ? leader.size : leader.size + reader.size)
+    pendingCalls: () =>
+      queryRouter === leaderRouter ? leaderRouter.size : leaderRouter.size + queryRouter.size
   }
 })

@@ -1,10 +1,14 @@
 /**
- * Sends the calls of a client to a node that can process them.
+ * Sends the calls of a remote client to a node that can process them, and retries them while that is safe.
+ * `RemoteChannel` has one router for the leader, and one for queries that any node may answer.
  *
  * A caller sends its request on the current connection and awaits a `Deferred`. If there is no connection, or
- * no capacity on it, the call waits in the backlog. The router's fiber connects to one node after the other,
- * and sends the backlog in order. Calls have no fibers or timers of their own, unless they have less time
- * than the client's timeout.
+ * no capacity on it, the call waits in the _backlog_. The router's fiber connects to one node after another,
+ * and sends the backlog in order. A _round_ is one try of all endpoints, after which the fiber pauses (see
+ * `Endpoints`).
+ *
+ * One timer serves all calls, unless a call has a deadline before the client's timeout. At its timeout, a
+ * command that was sent fails with `OutcomeUnknown`, and any other call with `Unreachable`.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -32,16 +36,23 @@ import * as LeaderSearch from "./LeaderSearch.ts"
 import * as StalledLeaderProbe from "./StalledLeaderProbe.ts"
 
 interface RoutedCall extends Call {
+  /** When the call began, on the monotonic clock. */
   readonly sinceMillis: number
-  /** Whether it fails when all endpoints were tried, instead of waiting for the next round. */
+  /** Whether the call fails at the end of a round, instead of waiting for the next one. */
   readonly failFast: boolean
   /** Its id in `Router.calls`; -1 if it was not admitted. */
   id: number
-  /** Set when the router ends the call, which may happen between two attempts. */
+  /**
+   * Set when the router ends the call. Failing `answer` is not enough, because the call may be between two
+   * attempts, and the next one gets a new `answer`.
+   */
   aborted: Cause.Cause<SpecificReason> | undefined
 }
 
-/** The pause before a call is sent again that the node's release did not understand. */
+/**
+ * The pause before a call is sent again after `ApiMismatch`, which says that a deploy is in progress and the
+ * node's release does not understand the call.
+ */
 const mismatchPauseMillis = 50
 
 /**
@@ -68,23 +79,36 @@ export const make = Effect.fnUntraced(function* (
   return router
 })
 
-/** The router's fiber: uses one connection after the other, each until it is retired. */
+/**
+ * The router's fiber. It connects when a call is waiting, uses the connection until it is retired, and then
+ * starts over.
+ */
 const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader: boolean) {
   const { dialer, settings } = router
-  const follow = (leaderAt: string | null = null) =>
-    seeksLeader && leaderAt !== null && dialer.endpoints.follow(leaderAt)
+  const { endpoints } = dialer
+  /**
+   * Makes the leader's address the next endpoint, if this router wants the leader. Returns whether it did.
+   */
+  const followRedirect = (leaderAt: string | null = null) =>
+    seeksLeader && leaderAt !== null && endpoints.followRedirect(leaderAt)
 
-  const connect = Effect.gen(function* () {
+  const connectOnce = Effect.gen(function* () {
     yield* router.hasBacklog.await
     if (dialer.mustPause()) router.onRoundFailed()
-    const connection = new Connection(yield* dialer.connect, dialer.endpoints, !seeksLeader)
+    const connection = new Connection(yield* dialer.connect, endpoints, !seeksLeader)
     const { endpoint, handshake } = connection
-    if (follow(handshake.leaderAt))
+    // If the handshake names another leader, retire the connection before any call is sent on it.
+    const isLeaving = followRedirect(handshake.leaderAt)
+    if (isLeaving)
       connection.retire({ problem: `${endpoint} is not the leader`, state: "Declined", isReusable: true })
     return connection
-  }).pipe(
+  })
+  const connect = connectOnce.pipe(
     Effect.tapError((error) =>
-      Effect.sync(() => dialer.endpoints.cannotConnect(error) && router.refuseBacklog(error.message))
+      Effect.sync(() => {
+        const haveAllRefused = endpoints.recordConnectFailure(error)
+        if (haveAllRefused) router.refuseBacklog(error.message)
+      })
     ),
     Effect.eventually
   )
@@ -92,6 +116,7 @@ const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader:
   while (true) {
     const connection = yield* connect
     router.current = connection
+    // Only the first of these ever completes. The others run until the connection is retired.
     const retirement = yield* Effect.raceAllFirst([
       Deferred.await(connection.retired),
       router.sendBacklog(connection),
@@ -99,23 +124,28 @@ const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader:
       seeksLeader ? LeaderSearch.run(connection, dialer) : Effect.never
     ])
     router.current = undefined
-    dialer.endpoints.left(connection.endpoint, retirement, connection.hasServed)
-    follow(retirement.leaderAt)
+    endpoints.recordDeparture(connection.endpoint, retirement, connection.hasServed)
+    followRedirect(retirement.leaderAt)
   }
 })
 
-/** The pending calls of a client. */
+/**
+ * Holds the pending calls. Callers use `call` and `callFailingFast`; the other public methods are for `make`
+ * and the router's fiber.
+ */
 export class Router {
   readonly settings: Dialer.Settings
   readonly dialer: Dialer.Dialer
+  /** Open while `backlog` is not empty. */
   readonly hasBacklog = Latch.makeUnsafe(false)
-  /** The connection for new calls. */
+  /** The connection for new calls; `undefined` while the router's fiber has none. */
   current: Connection | undefined
   private readonly nowMillis: () => number
   /** Every pending call, the oldest first. */
   private readonly calls = new PendingCalls<RoutedCall>()
   /** Calls that wait to be sent. Not a `Queue`, because a call must leave it when it ends. */
   private readonly backlog = new Set<RoutedCall>()
+  /** Why the router has stopped: its Scope has closed, or its fiber has died. Later calls fail with this. */
   private stopped: Cause.Cause<SpecificReason> | undefined
   private readonly fallback: Router | undefined
 
@@ -132,17 +162,20 @@ export class Router {
   }
 
   /**
-   * Sends a request, and again while that is safe. A command carries the caller's span. After an interruption
-   * the node drops the request if it still waits; a command may also be applied. `deadline` can end the call
-   * before its timeout.
+   * Sends a request, retries it while that is safe, and returns the answer. A command carries the caller's
+   * span. `deadline` can end the call before the client's timeout.
+   *
+   * If the caller is interrupted, the node drops the request if it is still waiting there. A command may
+   * still be applied.
    */
   call(
     request: Call["request"],
-    isQuery: boolean,
+    kind: "command" | "query",
     deadline?: Pick<Deadline, "remainingAt">,
     failFast = false
   ): Effect.Effect<Uint8Array, RaftError> {
     return Effect.suspend(() => {
+      const isQuery = kind === "query"
       const traceParent = isQuery ? undefined : Spans.toTraceParent(Spans.current())
       const call: RoutedCall = {
         request: traceParent === undefined ? request : (id) => ({ ...request(id), traceParent }),
@@ -156,36 +189,41 @@ export class Router {
         id: -1,
         aborted: undefined
       }
-      const first = Effect.suspend(() => this.admit(call) ?? this.attempt(call))
-      // The retries are set up only after the first attempt has failed, which is rare.
-      const answered = Effect.catch(first, (reason) =>
-        Effect.mapError(
-          this.retry(call, reason, call.sinceMillis + Math.min(limitMillis, timeoutMillis)),
-          fromReason
-        )
-      )
       const { timeoutMillis } = this.settings
       const limitMillis = deadline?.remainingAt(call.sinceMillis) ?? timeoutMillis
-      const limited =
+      const firstAttempt = Effect.suspend(() => this.admit(call) ?? this.attempt(call))
+      // The retries are set up only after the first attempt has failed, which is rare.
+      const withRetries = Effect.catch(firstAttempt, (reason) => {
+        const dueMillis = call.sinceMillis + Math.min(limitMillis, timeoutMillis)
+        return Effect.mapError(this.retry(call, reason, dueMillis), fromReason)
+      })
+      // The shared timer enforces `timeoutMillis`, so only a shorter limit needs a timer of its own.
+      const withDeadline =
         limitMillis < timeoutMillis
-          ? Effect.raceFirst(answered, this.expireAfter(call, limitMillis))
-          : answered
-      return Effect.onExitPrimitive(limited, () => {
+          ? Effect.raceFirst(withRetries, this.expireAfter(call, limitMillis))
+          : withRetries
+      return Effect.onExitPrimitive(withDeadline, () => {
         this.remove(call)
         return undefined
       })
     })
   }
 
-  /** Sends a command that gets one round of the endpoints, which begins now. */
+  /**
+   * Sends a command that fails once all endpoints have been tried. It begins a new round, so that earlier
+   * failures do not count against the command.
+   */
   callFailingFast(request: Call["request"]): Effect.Effect<Uint8Array, RaftError> {
     return Effect.suspend(() => {
       this.dialer.beginRound()
-      return this.call(request, false, undefined, true)
+      return this.call(request, "command", undefined, true)
     })
   }
 
-  /** Registers the call, or returns its refusal. */
+  /**
+   * Registers the call, or returns its failure if there are too many. If the router has stopped, it marks the
+   * call as aborted, so that `attempt` fails it.
+   */
   private admit(call: RoutedCall): Effect.Effect<never, SpecificReason> | undefined {
     const limit = this.settings.maxCalls
     call.aborted = this.stopped
@@ -194,10 +232,13 @@ export class Router {
     return undefined
   }
 
+  /** Sends the call once, or adds it to the backlog, and waits for the outcome. */
   private attempt(call: RoutedCall): Effect.Effect<Uint8Array, SpecificReason> {
     if (call.aborted !== undefined) return Effect.failCause(call.aborted)
-    if (call.failFast && this.dialer.isPausing()) return Effect.fail(this.describeRound(call))
-    if (this.backlog.size > 0 || this.current?.send(call) !== true) {
+    if (call.failFast && this.dialer.isPausing()) return Effect.fail(this.toRoundFailure(call))
+    // A new call must not overtake those in the backlog.
+    const isHandled = this.backlog.size === 0 && this.current?.send(call) === true
+    if (!isHandled) {
       this.backlog.add(call)
       this.hasBacklog.openUnsafe()
     }
@@ -205,35 +246,43 @@ export class Router {
   }
 
   /**
-   * A node's fault needs no pause: it has retired the connection, so the call waits in the backlog for the
-   * next one.
+   * Continues a call whose first attempt has failed with `firstReason`. The call times out at `dueMillis`.
+   * Two kinds of failure are retried:
+   *
+   * - The fault lies with the node, and the call had no effect or is a query. No pause is needed here. Either
+   *   the connection has been retired, so the call waits in the backlog for the next one, or the client has
+   *   stayed with a follower that will now forward the call.
+   * - The node's release does not understand the call (`ApiMismatch`). A query goes to the fallback router, if
+   *   there is one. Any other call is sent again after a pause.
    */
   private retry(
     call: RoutedCall,
-    reason: SpecificReason,
+    firstReason: SpecificReason,
     dueMillis: number
   ): Effect.Effect<Uint8Array, SpecificReason> {
-    const isSafe = (reason: SpecificReason) =>
+    const mayRetryAtOnce = (reason: SpecificReason) =>
       this.stopped === undefined && isNodeFault(reason) && (reason.outcome === "none" || call.isQuery)
-    const again = Effect.suspend(() => {
+    const nextAttempt = Effect.suspend(() => {
       call.answer = Deferred.makeUnsafe()
       return this.attempt(call)
     })
-    const recover = (last: SpecificReason): Effect.Effect<Uint8Array, SpecificReason> => {
-      if (isSafe(last)) return Effect.catch(again, recover)
-      // Ends before the timeout would, which says less.
+    const recover = (reason: SpecificReason): Effect.Effect<Uint8Array, SpecificReason> => {
+      if (mayRetryAtOnce(reason)) return Effect.catch(nextAttempt, recover)
+      // Give up while the pauses still fit before the timeout, because `ApiMismatch` tells the caller more
+      // than the error of a timeout would.
       const hasTime = this.nowMillis() + mismatchPauseMillis + Dialer.maxBackoffMillis < dueMillis
-      if (last._tag !== "ApiMismatch" || !hasTime) return Effect.fail(last)
+      if (reason._tag !== "ApiMismatch" || !hasTime) return Effect.fail(reason)
       if (!call.isQuery || this.fallback === undefined)
-        return Effect.catch(Effect.delay(again, mismatchPauseMillis), recover)
+        return Effect.catch(Effect.delay(nextAttempt, mismatchPauseMillis), recover)
       const deadline = { remainingAt: (nowMillis: number) => dueMillis - nowMillis }
-      return Effect.mapError(this.fallback.call(call.request, true, deadline), (error) =>
+      return Effect.mapError(this.fallback.call(call.request, "query", deadline), (error) =>
         specificOf(error.reason)
       )
     }
-    return recover(reason)
+    return recover(firstReason)
   }
 
+  /** Forgets a call that has ended, and tells the node if it has not answered yet. It may be called twice. */
   private remove(call: RoutedCall): void {
     this.calls.take(call.id)
     this.leaveBacklog(call)
@@ -244,10 +293,13 @@ export class Router {
     if (this.backlog.delete(call) && this.backlog.size === 0) this.hasBacklog.closeUnsafe()
   }
 
-  /** Ends calls without an answer: a command that was sent with `OutcomeUnknown`, the others with `cause`. */
+  /**
+   * Fails calls that have no answer. A command that was sent may have been applied, so it fails with an
+   * `OutcomeUnknown` that has `detail`. The others fail with `cause`.
+   */
   private abort(calls: ReadonlyArray<RoutedCall>, detail: string, cause: Cause.Cause<SpecificReason>): void {
-    // All of them first, because a caller continues inside `doneUnsafe`, and nothing may send them
-    // afterwards.
+    // Remove all calls before failing any. A caller continues inside `doneUnsafe`, and nothing that it
+    // triggers may send one of the others.
     for (const call of calls) this.remove(call)
     for (const call of calls) {
       call.aborted = call.isSent && !call.isQuery ? Cause.fail(new OutcomeUnknown({ detail })) : cause
@@ -255,7 +307,7 @@ export class Router {
     }
   }
 
-  /** Ends all calls, also later ones. */
+  /** Fails all pending calls, and makes all later ones fail too. */
   stop(cause: Cause.Cause<SpecificReason>): void {
     this.stopped ??= cause
     const calls = this.calls.takeWhile(() => true)
@@ -272,7 +324,10 @@ export class Router {
     return runTimeouts({ timeoutMillis, nowMillis, calls: [{ oldestMillis, expire }] })
   }
 
-  /** Ends the call through its `Deferred`, because an interruption would not say whether it was sent. */
+  /**
+   * Times out one call after `millis`. It fails the call through its `Deferred` and never completes itself,
+   * because interrupting the call would not tell the caller whether a command was sent.
+   */
   private expireAfter(call: RoutedCall, millis: number): Effect.Effect<never> {
     const expire = Effect.sync(() => this.expire([call]))
     return Effect.andThen(Effect.delay(expire, millis), Effect.never)
@@ -281,26 +336,28 @@ export class Router {
   private expire(calls: ReadonlyArray<RoutedCall>): void {
     if (calls.length === 0) return
     const { endpoints } = this.dialer
-    const silence = this.current && `${this.current.endpoint} did not answer`
-    const detail = silence && this.current?.hasServed ? silence : endpoints.explain(silence)
+    const { current } = this
+    const silence = current === undefined ? undefined : `${current.endpoint} did not answer`
+    // If the current node has served the client, the problems with earlier nodes are out of date.
+    const detail = silence !== undefined && current?.hasServed === true ? silence : endpoints.explain(silence)
     this.abort(calls, detail, Cause.fail(endpoints.unreachable(this.settings.timeoutMillis, detail)))
   }
 
-  /** All nodes refuse this client, so waiting does not help. */
+  /** Fails the backlog when all nodes have refused this client, because waiting would not help. */
   refuseBacklog(detail: string): void {
     this.abort([...this.backlog], detail, Cause.fail(new Unreachable({ waitedMillis: 0, detail })))
   }
 
-  /** All endpoints were tried, and a pause begins. */
+  /** Called before the pause at the end of a round. Fails the calls in the backlog that have `failFast`. */
   onRoundFailed(): void {
     for (const call of [...this.backlog].filter(({ failFast }) => failFast)) {
-      const reason = this.describeRound(call)
+      const reason = this.toRoundFailure(call)
       this.abort([call], reason.detail, Cause.fail(reason))
     }
   }
 
-  private describeRound({ sinceMillis }: RoutedCall): Unreachable {
-    // 0 would say that a retry does not help.
+  private toRoundFailure({ sinceMillis }: RoutedCall): Unreachable {
+    // At least 1, because an `Unreachable` with `waitedMillis` of 0 counts as not retryable.
     const waitedMillis = Math.max(1, Math.round(this.nowMillis() - sinceMillis))
     return new Unreachable({ waitedMillis, detail: this.dialer.endpoints.explain() })
   }

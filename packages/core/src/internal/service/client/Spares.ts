@@ -1,5 +1,7 @@
 /**
- * The connections that a client is not using at the moment, at most one for each endpoint.
+ * Opens and owns the connections of one `Dialer`. A _spare_ is a connection that nobody is using at the
+ * moment, and there is at most one for each endpoint. A user, which is a `Connection` or `Subscriptions`,
+ * claims a spare, and later releases or closes it. A spare that nobody claims is closed after a few seconds.
  *
  * A node that is slow must not get more work because it is slow. So a handshake continues when the client
  * gives up waiting for it and tries another node, and the client takes whichever handshake finishes first, as
@@ -14,17 +16,16 @@ import type * as Scope from "effect/Scope"
 import type { NodeId } from "../../raft/model/NodeId.ts"
 import type { ClientConnection, ConnectFailed, ConnectionHandler } from "../ports/RaftClientTransport.ts"
 
-/** How long an unused connection stays open. It costs its node a file and pings. */
+/** How long an unused connection stays open. It is short, because it costs the node a socket and pings. */
 const maxIdleMillis = 5000
 
 /**
- * What a node has answered on a connection. It outlives the connection's users, because the node remembers
- * too.
+ * What a node has said about the leader on one connection. It is kept from one user of the connection to the
+ * next, because the node remembers it too: once it has redirected a connection, it forwards that connection's
+ * commands.
  */
-export interface History {
-  /**
-   * The leader that the node last named when it refused a call. Since then, it may be forwarding commands.
-   */
+export interface RedirectHistory {
+  /** The leader that the node last named when it refused a call, unless that is known to be out of date. */
   redirect: { readonly leader: NodeId; readonly leaderAt: string | null } | undefined
   /** How often a user has left because the node could neither name a leader nor forward to it. */
   deadEnds: number
@@ -33,9 +34,14 @@ export interface History {
 /** An open connection. It remains a spare until it is claimed. */
 export interface Spare extends ClientConnection {
   readonly endpoint: string
-  readonly history: History
+  readonly history: RedirectHistory
+  /** Takes the connection into use. From now on, `handler` gets its answers and is told of its loss. */
   readonly claim: (handler: ConnectionHandler) => void
-  /** Makes it a spare again. No request may be pending, because its next user counts ids from the start. */
+  /**
+   * Makes the connection a spare again, or closes it if its endpoint already has one. No request may be
+   * pending, because the next user numbers its requests from the start, and would take a late answer for its
+   * own.
+   */
   readonly release: () => void
   readonly close: () => void
 }
@@ -43,104 +49,123 @@ export interface Spare extends ClientConnection {
 type State =
   /** The handshake is running, or it was refused and nobody has seen the refusal yet. */
   | { readonly _tag: "Dialling" }
-  /** The connection has had no user so far. */
+  /** The connection is open, and has had no user so far. */
   | { readonly _tag: "New" }
   | { readonly _tag: "Claimed"; readonly user: ConnectionHandler }
+  /** The connection is open, and its last user has released it. */
   | { readonly _tag: "Released" }
+  /** The final state. It makes the connection's fiber end, which closes the connection. */
   | { readonly _tag: "Closed" }
 
 /** One connection, from its dial until its fiber has ended. */
-interface Slot {
+interface Entry {
   readonly endpoint: string
+  /** The outcome of the handshake. */
   readonly opened: Deferred.Deferred<Spare, ConnectFailed>
-  readonly changed: Latch.Latch
+  /** Opened at each change of `state`, to wake the connection's fiber. */
+  readonly hasChanged: Latch.Latch
   state: State
 }
 
-const isIdle = ({ state }: Slot): boolean => state._tag === "New" || state._tag === "Released"
+const isIdle = ({ state }: Entry): boolean => state._tag === "New" || state._tag === "Released"
 
-const moveTo = (slot: Slot, state: State): void => {
-  if (slot.state._tag === "Closed") return
-  slot.state = state
-  slot.changed.openUnsafe()
+const moveTo = (entry: Entry, state: State): void => {
+  if (entry.state._tag === "Closed") return
+  entry.state = state
+  entry.hasChanged.openUnsafe()
 }
 
-/** `dial` must have a deadline. Connections are closed with the Scope at the latest. */
+/**
+ * `dial` must have a deadline, because nothing here limits a handshake. A connection is closed at the latest
+ * with the Scope of the `open` that has dialled it.
+ */
 export const make = (
   dial: (
     endpoint: string,
     handler: ConnectionHandler
   ) => Effect.Effect<ClientConnection, ConnectFailed, Scope.Scope>
 ) => {
-  const slots = new Set<Slot>()
+  const entries = new Set<Entry>()
 
+  /** Returns the spare of an endpoint, and dials if there is none. Interrupting it does not stop the dial. */
+  const open = Effect.fnUntraced(function* (endpoint: string) {
+    const existing = findSpare(endpoint)
+    const hasOldHandshake = existing !== undefined && isIdle(existing)
+    const entry = existing ?? (yield* startDial(endpoint))
+    // Once a failure has been reported, forget it, so that the next `open` dials again.
+    const spare = yield* Effect.tapError(Deferred.await(entry.opened), () =>
+      Effect.sync(() => entries.delete(entry))
+    )
+    // The leader may have changed since an old handshake, so drop the address that it gave. The node
+    // redirects the first command if necessary.
+    return hasOldHandshake ? { ...spare, handshake: { ...spare.handshake, leaderAt: null } } : spare
+  })
+
+  /** The endpoint's idle connection, or its dial. */
   const findSpare = (endpoint: string) =>
-    [...slots].find((slot) => slot.endpoint === endpoint && (slot.state._tag === "Dialling" || isIdle(slot)))
+    [...entries].find(
+      (entry) => entry.endpoint === endpoint && (entry.state._tag === "Dialling" || isIdle(entry))
+    )
 
-  /** Opens a connection, and holds it until it is closed, lost or unused for too long. */
-  const hold = Effect.fnUntraced(function* (slot: Slot) {
-    const { changed, endpoint } = slot
-    const close = () => moveTo(slot, { _tag: "Closed" })
-    const { handshake, send } = yield* dial(endpoint, {
-      onAnswers: (answers) => {
-        if (slot.state._tag === "Claimed") slot.state.user.onAnswers(answers)
-      },
-      onLost: (detail, options) => {
-        // A node also evicts a client whose login is outdated, and the spares have the same login.
-        if (options?.isEvicted === true)
-          for (const other of [...slots].filter(isIdle)) moveTo(other, { _tag: "Closed" })
-        if (slot.state._tag === "Claimed") slot.state.user.onLost(detail, options)
-        close()
-      }
-    })
-    const claim = (user: ConnectionHandler) => moveTo(slot, { _tag: "Claimed", user })
-    const release = () => moveTo(slot, { _tag: findSpare(endpoint) === undefined ? "Released" : "Closed" })
-    const history = { redirect: undefined, deadEnds: 0 }
-    moveTo(slot, { _tag: "New" })
-    yield* Deferred.succeed(slot.opened, { endpoint, handshake, history, send, claim, release, close })
-    while (slot.state._tag !== "Closed") {
-      changed.closeUnsafe()
-      yield* isIdle(slot) ? Effect.timeoutOption(changed.await, maxIdleMillis) : changed.await
-      if (!changed.isOpen()) close()
-    }
-  }, Effect.scoped)
-
-  const start = Effect.fnUntraced(function* (endpoint: string) {
-    const slot: Slot = {
+  /**
+   * Adds an entry, and forks its fiber. It is uninterruptible, because an entry without a fiber would stay in
+   * `Dialling` forever.
+   */
+  const startDial = Effect.fnUntraced(function* (endpoint: string) {
+    const entry: Entry = {
       endpoint,
       opened: Deferred.makeUnsafe(),
-      changed: Latch.makeUnsafe(),
+      hasChanged: Latch.makeUnsafe(),
       state: { _tag: "Dialling" }
     }
-    slots.add(slot)
-    yield* hold(slot).pipe(
-      Effect.onError((cause) => Deferred.failCause(slot.opened, cause)),
+    entries.add(entry)
+    yield* dialAndHold(entry).pipe(
+      Effect.onError((cause) => Deferred.failCause(entry.opened, cause)),
       Effect.tapCauseIf(Cause.hasDies, (cause) =>
         Effect.logError(`The connection to ${endpoint} failed`, cause)
       ),
-      // A refusal says what the user must fix, so it waits for a client that is trying another node.
+      // A refusal says what must be fixed, but the client may have moved on to another node by now. Keep the
+      // entry for a while, so that the client sees the refusal when it comes back.
       Effect.catch(({ isRefusal }) => (isRefusal ? Effect.sleep(maxIdleMillis) : Effect.void)),
-      Effect.ensuring(Effect.sync(() => slots.delete(slot))),
+      Effect.ensuring(Effect.sync(() => entries.delete(entry))),
       Effect.forkScoped({ startImmediately: true })
     )
-    return slot
+    return entry
   }, Effect.uninterruptible)
 
-  /** Finds or opens the spare of an endpoint. */
-  const open = Effect.fnUntraced(function* (endpoint: string) {
-    const known = findSpare(endpoint)
-    const isOld = known !== undefined && isIdle(known)
-    const slot = known ?? (yield* start(endpoint))
-    const spare = yield* Effect.tapError(Deferred.await(slot.opened), () =>
-      Effect.sync(() => slots.delete(slot))
-    )
-    // The leader may have changed since the handshake. The node redirects the first command if necessary.
-    return isOld ? { ...spare, handshake: { ...spare.handshake, leaderAt: null } } : spare
-  })
+  /** The fiber of one connection. It opens it, and holds it until it is closed, lost or idle for too long. */
+  const dialAndHold = Effect.fnUntraced(function* (entry: Entry) {
+    const { endpoint, hasChanged } = entry
+    const close = () => moveTo(entry, { _tag: "Closed" })
+    const { handshake, send } = yield* dial(endpoint, {
+      onAnswers: (answers) => {
+        if (entry.state._tag === "Claimed") entry.state.user.onAnswers(answers)
+      },
+      onLost: (detail, options) => {
+        // One reason why a node evicts a client is that its login is out of date. The spares were opened with
+        // the same login, so close them before the user looks for its next connection.
+        if (options?.isEvicted === true)
+          for (const other of [...entries].filter(isIdle)) moveTo(other, { _tag: "Closed" })
+        if (entry.state._tag === "Claimed") entry.state.user.onLost(detail, options)
+        close()
+      }
+    })
+    const claim = (user: ConnectionHandler) => moveTo(entry, { _tag: "Claimed", user })
+    const release = () => moveTo(entry, { _tag: findSpare(endpoint) === undefined ? "Released" : "Closed" })
+    const history = { redirect: undefined, deadEnds: 0 }
+    moveTo(entry, { _tag: "New" })
+    yield* Deferred.succeed(entry.opened, { endpoint, handshake, history, send, claim, release, close })
+    while (entry.state._tag !== "Closed") {
+      hasChanged.closeUnsafe()
+      yield* isIdle(entry) ? Effect.timeoutOption(hasChanged.await, maxIdleMillis) : hasChanged.await
+      const hasTimedOut = !hasChanged.isOpen()
+      if (hasTimedOut) close()
+    }
+  }, Effect.scoped)
 
-  /** Waits for the first of the handshakes that are running now to succeed, which may never happen. */
+  /** Waits until one of the handshakes that are running now succeeds. If none does, it waits forever. */
   const awaitAny = Effect.suspend(() => {
-    const dialling = [...slots].filter(({ state }) => state._tag === "Dialling")
+    const dialling = [...entries].filter(({ state }) => state._tag === "Dialling")
     return Effect.raceAll([
       ...dialling.map(({ opened }) => Effect.catch(Deferred.await(opened), () => Effect.never)),
       Effect.never
@@ -148,7 +173,8 @@ export const make = (
   })
 
   /** An endpoint whose handshake has finished while nobody was waiting for it. */
-  const findNew = (): string | undefined => [...slots].find(({ state }) => state._tag === "New")?.endpoint
+  const findNeverUsed = (): string | undefined =>
+    [...entries].find(({ state }) => state._tag === "New")?.endpoint
 
-  return { open, awaitAny, findNew }
+  return { open, awaitAny, findNeverUsed }
 }

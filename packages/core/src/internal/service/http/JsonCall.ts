@@ -1,6 +1,11 @@
 /**
- * Calls a method of a node's state machines by its name, with JSON in and out, for a caller that lacks their
- * code.
+ * Calls a command or query of a node's state machines by its name, with JSON in and out. The admin API uses
+ * it for callers that lack the code of the state machines, such as the CLI.
+ *
+ * An error that the method declares is a regular `Answer`. Any other failure is a `RaftError`, for which
+ * `toStatus` gives the HTTP status.
+ *
+ * The _built-in_ methods are those that every SQL machine has for the CLI's `sql`.
  */
 import * as Effect from "effect/Effect"
 import * as Record from "effect/Record"
@@ -28,18 +33,19 @@ export type Method = ((payload: object) => Effect.Effect<unknown, unknown>) & {
 
 export interface Request {
   readonly name: string
+  /** The name of the state machine. It is needed only if several of them have a method with this `name`. */
   readonly machine?: string | undefined
   readonly payload?: Schema.JsonObject | undefined
 }
 
-/** `value` is the success, `null` if the method has none, or the error that the method declares. */
+/**
+ * `value` is the result of the method, or its declared error if `isError`. It is `null` if the method has no
+ * Schema for it.
+ */
 export interface Answer {
   readonly isError: boolean
   readonly value: Schema.Json
 }
-
-const invalid = (method: string, detail: string) =>
-  fromReason(new InvalidArgument({ method: isBuiltIn(method) ? "sql" : method.slice(0, 200), detail }))
 
 /** A state machine with the methods of its service. */
 interface MachineService {
@@ -51,90 +57,10 @@ interface MachineService {
   }
 }
 
-const schemasOf = ({ machine: { definition } }: MachineService): Record<string, AnySchemas> => ({
-  ...definition.commands,
-  ...definition.queries
-})
-
-const nameOf = ({ machine }: MachineService) => machine.name
-
-/** Another member's release may understand a call that this node does not. */
-const apisDiffer = ({ machine, node }: MachineService): boolean =>
-  machine.isDatabase && node.releases.apisDiffer()
-
-const toMismatch = ({ machine, node }: MachineService, detail: string) =>
-  fromReason(new ApiMismatch({ machine: machine.name, nodeId: node.owner.nodeId, detail }))
-
 /**
- * Refuses unknown fields. Otherwise the misspelled name of an optional field would silently leave its
- * default.
- */
-const decodePayload = (service: MachineService, { name, payload = {} }: Request) => {
-  const schema = payloadOf(schemasOf(service)[name]!)
-  const decoded = Payloads.makeDecoder(schema, { onExcessProperty: "error" })(payload)
-  if (isBuiltIn(name) || !apisDiffer(service))
-    return Effect.mapError(decoded, ({ message }) => invalid(name, message))
-  // A Struct without fields accepts every key.
-  if (Record.isEmptyReadonlyRecord(schema.fields) && !Record.isEmptyReadonlyRecord(payload))
-    return Effect.fail(toMismatch(service, `${name} has no fields`))
-  return Effect.mapError(decoded, ({ message }) => toMismatch(service, message))
-}
-
-const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineService>, request: Request) {
-  const { machine, name } = request
-  const candidates = machines.filter((each) => machine === undefined || machine === nameOf(each))
-  const [found, ...others] = candidates.filter((each) => Object.hasOwn(schemasOf(each), name))
-  if (found === undefined && isBuiltIn(name)) {
-    const named = machine === undefined ? "" : ` named ${machine.slice(0, 200)}`
-    return yield* invalid(name, `there is no SQL machine${named} among ${machines.map(nameOf).join(", ")}`)
-  }
-  if (found === undefined) {
-    const deploying = candidates.find(apisDiffer)
-    if (deploying !== undefined)
-      return yield* toMismatch(deploying, `it has no command or query ${name.slice(0, 200)}`)
-    const known = machines.map(
-      (each) => `${nameOf(each)} has ${Object.keys(withoutBuiltIns(schemasOf(each))).join(", ")}`
-    )
-    const where = machine === undefined ? "" : ` in ${machine.slice(0, 200)}`
-    return yield* invalid(name, `there is no such command or query${where}. ${known.join("; ")}`)
-  }
-  if (others.length > 0)
-    return yield* invalid(name, `specify its machine, one of: ${[found, ...others].map(nameOf).join(", ")}`)
-  const schemas = schemasOf(found)[name]!
-  const payload = yield* decodePayload(found, request)
-  if (isBuiltIn(name) && Object.hasOwn(found.machine.definition.commands, name)) {
-    // The statement may contain secrets, so only the Raft log has it.
-    const caller = (yield* Caller.Current)?.id ?? "an anonymous operator"
-    yield* Effect.logInfo(`${nameOf(found)}: ${ErrorText.escape(caller)} requested sql --write`)
-  }
-  const toAnswer = (isError: boolean, value: unknown): Answer => {
-    const schema = isError ? schemas.error : schemas.success
-    return { isError, value: schema === undefined ? null : toJson(schema, value) }
-  }
-  return {
-    method: (found.methods as Record<string, Method>)[name]!,
-    payload,
-    onSuccess: (value: unknown) => toAnswer(false, value),
-    onFailure: (error: unknown) =>
-      error instanceof RaftError ? Effect.fail(error as RaftError) : Effect.succeed(toAnswer(true, error))
-  }
-})
-
-const toJson = (schema: object, value: unknown): Schema.Json =>
-  Schema.encodeSync(Schema.toCodecJson(schema as Schema.Codec<unknown>))(value)
-
-/**
- * An application that calls the admin API has the role `writer`, and so cannot use up the operators' reserve.
- */
-const withReserve = Effect.updateService(Caller.Current, (caller): Sender | undefined =>
-  caller?.kind === "client" && (caller.role ?? "operator") === "operator"
-    ? { ...caller, mayUseReserve: true }
-    : caller
-)
-
-/**
- * Runs on behalf of `Caller.Current`. An unknown name or an invalid payload fails with `InvalidArgument`, or
- * with `ApiMismatch` while the members run different releases.
+ * Calls the method that `request` names, on behalf of `Caller.Current`. An unknown name or an invalid payload
+ * fails with `InvalidArgument`, or with `ApiMismatch` while the members run different releases of a SQL
+ * machine.
  */
 export const call = (
   machines: ReadonlyArray<MachineService>,
@@ -155,6 +81,116 @@ export const follow = (
         ? Stream.catch(Stream.map(method.changes(payload), onSuccess), (error) =>
             Stream.fromEffect(onFailure(error))
           )
-        : Stream.fail(invalid(request.name, "it is a command, and you can only subscribe to a query"))
+        : Stream.fail(
+            toInvalidArgument(request.name, "it is a command, and you can only subscribe to a query")
+          )
     )
   )
+
+/**
+ * Lets an operator's command use the operators' reserve, by which a database that is over its quota may grow
+ * a little further. An application that calls the admin API has the role `writer`, and so cannot use it up.
+ */
+const withReserve = Effect.updateService(Caller.Current, (caller): Sender | undefined =>
+  caller?.kind === "client" && (caller.role ?? "operator") === "operator"
+    ? { ...caller, mayUseReserve: true }
+    : caller
+)
+
+/**
+ * Finds the method that `request` names, and decodes its payload. Also returns the functions that turn the
+ * method's outcome into an `Answer`.
+ */
+const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineService>, request: Request) {
+  const { machine: machineName, name } = request
+  const candidates = machines.filter((each) => machineName === undefined || machineName === nameOf(each))
+  const matches = candidates.filter((each) => Object.hasOwn(schemasOf(each), name))
+  const [service] = matches
+  if (service === undefined) return yield* toUnknownMethod(machines, candidates, request)
+  if (matches.length > 1)
+    return yield* toInvalidArgument(name, `specify its machine, one of: ${matches.map(nameOf).join(", ")}`)
+  const schemas = schemasOf(service)[name]!
+  const payload = yield* decodePayload(service, request)
+  const isSqlWrite = isBuiltIn(name) && Object.hasOwn(service.machine.definition.commands, name)
+  if (isSqlWrite) {
+    // Log who has asked, but not the statement, which may contain secrets. Only the Raft log has it.
+    const caller = (yield* Caller.Current)?.id ?? "an anonymous operator"
+    yield* Effect.logInfo(`${nameOf(service)}: ${ErrorText.escape(caller)} requested sql --write`)
+  }
+  const toAnswer = (isError: boolean, value: unknown): Answer => {
+    const schema = isError ? schemas.error : schemas.success
+    return { isError, value: schema === undefined ? null : toJson(schema, value) }
+  }
+  return {
+    method: (service.methods as Record<string, Method>)[name]!,
+    payload,
+    onSuccess: (value: unknown) => toAnswer(false, value),
+    onFailure: (error: unknown) =>
+      error instanceof RaftError ? Effect.fail(error as RaftError) : Effect.succeed(toAnswer(true, error))
+  }
+})
+
+/** The error if none of the `candidates`, the state machines that the request may mean, has the method. */
+const toUnknownMethod = (
+  machines: ReadonlyArray<MachineService>,
+  candidates: ReadonlyArray<MachineService>,
+  { machine: machineName, name }: Request
+) => {
+  if (isBuiltIn(name)) {
+    const named = machineName === undefined ? "" : ` named ${shorten(machineName)}`
+    return toInvalidArgument(name, `there is no SQL machine${named} among ${machines.map(nameOf).join(", ")}`)
+  }
+  const deploying = candidates.find(apisDiffer)
+  if (deploying !== undefined) return toApiMismatch(deploying, `it has no command or query ${shorten(name)}`)
+  const known = machines.map(
+    (each) => `${nameOf(each)} has ${Object.keys(withoutBuiltIns(schemasOf(each))).join(", ")}`
+  )
+  const where = machineName === undefined ? "" : ` in ${shorten(machineName)}`
+  return toInvalidArgument(name, `there is no such command or query${where}. ${known.join("; ")}`)
+}
+
+/**
+ * Decodes the payload, and refuses unknown fields. Otherwise a misspelled optional field would silently keep
+ * its default. A method without any fields ignores them, except during a deploy.
+ */
+const decodePayload = (service: MachineService, { name, payload = {} }: Request) => {
+  const schema = payloadOf(schemasOf(service)[name]!)
+  const decoded = Payloads.makeDecoder(schema, { onExcessProperty: "error" })(payload)
+  if (isBuiltIn(name) || !apisDiffer(service))
+    return Effect.mapError(decoded, ({ message }) => toInvalidArgument(name, message))
+  // A Struct without fields accepts every key, so the decoder would drop the fields that another release has
+  // given the method.
+  if (Record.isEmptyReadonlyRecord(schema.fields) && !Record.isEmptyReadonlyRecord(payload))
+    return Effect.fail(toApiMismatch(service, `${name} has no fields`))
+  return Effect.mapError(decoded, ({ message }) => toApiMismatch(service, message))
+}
+
+/**
+ * Whether a deploy is in progress in which the members have different methods or Schemas for this SQL
+ * machine. A call that this node does not understand may then be valid in another release, so it fails with
+ * the retryable `ApiMismatch` instead of `InvalidArgument`.
+ */
+const apisDiffer = ({ machine, node }: MachineService): boolean =>
+  machine.isDatabase && node.releases.apisDiffer()
+
+const toApiMismatch = ({ machine, node }: MachineService, detail: string) =>
+  fromReason(new ApiMismatch({ machine: machine.name, nodeId: node.owner.nodeId, detail }))
+
+/** A built-in method has an internal name, so the error calls it "sql", as the CLI does. */
+const toInvalidArgument = (method: string, detail: string) =>
+  fromReason(new InvalidArgument({ method: isBuiltIn(method) ? "sql" : shorten(method), detail }))
+
+/** Errors quote names from the request, which can have any length. */
+const maxQuotedLength = 200
+
+const shorten = (name: string): string => name.slice(0, maxQuotedLength)
+
+const schemasOf = ({ machine: { definition } }: MachineService): Record<string, AnySchemas> => ({
+  ...definition.commands,
+  ...definition.queries
+})
+
+const nameOf = ({ machine }: MachineService) => machine.name
+
+const toJson = (schema: object, value: unknown): Schema.Json =>
+  Schema.encodeSync(Schema.toCodecJson(schema as Schema.Codec<unknown>))(value)
