@@ -39,8 +39,8 @@ export const pageBugs: ReadonlyArray<Bug> = [
     ...oneState,
     name: "pages: a remote client passes on each part of a transition",
     file: "machines/live/RemoteQuerySet.ts",
-    find: "yield item.encode(toPart(part))",
-    replace: "yield item.encode({ ...toPart(part), index })"
+    find: "yield item.encode(toPart(batch))",
+    replace: "yield item.encode({ ...toPart(batch), index })"
   },
   {
     ...oneState,

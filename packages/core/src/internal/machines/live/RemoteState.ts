@@ -1,9 +1,16 @@
 /**
- * `state()` for remote clients: how a node sends the whole state, and how the client receives it.
+ * Implements `state()` for remote clients: how a node sends the whole state, and how the client receives it.
  *
- * A state is sent in chunks, each encoded when the client has credit for it. So a slow client costs a
- * reference to an immutable state, and not a copy. After a lost connection the client drops the chunks and
- * begins again, because the next node has another state.
+ * The state is sent as a sequence of _items_, each with up to 64 KiB of its encoding:
+ *
+ * 1. The client sends the built-in query for the state, and the node answers with the first item. If that is
+ *    also the last, the client is done.
+ * 2. Otherwise the client subscribes to the state, at any node. That node sends its own state from the
+ *    beginning, as soon as it has applied as much of the log as the node that answered the query.
+ *
+ * An item is encoded only when the client is ready for it. So a slow client costs the node a reference to an
+ * immutable state, and not an encoded copy. After a lost connection the client drops its items and begins
+ * again, because the next node may have a different state.
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -18,7 +25,10 @@ import * as RemoteStreams from "./RemoteStreams.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 
-/** One chunk of the encoded state after the entry at `index`. */
+/**
+ * One piece of the encoded state after the log entry at `index`. `version` is the version of the state
+ * machine whose Schema has encoded it.
+ */
 export const item = BinaryCodec.fromSchema(
   Schema.Struct({
     index: Schema.Natural,
@@ -31,30 +41,41 @@ export const item = BinaryCodec.fromSchema(
 
 // --- the node -----------------------------------------------------------------------------------------
 
-const maxItemBytes = 64 * 1024
+/** The most `bytes` in one item. */
+const maxPieceBytes = 64 * 1024
 
-function* encodeItems(
-  { index, state, version }: StateAt<unknown>,
-  machine: Machine
-): Generator<Uint8Array, void> {
-  let isFirst = true
-  let held: Uint8Array | undefined
-  const encode = (bytes: Uint8Array, isLast: boolean) =>
-    item.encode({ index, version, isFirst, isLast, bytes })
-  for (const chunk of Versions.stateCodec(machine, version).encode(state))
-    for (let at = 0; at < chunk.byteLength; at += maxItemBytes) {
-      if (held !== undefined) {
-        yield encode(held, false)
-        isFirst = false
-      }
-      held = chunk.subarray(at, at + maxItemBytes)
-    }
-  yield encode(held!, true)
+/**
+ * The answer to the query for the state. If it is not the last item, the client gets all items from
+ * {@link openState}.
+ */
+export const firstItem = (applied: AppliedState, machine: Machine): Uint8Array =>
+  encodeItems(stateAtLastEntry(applied), machine).next().value!
+
+/**
+ * Serves the items of one state. There is no item until this node has applied the entry at `index`. The state
+ * at the first call of `next` after that is the one that is sent, whatever changes later.
+ */
+export const openState = (
+  applied: AppliedState,
+  machine: Machine,
+  index: number,
+  onReady: () => void
+): Subscription => {
+  /** The remaining items; `undefined` until the state has been chosen. */
+  let items: Iterator<Uint8Array, void> | undefined
+  const stopWaiting = applied.onReached(index, onReady)
+  return {
+    next: () => {
+      if (applied.appliedIndex >= index) items ??= encodeItems(stateAtLastEntry(applied), machine)
+      return items?.next().value ?? undefined
+    },
+    close: stopWaiting
+  }
 }
 
 /**
- * The current state, with the index of the last entry instead of the last change. Every node reaches that
- * index, also one that was restored after the last change.
+ * The current state, labelled with the index of the last applied entry. The index of the last change could
+ * not be compared between nodes, because a node that has restored a snapshot does not know it.
  */
 const stateAtLastEntry = ({ appliedIndex, state, version }: AppliedState) => ({
   index: appliedIndex,
@@ -62,47 +83,50 @@ const stateAtLastEntry = ({ appliedIndex, state, version }: AppliedState) => ({
   version
 })
 
-/**
- * The answer to the query for the state: the first item. If more follow, the client gets them from
- * {@link openState}.
- */
-export const firstItem = (applied: AppliedState, machine: Machine): Uint8Array =>
-  encodeItems(stateAtLastEntry(applied), machine).next().value!
-
-/** Serves one state, as soon as this node has applied the entry at `index`. */
-export const openState = (
-  applied: AppliedState,
-  machine: Machine,
-  index: number,
-  onReady: () => void
-): Subscription => {
-  let items: Iterator<Uint8Array, void> | undefined
-  return {
-    next: () => {
-      if (applied.appliedIndex >= index) items ??= encodeItems(stateAtLastEntry(applied), machine)
-      return items?.next().value ?? undefined
-    },
-    close: applied.onReached(index, onReady)
+function* encodeItems(
+  { index, state, version }: StateAt<unknown>,
+  machine: Machine
+): Generator<Uint8Array, void> {
+  let isFirst = true
+  /**
+   * Each piece is held back until the next one is known, because its item must say whether it is the last.
+   */
+  let heldPiece: Uint8Array | undefined
+  const encode = (bytes: Uint8Array, isLast: boolean) =>
+    item.encode({ index, version, isFirst, isLast, bytes })
+  for (const chunk of Versions.stateCodec(machine, version).encode(state)) {
+    for (let offset = 0; offset < chunk.byteLength; offset += maxPieceBytes) {
+      if (heldPiece !== undefined) {
+        yield encode(heldPiece, false)
+        isFirst = false
+      }
+      heldPiece = chunk.subarray(offset, offset + maxPieceBytes)
+    }
   }
+  // The encoding of a state is never empty.
+  yield encode(heldPiece!, true)
 }
 
 // --- the client ---------------------------------------------------------------------------------------
 
 /**
- * Decodes the state, given the answer to its query. A large state follows in a stream, from any node that has
- * applied as much as the one that answered. Other fibers run between the steps of decoding.
+ * Returns the state, given the `answer` to the query for it, and subscribes to it if the answer is
+ * incomplete. Other fibers run between the steps of decoding. It dies if this client's Schema does not accept
+ * the state.
  */
 export const receive = Effect.fnUntraced(function* (machine: Machine, channel: Channel, answer: Uint8Array) {
+  /** Replaced at each first item. */
   let decoder: Decoder<unknown>
+  /** Returns the state if this is its last item, and otherwise `undefined`. */
   const addItem = Effect.fnUntraced(function* (encoded: Uint8Array) {
-    const chunk = item.decode(encoded)
-    // The state of a newer version is readable if this client's Schema accepts it.
-    const version = Math.min(chunk.version, machine.version)
-    // After a lost connection, the next node begins again with a first chunk.
-    if (chunk.isFirst) decoder = Versions.stateCodec(machine, version).decoder()
-    decoder.add(chunk.bytes)
+    const piece = item.decode(encoded)
+    // If the cluster runs a newer version than this client knows, try the client's newest Schema.
+    const version = Math.min(piece.version, machine.version)
+    // After a lost connection, the next node begins again with a first item.
+    if (piece.isFirst) decoder = Versions.stateCodec(machine, version).decoder()
+    decoder.add(piece.bytes)
     while (decoder.step()) yield* Effect.yieldNow
-    if (chunk.isLast) return { index: chunk.index, version, state: decoder.finish() }
+    if (piece.isLast) return { index: piece.index, version, state: decoder.finish() }
     yield* Effect.yieldNow
     return undefined
   })
@@ -116,5 +140,6 @@ export const receive = Effect.fnUntraced(function* (machine: Machine, channel: C
     Stream.filter((state) => state !== undefined),
     Stream.runHead
   )
+  // If the cluster runs an older version than this client, the state is migrated here.
   return Versions.stateOf(machine, Option.getOrThrow(received))
 })

@@ -1,6 +1,9 @@
 /**
- * The requests of remote clients for the streams of a state machine. A client whose connection is lost sends
- * its request again, to any node.
+ * The format of the request with which a remote client subscribes to a state machine. `Subscriptions.ts`
+ * serves it on the node.
+ *
+ * A client that has lost its connection sends a new request to any node. So each request must carry whatever
+ * that node needs in order to continue.
  */
 import * as Schema from "effect/Schema"
 import { withoutStack } from "../../util/ErrorText.ts"
@@ -9,18 +12,20 @@ import * as BinaryCodec from "../../../BinaryCodec.ts"
 import * as Varints from "../definition/Varints.ts"
 import type { Machine } from "../definition/Machine.ts"
 
-/** One state, which includes the entry at `index`. */
+/** Asks for the whole state, once. It must include the log entry at `index` (see `RemoteState.ts`). */
 const StateRequest = Schema.TaggedStruct("State", { index: Schema.Natural })
 
-/** The answers to a query. */
+/** Asks for the current answer to an encoded query, and then for each new one (see `Answers.ts`). */
 const AnswersRequest = Schema.TaggedStruct("Answers", { query: Schema.Uint8Array })
 
-/** A stream that the machine defines itself. */
+/**
+ * Asks for one of the `streams` in the state machine's definition, such as a watch of the key-value store.
+ */
 const StreamRequest = Schema.TaggedStruct("Stream", { payload: Schema.Uint8Array })
 
 /**
- * The transitions of a query set, none of which is older than the entry at `after`. Updates of the stream add
- * the queries.
+ * Opens an empty query set, to which the client then adds queries with updates (see `RemoteQuerySet.ts`).
+ * `after` is the log index of the latest state that the client has seen, and it is not sent an older one.
  */
 const QuerySetRequest = Schema.TaggedStruct("QuerySet", { after: Schema.Natural })
 
@@ -28,6 +33,11 @@ const requestCodec = BinaryCodec.fromSchema(
   Schema.Union([StateRequest, AnswersRequest, StreamRequest, QuerySetRequest])
 )
 
+/**
+ * The codec of the requests. The bytes come from a client, so `decode` refuses overlong numbers (see
+ * `Varints.ts`). Its errors have no stack trace, because they are the client's fault, and the trace would
+ * show only the decoder.
+ */
 export const request: typeof requestCodec = {
   encode: requestCodec.encode,
   decode: (bytes) => {
@@ -39,6 +49,6 @@ export const request: typeof requestCodec = {
   }
 }
 
-/** The request that subscribes to a stream of a machine's definition. */
+/** Encodes the request for one of the `streams` in a state machine's definition. */
 export const encodeStreamRequest = (machine: Machine, stream: Tagged): Uint8Array =>
   request.encode({ _tag: "Stream", payload: machine.stream.encode(stream) })

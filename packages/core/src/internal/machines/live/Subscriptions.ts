@@ -1,6 +1,10 @@
 /**
- * Opens the subscription that an encoded request asks for: a live query, a set of them, a stream, or the
- * whole state.
+ * Opens the subscription that a client's encoded request asks for (see `RemoteStreams.ts`): a live query, a
+ * query set, a stream of the state machine's definition, or the whole state.
+ * `service/server/ClientStreams.ts` then takes the items, and sends them to the client.
+ *
+ * A subscription fails by throwing, either when it is opened or from `next`. That happens, for example, if
+ * its request is invalid, or if the state machine is removed.
  */
 import * as Envelope from "../model/Envelope.ts"
 import * as Sender from "../model/Sender.ts"
@@ -18,23 +22,27 @@ import type { Caller } from "../../../Caller.ts"
 import type { ApiMismatch } from "../../../RaftError.ts"
 import type { AfterBarrier } from "./FirstAnswers.ts"
 
-/** The state that is subscribed to. */
-interface Source {
+/** The parts of a `Replica` that subscriptions use. */
+interface ReplicaView {
   readonly machine: Machine
   readonly view: () => AppliedState
   readonly liveQueries: () => LiveQueries
+  /** Returns an error if the state machine has been removed. */
   readonly checkRemoved: () => Error | undefined
 }
 
 /** What live queries need from a running node. */
 export interface LiveQueryHost {
-  /** A query that needs another release is refused, so that its client asks another node. */
+  /**
+   * Returns an error if the members run releases with different APIs, and this node cannot decode a SQL
+   * machine's query exactly. The query is then refused, so that its client asks another node.
+   */
   readonly checkRelease: (query: Uint8Array) => ApiMismatch | undefined
   readonly afterBarrier: AfterBarrier
   readonly openQuerySet: QuerySets.Open
 }
 
-/** For a state that is computed without a node, as the simulator does to check the items of a stream. */
+/** For a replica that no node runs. The simulator uses one to check the items of a stream. */
 const withoutNode: LiveQueryHost = {
   checkRelease: () => undefined,
   afterBarrier: (answers) => answers,
@@ -44,23 +52,25 @@ const withoutNode: LiveQueryHost = {
 }
 
 /**
- * The result throws if a request is invalid.
+ * Returns the function that opens a subscription to `replica`.
  *
- * After a lost connection a client subscribes again at any node. The request for a stream says which items it
- * has seen. If this node has not applied those yet, the subscription has no item until it has.
+ * After a lost connection, a client subscribes again at any node, which may be behind the previous one. The
+ * request for a stream says which items the client has seen. If this node has not applied those yet, the
+ * subscription has no item until it has.
  */
 export const make =
-  (source: Source, { afterBarrier, checkRelease, openQuerySet } = withoutNode): Subscribe =>
+  (replica: ReplicaView, { afterBarrier, checkRelease, openQuerySet } = withoutNode): Subscribe =>
   (bytes, onReady, maxItemBytes = Infinity) => {
-    const { machine } = source
-    const applied = source.view()
+    const { machine } = replica
+    const applied = replica.view()
     const { body, caller } = Envelope.parse(bytes)
     const request = RemoteStreams.request.decode(body)
+    // Live queries and query sets check the caller's access themselves.
     switch (request._tag) {
       case "Answers": {
         const mismatch = checkRelease(request.query)
         if (mismatch !== undefined) throw mismatch
-        const answers = untilRemoved(source, source.liveQueries().follow(request.query, caller, onReady))
+        const answers = untilRemoved(replica, replica.liveQueries().follow(request.query, caller, onReady))
         return afterBarrier(answers, onReady)
       }
       case "QuerySet": {
@@ -68,36 +78,46 @@ export const make =
         return RemoteQuerySet.serve(set, { checkExact: checkRelease, maxItemBytes, onReady })
       }
       case "Stream":
-        return whileAuthorized(source, caller, request.payload, (authorized) =>
+        return openWhileAuthorized(replica, caller, request.payload, (authorized) =>
           Versions.openStream(machine, applied.current, request.payload, onReady, { caller: authorized })
         )
       case "State":
-        return whileAuthorized(source, caller, undefined, () =>
+        return openWhileAuthorized(replica, caller, undefined, () =>
           RemoteState.openState(applied, machine, request.index, onReady)
         )
     }
   }
 
-/** Checks the caller's access to a stream, or without one to the whole state, now and before each item. */
-const whileAuthorized = (
-  source: Source,
+/**
+ * Opens a subscription that lasts while the caller has access and the state machine exists. The `allow` rules
+ * read the state, so a later command can revoke the access. It is therefore checked again before each item.
+ *
+ * `encodedStream` is `undefined` for the whole state, which only an operator may read. A request that names
+ * no `caller` counts as an operator's.
+ */
+const openWhileAuthorized = (
+  replica: ReplicaView,
   caller: Caller | undefined,
-  stream: Uint8Array | undefined,
+  encodedStream: Uint8Array | undefined,
   open: (authorized: Caller) => Subscription
 ): Subscription => {
-  if (caller === undefined) return untilRemoved(source, open(Sender.anonymousOperator))
-  const { machine } = source
-  const method = stream && machine.stream.decode(stream)
-  const check = () => Authorization.authorizeOrThrow(machine, source.view().current, caller, method)
-  return untilRemoved(source, checkingEach(open(check()), check))
+  if (caller === undefined) return untilRemoved(replica, open(Sender.anonymousOperator))
+  const { machine } = replica
+  const stream = encodedStream && machine.stream.decode(encodedStream)
+  const authorizeOrThrow = () =>
+    Authorization.authorizeOrThrow(machine, replica.view().current, caller, stream)
+  const authorized = authorizeOrThrow()
+  const subscription = checkBeforeEachItem(open(authorized), authorizeOrThrow)
+  return untilRemoved(replica, subscription)
 }
 
-const untilRemoved = ({ checkRemoved, machine }: Source, subscription: Subscription): Subscription =>
-  checkingEach(subscription, () => {
+const untilRemoved = ({ checkRemoved, machine }: ReplicaView, subscription: Subscription): Subscription =>
+  checkBeforeEachItem(subscription, () => {
     if (checkRemoved() !== undefined) throw new Error(`the state machine ${machine.name} was removed`)
   })
 
-const checkingEach = (subscription: Subscription, check: () => unknown): Subscription => ({
+/** `check` throws to end the subscription. */
+const checkBeforeEachItem = (subscription: Subscription, check: () => unknown): Subscription => ({
   next: () => {
     check()
     return subscription.next()

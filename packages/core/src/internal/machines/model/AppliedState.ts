@@ -1,10 +1,14 @@
 /**
- * The state of a machine on one node, and how far the log is applied to it. Reads use it, and live queries
- * and remote reads of the whole state wait on it.
+ * The state of a state machine on one node, and how far the log has been applied to it. The replica and its
+ * backend update it as they apply entries, and queries read it. Live queries listen for changes of the state
+ * (`onChange`), and a remote read of the whole state waits for a log index (`onReached`).
+ *
+ * Not every entry changes the state, so there are two indexes: `index` is that of the last change, and
+ * `appliedIndex` that of the last entry.
  */
 import type { Monitor } from "./Monitor.ts"
 
-/** The state after the entry at `index`, in the form of this version of the machine. */
+/** The state after the entry at `index`. It has the form that `version` of the state machine defines. */
 export interface StateAt<State> {
   readonly index: number
   readonly version: number
@@ -12,16 +16,22 @@ export interface StateAt<State> {
 }
 
 export class AppliedState<State = unknown> {
-  /** Replaced at each change. Its state is in the form of the group's version; see `Versions.stateOf`. */
+  /**
+   * A new object after each change, even if the state was modified in place, so its identity tells whether
+   * anything has changed. Its `version` is the one that the group runs, which may be older than this
+   * binary's. `Versions.stateOf` converts the state to the newer form.
+   */
   current: StateAt<State>
   /**
-   * Set by a running node. The snapshot on which a slow query is repeated has none, so that the query counts
-   * once.
+   * Set by a running node. A slow SQL query is repeated on a separate `AppliedState`, which has no monitor,
+   * so that the query is counted only once.
    */
   monitor: Monitor | undefined
-  private readonly listeners = new Set<() => void>()
-  private readonly waiting = new Set<{ readonly index: number; readonly listener: () => void }>()
-  private lastEntry = 0
+  private readonly changeListeners = new Set<() => void>()
+  /** The listeners of `onReached` that have not been called yet. */
+  private readonly waiters = new Set<{ readonly index: number; readonly listener: () => void }>()
+  /** The index of the last call of `reach`. */
+  private reachedIndex = 0
 
   constructor(state: State, version = 0) {
     this.current = { index: 0, version, state }
@@ -31,6 +41,9 @@ export class AppliedState<State = unknown> {
     return this.current.state
   }
 
+  /**
+   * The index of the last entry that has changed the state, or of the snapshot if none has since the restore.
+   */
   get index(): number {
     return this.current.index
   }
@@ -41,42 +54,50 @@ export class AppliedState<State = unknown> {
 
   /** The index of the last entry, whether or not it has changed the state. */
   get appliedIndex(): number {
-    return Math.max(this.lastEntry, this.index)
+    return Math.max(this.reachedIndex, this.index)
   }
 
-  /** Runs a query under the monitor, if there is one. */
+  /**
+   * Runs the query with the name `query`. If there is a monitor, it records the outcome and the duration.
+   */
   measure<A>(query: string, run: () => A): A {
     return this.monitor === undefined ? run() : this.monitor.measure(query, run)
   }
 
-  /** The entry at `index` is being applied. */
+  /** Called for each entry as it is applied, whether or not it is going to change the state. */
   reach(index: number): void {
-    this.lastEntry = index
-    if (this.waiting.size === 0) return
-    for (const waiter of this.waiting)
-      if (waiter.index <= index && this.waiting.delete(waiter)) waiter.listener()
+    this.reachedIndex = index
+    if (this.waiters.size === 0) return
+    for (const waiter of this.waiters) {
+      if (waiter.index > index) continue
+      this.waiters.delete(waiter)
+      waiter.listener()
+    }
   }
 
-  /** Calls `listener` when the entry at `index` is reached, unless the returned function was called. */
+  /**
+   * Calls `listener` once, at the next `reach` with at least this `index`. It is not called right away for an
+   * index that was reached earlier, so check `appliedIndex` too. Returns a function that cancels the wait.
+   */
   onReached(index: number, listener: () => void): () => void {
     const waiter = { index, listener }
-    this.waiting.add(waiter)
-    return () => void this.waiting.delete(waiter)
+    this.waiters.add(waiter)
+    return () => void this.waiters.delete(waiter)
   }
 
-  /** The command at `index` has returned a new state, or may have modified a mutable one. */
+  /** Called when the entry at `index` has produced a new state, or may have modified a mutable one. */
   change(state: State, index: number): void {
     this.current = { index, version: this.current.version, state }
     this.notify()
   }
 
-  /** The group runs another version of the machine, in whose form the state is now. */
+  /** Called when the group has switched to another version of the state machine, with the migrated state. */
   upgrade(state: State, version: number): void {
     this.current = { ...this.current, state, version }
     this.notify()
   }
 
-  /** The state was restored from a snapshot that ends at `restored.index`. */
+  /** Called when the state has been restored from a snapshot that ends at `restored.index`. */
   replace(restored: StateAt<State>): void {
     this.current = restored
     this.monitor?.observe(restored.state)
@@ -84,13 +105,16 @@ export class AppliedState<State = unknown> {
     this.notify()
   }
 
-  /** Calls `listener` after each change, until the returned function is called. It must be fast. */
+  /**
+   * Calls `listener` after each change, until the returned function is called. The listener must be fast,
+   * because it runs while an entry is being applied.
+   */
   onChange(listener: () => void): () => void {
-    this.listeners.add(listener)
-    return () => void this.listeners.delete(listener)
+    this.changeListeners.add(listener)
+    return () => void this.changeListeners.delete(listener)
   }
 
   private notify(): void {
-    for (const listener of this.listeners) listener()
+    for (const listener of this.changeListeners) listener()
   }
 }

@@ -1,18 +1,18 @@
 /**
- * The kinds of entries that the machines have besides `Command`. The codes are stored in the log, so none may
- * change.
+ * The kinds of log entries that the state machines add to Raft's own `NoOp`, `Command` and `Configuration`,
+ * whose codes are 0 to 2. The codes are stored in the log, so none may change.
  */
 export const Kind = {
-  /** A record of a client's session, which may contain a command (see `SessionRecord`). */
+  /** Opens, renews or closes a client's session, or carries one of its commands (see `SessionRecord`). */
   Session: 3,
-  /** Another version of a state machine, or its removal (see `MachineUpgrade`). */
+  /** Switches a state machine to another version, or removes it (see `MachineUpgrade`). */
   Upgrade: 4,
-  /** A change of a machine's schedule, such as an item that ends (see `ScheduleEntry`). */
+  /** Changes a state machine's schedule, for example when a timer or job ends (see `ScheduleEntry`). */
   Schedule: 5,
-  /** The place at which the members compare their states (see `StartCheck`). */
+  /** Makes the members compare their states at this index (see `StartCheck` and `ConsistencyCheck`). */
   Check: 6,
-  /** The alarm of a quota (see `Quotas`). */
+  /** Raises or clears the alarm that says that a state machine is over its quota (see `Quotas`). */
   Alarm: 7,
-  /** Migrations of a database (see `MigrationHistory`). */
+  /** Runs migrations of a SQL machine, and names the leader's SQLite version (see `MigrationHistory`). */
   Migration: 8
 } as const

@@ -1,6 +1,7 @@
 /**
- * The envelope of a call: up to three headers, and then the body. Only this module knows the bytes of the
- * headers.
+ * Encodes and parses the _envelope_ of a call: up to three optional headers, and then the body, which is the
+ * encoded method and its payload. Only this module knows the bytes of the headers. They are sent by clients
+ * and stored in the log, so their format must not change.
  *
  * ```text
  * [session] [caller] [key] body
@@ -9,19 +10,22 @@
  * Each header is added by the layer that knows it, from right to left, so the `body` that is given to
  * {@link encode} may already begin with the later headers. All numbers are little-endian.
  *
- * **Session**, in every entry of the kind `Session` and nowhere else. Only a command has a body.
+ * **Session.** Every log entry of the kind `Session` begins with this header, and nothing else has it. The
+ * payload of such an entry is called a _record_. Only the record of a command has a body. `SessionHeader.ts`
+ * explains the fields.
  *
- * | first byte   | float64 numbers after it                                                              |
- * | ------------ | ------------------------------------------------------------------------------------- |
- * | 0 open       | timeout in ms, largest number of replies, of their bytes, and of the group's sessions |
- * | 1 command    | index and term of the session, sequence, acknowledged below, token                    |
- * | 2 keep alive | index and term of the session, acknowledged below                                     |
- * | 3 close      | index and term of the session                                                         |
+ * | first byte   | float64 numbers after it                                               |
+ * | ------------ | ---------------------------------------------------------------------- |
+ * | 0 open       | `timeoutMillis`, `maxReplies`, `maxReplyBytes`, `maxSessions`          |
+ * | 1 command    | the session's index and term, `sequence`, `acknowledgedBelow`, `token` |
+ * | 2 keep alive | the session's index and term, `acknowledgedBelow`                      |
+ * | 3 close      | the session's index and term                                           |
  *
- * For a remote client with an id or a certificate's role, or of a machine with `needsCaller`, the node adds
- * 128 to the first byte and inserts that client as the caller. The client then owns the session.
+ * The node that receives a record may add 128 to the first byte, and insert the sending client as the caller.
+ * That client is then the _owner_ of the session. The node does so if the client has an id or a certificate
+ * with a role, or if the state machine has `needsCaller`, but never for the role `node`.
  *
- * **Caller**, also before a query or a request for a stream:
+ * **Caller.** This header can also precede a query, or a request for a stream.
  *
  * | bytes | what                                                                                        |
  * | ----- | ------------------------------------------------------------------------------------------- |
@@ -29,9 +33,10 @@
  * | 2     | the id's length; 0 if anonymous. The top bit marks a web user, and the next `mayUseReserve` |
  * | …     | the id in UTF-8                                                                             |
  *
- * A client forwards a web user by sending that user's header. The node puts the client's own before it, and
- * the pair counts as one header. Any other second header is part of the body, where it names no method, so a
- * client cannot pass for another one.
+ * A client, such as a web server, calls on behalf of a web user by sending that user's header. The node puts
+ * the client's own header before it, and the pair is parsed as one caller: the user, `via` the client. Any
+ * other second header counts as the beginning of the body, where it names no method, so the call is invalid.
+ * A client therefore cannot pose as another client.
  *
  * **Idempotency key:**
  *
@@ -61,23 +66,39 @@ export interface Envelope<Session extends SessionHeader = SessionCommand> {
   readonly body: Uint8Array
 }
 
+/** The position of a tag in this list is the first byte of its header. */
 const sessionTags = ["Open", "Command", "KeepAlive", "Close"] as const
 const sessionHeaderBytes = { Open: 1 + 4 * 8, Command: 1 + 5 * 8, KeepAlive: 1 + 3 * 8, Close: 1 + 2 * 8 }
+/** Set in the first byte of a record if the caller's header that follows names the owner of the session. */
 const ownedFlag = 0x80
+/** In the header of a command, this number stands for "no fencing token". */
+const noToken = 0
 
+/** The headers of a caller and of a key begin with a marker of this size, followed by a length. */
+const markerBytes = 4
+const lengthOffset = markerBytes
+
+/** `~as~` as a little-endian number. */
 const callerMarker = 0x7e73617e
-const idStart = 6
+const idOffset = 6
+/** These two flags are the top bits of the 16-bit field with the id's length. */
 const webFlag = 0x8000
 const reserveFlag = 0x4000
+const idLengthMask = 0x3fff
 
+/** `#ik#` as a little-endian number. */
 const keyMarker = 0x236b6923
-const digestStart = 5
-const keyStart = 13
+const digestOffset = 5
+const keyTextOffset = 13
 
-/** No method may have one of these hashes. */
+/**
+ * A body begins with the hash that names its method. No method may have one of these hashes, or its calls
+ * would be mistaken for headers.
+ */
 export const markers: ReadonlyArray<number> = [callerMarker, keyMarker]
 
 const encoder = new TextEncoder()
+/** Keeps a leading byte order mark, so that an id with one does not turn into the id without it. */
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 const noBytes = new Uint8Array()
 const idTooLong = `a caller's id may have at most ${maxIdBytes} bytes`
@@ -87,10 +108,16 @@ export const viewOf = (bytes: Uint8Array): DataView =>
 
 // --- encoding -----------------------------------------------------------------------------------------
 
-/** Envelopes are short-lived: the log and a connection keep copies. */
+/**
+ * A slice keeps the slab's whole buffer in memory. That does no harm here, because envelopes are short-lived:
+ * the log and a connection make their own copies.
+ */
 const slab = new ByteSlab()
 
-/** Throws if the id of the caller is too long. A session gets its `owner` only from {@link addOwner}. */
+/**
+ * Puts the given headers before `body`. Throws if the id of the caller is too long. It ignores
+ * `session.owner`, which only {@link addOwner} can set.
+ */
 export const encode = ({ body, caller, key, session }: Envelope<SessionHeader>): Uint8Array => {
   const callerHeader = caller === undefined ? noBytes : encodeCaller(caller)
   const keyHeader = key === undefined ? noBytes : encodeKey(key)
@@ -104,18 +131,21 @@ export const encode = ({ body, caller, key, session }: Envelope<SessionHeader>):
 }
 
 /**
- * A copy of a session's record that names its sender. One that was invalid, or had an owner already, is
- * invalid afterwards.
+ * Returns a copy of a session's record that names the client who has sent it as the owner. A record whose
+ * session header is unknown or truncated is returned as it is, and so stays invalid.
+ *
+ * If the client has named another client as the owner itself, the copy has two headers of clients, which
+ * makes it invalid.
  */
 export const addOwner = (record: Uint8Array, owner: Sender): Uint8Array => {
   const tag = readSessionTag(record)
   if (tag === undefined || record.byteLength < sessionHeaderBytes[tag]) return record
-  const offset = sessionHeaderBytes[tag]
-  const header = encodeCaller(owner)
-  const bytes = slab.take(header.byteLength + record.byteLength)
-  bytes.set(record.subarray(0, offset))
-  bytes.set(header, offset)
-  bytes.set(record.subarray(offset), offset + header.byteLength)
+  const callerOffset = sessionHeaderBytes[tag]
+  const callerHeader = encodeCaller(owner)
+  const bytes = slab.take(callerHeader.byteLength + record.byteLength)
+  bytes.set(record.subarray(0, callerOffset))
+  bytes.set(callerHeader, callerOffset)
+  bytes.set(record.subarray(callerOffset), callerOffset + callerHeader.byteLength)
   bytes[0]! |= ownedFlag
   return bytes
 }
@@ -123,7 +153,7 @@ export const addOwner = (record: Uint8Array, owner: Sender): Uint8Array => {
 const writeSession = (bytes: Uint8Array, header: SessionHeader): void => {
   const view = viewOf(bytes)
   bytes[0] = sessionTags.indexOf(header._tag)
-  toNumbers(header).forEach((number, at) => view.setFloat64(1 + at * 8, number, true))
+  toNumbers(header).forEach((number, index) => view.setFloat64(1 + index * 8, number, true))
 }
 
 const toNumbers = (header: SessionHeader): ReadonlyArray<number> => {
@@ -133,7 +163,7 @@ const toNumbers = (header: SessionHeader): ReadonlyArray<number> => {
       return [timeoutMillis, maxReplies, maxReplyBytes, header.maxSessions]
     }
     case "Command": {
-      const { acknowledgedBelow, sequence, session, token = 0 } = header
+      const { acknowledgedBelow, sequence, session, token = noToken } = header
       return [session.index, session.term, sequence, acknowledgedBelow, token]
     }
     case "KeepAlive":
@@ -144,24 +174,27 @@ const toNumbers = (header: SessionHeader): ReadonlyArray<number> => {
 }
 
 const encodeCaller = ({ id, kind, mayUseReserve }: Sender): Uint8Array => {
-  // A character takes at most three bytes.
-  const header = slab.take(idStart + 3 * (id?.length ?? 0))
-  const idBytes = id === null ? 0 : encoder.encodeInto(id, header.subarray(idStart)).written
+  // Each UTF-16 code unit takes at most three bytes in UTF-8.
+  const header = slab.take(idOffset + 3 * (id?.length ?? 0))
+  const idBytes = id === null ? 0 : encoder.encodeInto(id, header.subarray(idOffset)).written
   if (idBytes > maxIdBytes) throw new Error(idTooLong)
   const view = viewOf(header)
   view.setUint32(0, callerMarker, true)
-  view.setUint16(4, idBytes | (kind === "web" ? webFlag : mayUseReserve === true ? reserveFlag : 0), true)
-  return header.subarray(0, idStart + idBytes)
+  let flags = 0
+  if (kind === "web") flags = webFlag
+  else if (mayUseReserve === true) flags = reserveFlag
+  view.setUint16(lengthOffset, idBytes | flags, true)
+  return header.subarray(0, idOffset + idBytes)
 }
 
 const encodeKey = ({ digest, key }: IdempotencyKey): Uint8Array => {
   const text = encoder.encode(key)
-  const header = slab.take(keyStart + text.byteLength)
+  const header = slab.take(keyTextOffset + text.byteLength)
   const view = viewOf(header)
   view.setUint32(0, keyMarker, true)
-  view.setUint8(4, text.byteLength)
-  view.setFloat64(digestStart, digest, true)
-  header.set(text, keyStart)
+  view.setUint8(lengthOffset, text.byteLength)
+  view.setFloat64(digestOffset, digest, true)
+  header.set(text, keyTextOffset)
   return header
 }
 
@@ -173,11 +206,16 @@ export const parse = (bytes: Uint8Array): Envelope => {
   let caller: Sender | undefined
   let marker = readMarker(body)
   while (marker === callerMarker) {
-    const next = readCaller(body)
-    if (caller === undefined) caller = next.caller
-    else if (caller.kind === "client" && next.caller.kind === "web") caller = { ...next.caller, via: caller }
-    else break
-    body = next.rest
+    const header = readCaller(body)
+    if (caller === undefined) {
+      caller = header.caller
+    } else if (caller.kind === "client" && header.caller.kind === "web") {
+      caller = { ...header.caller, via: caller }
+    } else {
+      // Any other header stays in the body, which then can't be decoded.
+      break
+    }
+    body = header.rest
     marker = readMarker(body)
   }
   if (marker !== keyMarker) return { session: undefined, caller, key: undefined, body }
@@ -186,8 +224,8 @@ export const parse = (bytes: Uint8Array): Envelope => {
 }
 
 /**
- * Parses the payload of a `Session` entry. The body is a view of it. Throws if it is damaged, or from a newer
- * binary.
+ * Parses the payload of a `Session` entry. The body is a view of `record`. Throws if the record is damaged,
+ * or has a format that only a newer binary knows.
  */
 export const parseRecord = (
   record: Uint8Array
@@ -199,12 +237,16 @@ export const parseRecord = (
     throw malformed(`expected ${headerBytes} bytes, got ${record.byteLength}`)
   const session = fromNumbers(tag, readNumbers(record, headerBytes))
   const { body, caller, key } = parse(record.subarray(headerBytes))
-  const owner = record[0]! < ownedFlag ? undefined : (caller?.via ?? caller)
-  if (record[0]! >= ownedFlag && owner === undefined) throw malformed("expected the owner of the session")
+  const isOwned = record[0]! >= ownedFlag
+  // The owner is the sender of the record, and not a web user on whose behalf it has called.
+  const owner = isOwned ? (caller?.via ?? caller) : undefined
+  if (isOwned && owner === undefined) throw malformed("expected the owner of the session")
+  // Only a command may have anything after its session header and its owner.
   if (tag !== "Command" && (caller !== owner || key !== undefined || body.byteLength > 0))
     throw malformed(`unexpected bytes at the end of a record of the kind ${tag}`)
   if (owner === undefined) return { session, caller, key, body }
-  // A web user who has chosen the id of a client must not own that client's sessions.
+  // A web user's id is qualified with its kind. Otherwise a user who has chosen the id of a client would own
+  // that client's sessions.
   const ownerId = owner.kind === "web" ? JSON.stringify([owner.kind, owner.id]) : owner.id
   return { session: Object.assign(session, { owner: ownerId }), caller, key, body }
 }
@@ -212,13 +254,15 @@ export const parseRecord = (
 /** Whether a session's record names its owner, which only a node may add. */
 export const hasOwner = (record: Uint8Array): boolean => (record[0] ?? 0) >= ownedFlag
 
-/** What a session's record says that it is, even if the rest is invalid. */
+/**
+ * The kind of record according to its first byte, or `undefined` if that is unknown. The rest is not checked.
+ */
 export const readSessionTag = (record: Uint8Array): SessionHeader["_tag"] | undefined =>
   sessionTags[(record[0] ?? -1) & ~ownedFlag]
 
 /**
- * The bytes of a caller's command without the session, as {@link parse} takes them; `undefined` for any other
- * entry.
+ * If the entry carries a caller's command, returns its envelope without the session header, which
+ * {@link parse} accepts. Returns `undefined` for any other entry.
  */
 export const findCommand = ({
   kind,
@@ -232,9 +276,13 @@ export const findCommand = ({
 
 const malformed = (detail: string) => new Error(`cannot decode a session's record: ${detail}`)
 
+/** The first four bytes as a little-endian number, or `undefined` if there are fewer. */
 const readMarker = (bytes: Uint8Array): number | undefined =>
-  bytes.byteLength < 4 ? undefined : bytes[0]! | (bytes[1]! << 8) | (bytes[2]! << 16) | (bytes[3]! << 24)
+  bytes.byteLength < markerBytes
+    ? undefined
+    : bytes[0]! | (bytes[1]! << 8) | (bytes[2]! << 16) | (bytes[3]! << 24)
 
+/** Reads the numbers of a session header that ends at `end`. Throws unless all are natural numbers. */
 const readNumbers = (record: Uint8Array, end: number): ReadonlyArray<number> => {
   const view = viewOf(record)
   const numbers: Array<number> = []
@@ -247,6 +295,7 @@ const readNumbers = (record: Uint8Array, end: number): ReadonlyArray<number> => 
   return numbers
 }
 
+/** The inverse of `toNumbers`. */
 const fromNumbers = (_tag: SessionHeader["_tag"], numbers: ReadonlyArray<number>): SessionHeader => {
   if (_tag === "Open") {
     const limits = { timeoutMillis: numbers[0]!, maxReplies: numbers[1]!, maxReplyBytes: numbers[2]! }
@@ -261,24 +310,28 @@ const fromNumbers = (_tag: SessionHeader["_tag"], numbers: ReadonlyArray<number>
     session,
     sequence: numbers[2]!,
     acknowledgedBelow: numbers[3]!,
-    ...(token !== 0 && { token })
+    ...(token !== noToken && { token })
   }
 }
 
 const readCaller = (bytes: Uint8Array): { readonly caller: Sender; readonly rest: Uint8Array } => {
-  const field = (bytes[4] ?? 0) | ((bytes[5] ?? 0) << 8)
-  const end = idStart + (field % reserveFlag)
+  // If the bytes end within this field, the check of `end` below fails.
+  const lengthAndFlags = (bytes[lengthOffset] ?? 0) | ((bytes[lengthOffset + 1] ?? 0) << 8)
+  const idBytes = lengthAndFlags & idLengthMask
+  const end = idOffset + idBytes
   if (end > bytes.byteLength) throw withoutStack(new Error("the caller's id is truncated"))
-  if (end > idStart + maxIdBytes) throw withoutStack(new Error(idTooLong))
-  const id = end === idStart ? null : decoder.decode(bytes.subarray(idStart, end))
+  if (idBytes > maxIdBytes) throw withoutStack(new Error(idTooLong))
+  const id = idBytes === 0 ? null : decoder.decode(bytes.subarray(idOffset, end))
   const rest = bytes.subarray(end)
-  if (field >= webFlag) return { caller: { kind: "web", id }, rest }
-  return { caller: { kind: "client", id, ...(field >= reserveFlag && { mayUseReserve: true }) }, rest }
+  if ((lengthAndFlags & webFlag) !== 0) return { caller: { kind: "web", id }, rest }
+  const mayUseReserve = (lengthAndFlags & reserveFlag) !== 0
+  return { caller: { kind: "client", id, ...(mayUseReserve && { mayUseReserve }) }, rest }
 }
 
 const readKey = (bytes: Uint8Array): { readonly key: IdempotencyKey; readonly rest: Uint8Array } => {
-  const end = keyStart + (bytes[4] ?? 0)
+  const end = keyTextOffset + (bytes[lengthOffset] ?? 0)
   if (end > bytes.byteLength) throw withoutStack(new Error("the idempotency key is truncated"))
-  const digest = viewOf(bytes).getFloat64(digestStart, true)
-  return { key: { key: decoder.decode(bytes.subarray(keyStart, end)), digest }, rest: bytes.subarray(end) }
+  const digest = viewOf(bytes).getFloat64(digestOffset, true)
+  const key = decoder.decode(bytes.subarray(keyTextOffset, end))
+  return { key: { key, digest }, rest: bytes.subarray(end) }
 }
