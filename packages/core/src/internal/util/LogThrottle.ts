@@ -1,26 +1,39 @@
 /**
  * Limits how often a message is logged, because a retrying peer or a port scanner would otherwise fill the
- * disk.
+ * disk. Messages that count as repetitions of each other have the same _topic_.
  */
 
-/** Topics may come from strangers, so all are forgotten when there are this many. */
+/**
+ * Bounds the memory of a throttle, whose topics may be derived from what an unauthenticated client has sent.
+ * When there are this many topics, all of them are forgotten.
+ */
 const maxTopics = 1024
 
 /**
- * Returns `undefined` if the message is to be omitted, and otherwise how many of its topic were omitted just
- * before it.
+ * Call this for each message. It returns `undefined` if the message is to be omitted. Otherwise it returns
+ * how many messages of the topic were omitted since the last one that was logged.
  */
 export type LogThrottle = (topic: string, nowMillis: number) => number | undefined
 
+interface Interval {
+  readonly sinceMillis: number
+  /** The messages in this interval so far, including those that were omitted. */
+  count: number
+}
+
 /** Allows `maxMessages` of each topic in an interval, which starts with the first of them. */
 export const make = (intervalMillis: number, maxMessages = 1): LogThrottle => {
-  const intervals = new Map<string, { readonly sinceMillis: number; count: number }>()
+  /** The latest interval of each topic. */
+  const intervals = new Map<string, Interval>()
   return (topic, nowMillis) => {
-    const last = intervals.get(topic)
-    if (last !== undefined && nowMillis - last.sinceMillis < intervalMillis)
-      return ++last.count > maxMessages ? undefined : 0
+    const latest = intervals.get(topic)
+    if (latest !== undefined && nowMillis - latest.sinceMillis < intervalMillis) {
+      latest.count += 1
+      return latest.count > maxMessages ? undefined : 0
+    }
+    // This message begins a new interval, and reports what was omitted in the previous one.
     if (intervals.size >= maxTopics) intervals.clear()
     intervals.set(topic, { sinceMillis: nowMillis, count: 1 })
-    return Math.max(0, (last?.count ?? 0) - maxMessages)
+    return Math.max(0, (latest?.count ?? 0) - maxMessages)
   }
 }

@@ -1,6 +1,11 @@
 /**
- * The channel to the node of this process. Its commands pass the same check as those of remote clients, but a
- * node that does not lead forwards them. Its subscriptions are served like theirs, in the same slices.
+ * The `Channel` through which the methods of a state machine reach the node in their own process. `LocalNode`
+ * makes one for each state machine.
+ *
+ * Its commands pass the same check as those of remote clients. But a local caller can't be redirected, so a
+ * node that is not the leader always forwards them. Its streams are served by `ClientStreams`, in the same
+ * time slices as those of remote clients. Live queries, which read the state directly, are in
+ * `LocalSubscribers`.
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
@@ -22,7 +27,7 @@ import type { AppliedState } from "../../machines/model/AppliedState.ts"
 import { SlowQuery } from "../../machines/model/SlowQuery.ts"
 import type { Replica } from "../../machines/replica/Replica.ts"
 import { encodeApplied, toSessionAnswer } from "../../machines/replica/Replies.ts"
-import { creditOf } from "../ports/RaftClientTransport.ts"
+import { type ClientAnswer, creditOf } from "../ports/RaftClientTransport.ts"
 import { fromReason, type RaftError, type SpecificReason } from "../../../RaftError.ts"
 import type { Reply } from "../../machines/sessions/EntryResult.ts"
 import type { NodeChannel } from "../../machines/sessions/Session.ts"
@@ -37,7 +42,7 @@ import * as Envelope from "../../machines/model/Envelope.ts"
 import { Kind } from "../../machines/model/EntryKinds.ts"
 
 export interface LocalChannel extends NodeChannel {
-  /** With a `caller`, the state machine's rules decide whether it may ask. */
+  /** With a `caller`, the state machine's `allow` rules decide whether that caller may run the query. */
   readonly query: (
     query: Uint8Array,
     options?: AskOptions,
@@ -60,8 +65,11 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
     sendCommand: (command, options) =>
       Effect.map(sendWithoutSession(node, machine, command, options?.failFast), ({ reply }) => reply),
     sendRecord: (record) => {
+      // A new session gets its limits from this node's configuration.
       const payload = SessionRecord.encode(record._tag === "Open" ? SessionRecord.makeOpen(config) : record)
-      return Effect.mapBoth(checkAndRoute(node, machine, Kind.Session, payload, record._tag === "Close"), {
+      // Closing a session is not worth waiting for a quorum, because it expires anyway.
+      const failFast = record._tag === "Close"
+      return Effect.mapBoth(checkAndRoute(node, machine, Kind.Session, payload, failFast), {
         onFailure: fromReason,
         onSuccess: toSessionAnswer
       })
@@ -70,22 +78,22 @@ export const make = (node: RunningNode, replica: Replica, streams: ClientStreams
     subscribe: ({ onOpen, request }) =>
       Stream.unwrap(
         Effect.map(Effect.try({ try: request, catch: invalidQuery }), (bytes) =>
-          subscribe(streams, node.subscribeTo(replica), bytes, onOpen)
+          openStream(streams, node.subscribeTo(replica), bytes, onOpen)
         )
       ),
     local: () => local,
     attributes: () => ({ "raft.group": owner.groupId, "raft.node": owner.nodeId })
   }
-  return replica === node.migrationGate.pending
-    ? afterMigrations(channel, Effect.mapError(node.migrationGate.wait, fromReason))
-    : channel
+  if (replica !== node.migrationGate.pending) return channel
+  return delayStreams(channel, Effect.mapError(node.migrationGate.wait, fromReason))
 }
 
 /**
- * Lets streams wait for the migrations of this binary. Reads wait in `readForCaller`, and commands in
- * `checkAndRoute`.
+ * Makes new streams and live queries run `wait` first. The handlers of a SQL machine are written for the
+ * schema after all migrations of this binary, so nothing may call them until those have been applied. Reads
+ * and commands need no wrapper, because they wait in `readForCaller` and `checkAndRoute`.
  */
-const afterMigrations = (channel: LocalChannel, wait: Effect.Effect<void, RaftError>): LocalChannel => {
+const delayStreams = (channel: LocalChannel, wait: Effect.Effect<void, RaftError>): LocalChannel => {
   const local: LocalState = {
     ...channel.local(),
     follow: (query, caller) => Stream.unwrap(Effect.as(wait, channel.local().follow(query, caller))),
@@ -99,8 +107,10 @@ const afterMigrations = (channel: LocalChannel, wait: Effect.Effect<void, RaftEr
 }
 
 /**
- * Checks an entry, after waiting for the migrations or the version that it needs, and routes it to the
- * leader.
+ * Checks an entry, routes it to the leader, and waits until it is applied. If the entry must first wait for
+ * migrations or for a new version of the state machine, this function starts over after the wait.
+ *
+ * With `failFast`, it fails as soon as the cluster is unavailable, instead of waiting for a quorum.
  */
 const checkAndRoute = (
   node: RunningNode,
@@ -110,21 +120,28 @@ const checkAndRoute = (
   failFast = false
 ): Effect.Effect<Proposals.Applied<Reply | Uint8Array>, SpecificReason> =>
   Effect.suspend(() => {
+    // A stopped node skips this, so that the call fails with the reason for the stop.
     if (failFast && node.stopped() === undefined)
       return node.reachability.failFast(checkAndRoute(node, machine, kind, payload))
-    const { pending, wait } = node.migrationGate
-    if (pending?.machine.id === machine.id)
-      return Effect.andThen(wait, checkAndRoute(node, machine, kind, payload))
+
+    const { pending: migrating, wait: awaitMigrations } = node.migrationGate
+    if (migrating?.machine.id === machine.id)
+      return Effect.andThen(awaitMigrations, checkAndRoute(node, machine, kind, payload))
+
     const checked = node.check({ kind, machine: machine.id, payload })
-    if (!("_tag" in checked)) return Proposals.routeToLeader(node, checked)
-    const switched = awaitVersion(node, node.replicas.get(machine.id)!, checked)
-    return Effect.andThen(switched, checkAndRoute(node, machine, kind, payload))
+    const isRefused = "_tag" in checked
+    if (!isRefused) return Proposals.routeToLeader(node, checked)
+
+    // `awaitVersion` fails with the refusal, unless the command needs a version that is about to become
+    // active.
+    const awaitSwitch = awaitVersion(node, node.replicas.get(machine.id)!, checked)
+    return Effect.andThen(awaitSwitch, checkAndRoute(node, machine, kind, payload))
   })
 
 /**
- * Proposes a command without a session, and returns the reply with its index. A forwarded reply arrives
- * encoded. A local one is encoded too, so that a reply that violates its Schema fails the call on every
- * node.
+ * Proposes a command without a session, and returns the encoded reply with the command's log index. If the
+ * command was forwarded, the leader has already encoded the reply. Otherwise it is encoded here, so that a
+ * reply that violates its Schema fails the call no matter which node leads.
  */
 export const sendWithoutSession = (
   node: RunningNode,
@@ -142,7 +159,10 @@ export const sendWithoutSession = (
     }
   })
 
-/** Answers queries from a state in this process, with the size limit that a remote client has. */
+/**
+ * Makes the channel's `query`, which reads the state in this process. A query has the same size limit as that
+ * of a remote client.
+ */
 const makeQuery =
   (
     machine: Machine,
@@ -156,12 +176,15 @@ const makeQuery =
           `it takes ${query.byteLength} bytes; at most ${maxCommandBytes} are allowed (maxCommandBytes)`
         )
       )
+    // If the caller uses the same definition as the node, the answer need not be encoded.
     const ask = options?.definition === machine.definition ? MachineReads.askInProcess : MachineReads.ask
     const answer = (applied: AppliedState): Effect.Effect<Answer, RaftError> => {
       try {
         return Effect.succeed(ask(machine, applied, query, caller))
       } catch (cause) {
         if (!(cause instanceof SlowQuery)) return Effect.fail(invalidQuery(cause))
+        // A SQL query that would block the event loop has given up its first run, and is finished
+        // asynchronously.
         return Effect.mapError(
           finishSlowQuery(cause, (view) => ask(machine, view, query, caller)),
           fromReason
@@ -171,42 +194,49 @@ const makeQuery =
     return Effect.flatten(read(answer, options))
   }
 
-/** How much is taken from the state machine before the consumer asks for it. */
+/** A stream's initial credit: how many bytes of items are buffered before its consumer asks for them. */
 const windowBytes = 64 * 1024
 
-/** Each has a connection of its own, so the number of streams is not limited. */
-const id = 1
+/**
+ * Each local stream has a connection of its own, so all can have the same id. It also means that
+ * `maxClientStreams`, which applies to each connection, does not limit their number.
+ */
+const streamId = 1
 
-const subscribe = (
+/**
+ * Opens a stream by playing the part of a remote client of `ClientStreams`: it sends a `Subscribe` request,
+ * queues the items that come back, and grants new credit for those that the consumer takes.
+ */
+const openStream = (
   streams: ClientStreams,
-  open: Subscribe,
+  subscribe: Subscribe,
   request: Uint8Array,
   onOpen: OnOpen | undefined
 ): Stream.Stream<Uint8Array, RaftError> =>
   Stream.suspend(() => {
+    /** Set by `connect`, and so before the first item arrives. */
     let connection: ConnectionStreams
+
+    const connect = (queue: Queue.Enqueue<Uint8Array, RaftError | Cause.Done>): void => {
+      const onAnswer = (answer: ClientAnswer): void => {
+        if (answer._tag === "Item") Queue.offerUnsafe(queue, answer.bytes)
+        else if (answer._tag === "End") Queue.failCauseUnsafe(queue, Cause.fail(fromReason(answer.reason)))
+      }
+      connection = streams.accept({ answer: onAnswer }, subscribe)
+      connection.take({ _tag: "Subscribe", id: streamId, creditBytes: windowBytes, request })
+      onOpen?.((update) => connection.take({ _tag: "Update", id: streamId, request: update }))
+    }
+
     return Stream.callback<Uint8Array, RaftError>((queue) =>
       Effect.acquireRelease(
-        Effect.sync(() => {
-          connection = streams.accept(
-            {
-              answer: (answer) => {
-                if (answer._tag === "Item") Queue.offerUnsafe(queue, answer.bytes)
-                else if (answer._tag === "End")
-                  Queue.failCauseUnsafe(queue, Cause.fail(fromReason(answer.reason)))
-              }
-            },
-            open
-          )
-          connection.take({ _tag: "Subscribe", id, creditBytes: windowBytes, request })
-          onOpen?.((update) => connection.take({ _tag: "Update", id, request: update }))
-        }),
+        Effect.sync(() => connect(queue)),
         () => Effect.sync(() => connection.closeAll())
       )
     ).pipe(
+      // The consumer is taking these items, which makes room for as many bytes again.
       Stream.mapArray((items) => {
         const creditBytes = items.reduce((total, item) => total + creditOf(item), 0)
-        connection.take({ _tag: "Credit", id, creditBytes })
+        connection.take({ _tag: "Credit", id: streamId, creditBytes })
         return items
       })
     )
