@@ -12,7 +12,7 @@ import type { TlsFiles } from "../tls/Credentials.ts"
 import { securityFields } from "../tls/Security.ts"
 
 /**
- * Settings of a listener; all but `listen` have a default.
+ * The settings of a node's listener for clients. Only `listen` is required.
  *
  * @since 0.1.0
  * @category models
@@ -21,24 +21,27 @@ export interface Options {
   /** Where to listen for clients: "127.0.0.1:7201", "[::1]:7201". Port 0 picks any free port. */
   readonly listen: PeerAddress
   /**
-   * The address at which clients reach the listener, to which other nodes redirect them. Default: the address
-   * of `listen`, unless that is a wildcard address. Port 0 stands for the port on which it listens.
+   * The address at which clients reach this listener. Other nodes redirect clients to it. Port 0 stands for
+   * the port on which the node listens. Default: the address of `listen`, unless that is a wildcard address.
    */
   readonly address?: PeerAddress | undefined
-  /** The node's certificate; clients must present one too. Without it connections are not encrypted. */
+  /**
+   * The node's certificate files. With them, clients must present a certificate too. Without them,
+   * connections are not encrypted.
+   */
   readonly tls?: TlsFiles | undefined
-  /** Whether connections without `tls` may leave this machine. Default: false. */
+  /** Whether connections without `tls` may leave this host. Default: false. */
   readonly insecure?: boolean | undefined
-  /** Larger answers fail with `AnswerTooLarge`. Default: 16 MiB. */
+  /** A request whose answer is larger than this fails with `AnswerTooLarge`. Default: 16 MiB. */
   readonly maxAnswerBytes?: ByteSize.Input | undefined
   /**
    * At the limit, a new connection evicts the one that has been idle longest, or is closed if all have calls
-   * or subscriptions. Default: 10,000, or an eighth of the process's open file limit.
+   * or subscriptions. Default: 10,000, or an eighth of the process's open file limit if that is less.
    */
   readonly maxConnections?: number | undefined
   /**
-   * Time limit for the handshake. A shorter one than the client's makes a busy node drop handshakes that the
-   * client then repeats. Default: 8 seconds.
+   * The time limit for the handshake. If it is shorter than the client's limit, a busy node drops handshakes
+   * for which clients are still waiting, and the clients then repeat them. Default: 8 seconds.
    */
   readonly handshakeTimeout?: Duration.Input | undefined
   /**
@@ -53,8 +56,8 @@ export interface Options {
   readonly maxUnsentBytes?: ByteSize.Input | undefined
   /**
    * While this many bytes of answers to all clients together are unsent, queries fail with `Overloaded`, and
-   * commands with large replies with `OutcomeUnknown`. One client may take an eighth. Default: 256 MiB, or a
-   * sixteenth of the memory if that is less.
+   * commands with large replies fail with `OutcomeUnknown`. The replies to one client may take an eighth of
+   * it. Default: 256 MiB, or a sixteenth of the memory if that is less.
    */
   readonly maxTotalUnsentBytes?: ByteSize.Input | undefined
 }
@@ -74,8 +77,8 @@ export const schema = OptionSchema.struct<Options>()({
 })
 
 /**
- * The limit for the incomplete frames of all clients, above which the connection with the largest one is
- * closed. Tests lower it.
+ * How many bytes the node holds for frames that have only partly arrived, over all clients. Above this limit,
+ * it closes the connections with the largest such frames. It is a reference so that tests can lower it.
  */
 export const MaxUnfinishedBytes = Context.Reference("@effect-raft/transport-tcp/MaxUnfinishedBytes", {
   defaultValue: () => fitToMemory(64 * 1024 * 1024)

@@ -1,22 +1,29 @@
 /**
- * Splits incoming bytes into frames.
+ * Splits the bytes that arrive on a connection into frames, whose layout `FrameWriter.ts` describes. The
+ * socket delivers _chunks_, which may hold several frames, or only a part of one. Each connection has one
+ * reader, and ends when that reader throws `MalformedFrame`.
  *
- * Received blocks of entries are not copied: the log keeps views of the receive buffer. So a byte that was
- * passed on is never overwritten. This determines how buffers are used:
+ * Payloads are not copied out of their frames. For example, a follower's log holds views of the buffers in
+ * which its entries arrived. Whoever holds on to such a view calls `keep`, and the reader then never
+ * overwrites that frame.
  *
- * - Small chunks are copied, one after the other, into a slab of 64 KiB. A buffer for each chunk would mean one
- *   for each frame, and allocating them was the largest cost in a measurement.
- * - The space of a frame of which no view is kept (a heartbeat, a reply) is reused. So a slab contains only
- *   kept bytes, and an entry in the log keeps at most one partially filled slab per connection in memory.
- * - A chunk of 4 KiB or more already has its own buffer of the right size and is used in place.
- * - A frame larger than a slab is assembled in a buffer of exactly its size. The rest of the chunk after its
- *   end is processed after the frame was read.
+ * The reader reads from one of three kinds of buffer, depending on its `BufferPolicy`:
+ *
+ * - The _slab_, into which it copies small chunks, one after the other. A buffer for each chunk would mean one
+ *   for each frame, and allocating them was the largest cost in a measurement. The space after the last kept
+ *   frame is used again, so heartbeats and replies don't fill the slab, and the log's views keep little
+ *   unused memory alive. A slab that is full is replaced by a new one.
+ * - A large chunk, which already has a buffer of the right size, and is read in place.
+ * - A buffer of exactly one frame's size, in which it assembles a frame that is larger than a slab.
  */
 import * as Schema from "effect/Schema"
 import * as Checksum from "./Checksum.ts"
 import { frameHeaderBytes } from "./FrameWriter.ts"
 
-/** Bytes from another process are not a frame, or a frame is not a valid message. */
+/**
+ * The bytes from the other end are not a frame, or a frame is not a valid message. `detail` completes the
+ * sentence "it sent …".
+ */
 export class MalformedFrame extends Schema.TaggedError<MalformedFrame>()("MalformedFrame", {
   detail: Schema.String
 }) {
@@ -32,7 +39,9 @@ export const badChecksum = () =>
       "If this happens again, check the network cards, proxies and memory between the two nodes"
   })
 
-/** Text from another process, shortened and without control characters, for a log. */
+/**
+ * Makes text from another process safe to log: shortens it, and replaces all but printable ASCII characters.
+ */
 export const printable = (text: string): string => text.slice(0, 500).replace(/[^\x20-\x7e]/g, "?")
 
 /** How a reader uses its buffers. */
@@ -47,31 +56,40 @@ const defaultPolicy: BufferPolicy = { slabBytes: 64 * 1024, useInPlaceFromBytes:
 const noBytes = new Uint8Array(0)
 
 /**
- * Pass chunks to {@link feed}. After each, call {@link next} until it returns `false`, and read the frame after
- * each `true`. The reading functions throw {@link MalformedFrame} if the frame is too short or has invalid
- * contents.
+ * Pass each chunk to {@link feed}, and then call {@link next} until it returns `false`, before you feed
+ * another. After each `true`, read the body of the _current frame_ with methods such as {@link byte} and
+ * {@link raw}. They throw {@link MalformedFrame} if the frame is too short.
+ *
+ * Three offsets divide the buffer that is being read:
+ *
+ * ```text
+ * | already read | rest of the current frame | later frames, the last perhaps incomplete | free |
+ *                ^ cursor                    ^ frameEnd                                  ^ receivedEnd
+ * ```
  */
 export class FrameReader {
   /** Type of the current frame. */
   type = 0
   /** Set by a handshake that has agreed on checksums. Every later frame with a body must have them. */
   hasChecksums = false
+  /** It is empty until it is first needed. */
   private slab: Uint8Array = new Uint8Array(0)
-  /** Kept views use the slab up to here; it must not be overwritten. */
+  /** The slab must not be overwritten before this offset, which is the end of its last kept frame. */
   private slabKeptBytes = 0
-  /** The buffer being read: the slab, a chunk in place, or a large frame. */
-  private bytes = this.slab
-  /** The buffer of a large frame, until the frame is complete. */
-  private large: Uint8Array | undefined
-  /** What arrived after the large frame in the same chunk. */
-  private later: Uint8Array | undefined
+  /** The buffer that is being read: the slab, a chunk in place, or the buffer of a large frame. */
+  private source = this.slab
+  /** The same as `source` while a large frame is being assembled in it, and otherwise `undefined`. */
+  private largeFrame: Uint8Array | undefined
+  /** The rest of the chunk that has completed a large frame. {@link next} turns to it after that frame. */
+  private afterLargeFrame: Uint8Array | undefined
+  /** For reading numbers from `source`. */
   private view: DataView = new DataView(this.slab.buffer)
-  /** Start of the next frame; after {@link next}, end of the current one. */
+  /** The end of the current frame in `source`, which is also the start of the next one. */
   private frameEnd = 0
-  /** Position of the next byte to read in the current frame. */
-  private at = 0
-  /** End of the received bytes. */
-  private end = 0
+  /** The offset of the next byte to read in the current frame. */
+  private cursor = 0
+  /** The end of the received bytes in `source`. */
+  private receivedEnd = 0
   private maxBodyBytes: number
   private readonly policy: BufferPolicy
 
@@ -80,54 +98,65 @@ export class FrameReader {
     this.policy = policy
   }
 
-  /** From now on frames with a larger body are refused. */
+  /** Changes the limit for the size of a body. {@link next} throws if a frame exceeds it. */
   limit(maxBodyBytes: number): void {
     this.maxBodyBytes = maxBodyBytes
   }
 
-  /** Adds a received chunk, which must not be overwritten later. */
+  /** Adds a received chunk. The caller must never overwrite it, because it may be read and kept in place. */
   feed(chunk: Uint8Array): void {
-    const pending = this.end - this.frameEnd
-    if (this.large !== undefined) {
-      this.completeLarge(this.large, chunk)
-    } else if (pending === 0) {
-      this.begin(chunk)
-    } else if (this.bytes === this.slab && this.slab.byteLength - this.end >= chunk.byteLength) {
-      this.append(chunk)
+    const pendingBytes = this.receivedEnd - this.frameEnd
+    if (this.largeFrame !== undefined) {
+      this.appendToLarge(this.largeFrame, chunk)
+    } else if (pendingBytes === 0) {
+      this.startFrom(chunk)
+    } else if (this.source === this.slab && this.slab.byteLength - this.receivedEnd >= chunk.byteLength) {
+      this.appendToSlab(chunk)
     } else {
-      this.moveToBuffer(pending, chunk)
+      this.moveToBuffer(pendingBytes, chunk)
     }
   }
 
-  /** Bytes of the incomplete frame at the end. */
+  /** How many bytes of an incomplete frame have arrived, once {@link next} has returned `false`. */
   get unfinishedBytes(): number {
-    return this.end - this.frameEnd
+    return this.receivedEnd - this.frameEnd
   }
 
-  /** Moves to the next complete frame; `false` if there is none yet. */
+  /**
+   * Moves to the next frame, or returns `false` if that has not arrived completely. Throws `MalformedFrame`
+   * if the frame is too large or damaged.
+   */
   next(): boolean {
-    if (this.later !== undefined && this.frameEnd === this.end) {
-      const { later } = this
-      this.later = undefined
-      this.begin(later)
+    if (this.afterLargeFrame !== undefined && this.frameEnd === this.receivedEnd) {
+      const chunk = this.afterLargeFrame
+      this.afterLargeFrame = undefined
+      this.startFrom(chunk)
     }
-    if (this.end - this.frameEnd < frameHeaderBytes) return false
+
+    const availableBytes = this.receivedEnd - this.frameEnd
+    if (availableBytes < frameHeaderBytes) return false
     const bodyBytes = this.view.getUint32(this.frameEnd, true)
-    const header = this.view.getUint32(this.frameEnd + 4, true)
-    if (this.hasChecksums && header >>> 16 !== Checksum.ofLength(bodyBytes)) throw badChecksum()
+    const typeAndReserved = this.view.getUint32(this.frameEnd + 4, true)
+    const reserved = typeAndReserved >>> 16
+    // Check the length at once, so that we never wait for a body whose length is damaged or above the limit.
+    if (this.hasChecksums && reserved !== Checksum.ofLength(bodyBytes)) throw badChecksum()
     if (bodyBytes > this.maxBodyBytes) {
       throw new MalformedFrame({
         detail: `a frame of ${bodyBytes} bytes; at most ${this.maxBodyBytes} are accepted`
       })
     }
-    if (this.end - this.frameEnd < frameHeaderBytes + bodyBytes) return false
-    this.type = header & 0xffff
-    if (!this.hasChecksums && header >>> 16 !== 0)
+    if (availableBytes < frameHeaderBytes + bodyBytes) return false
+
+    this.type = typeAndReserved & 0xffff
+    if (!this.hasChecksums && reserved !== 0)
       throw new MalformedFrame({ detail: "a frame whose reserved bytes are not zero" })
-    this.at = this.frameEnd + frameHeaderBytes
-    this.frameEnd = this.at + bodyBytes
-    if (this.hasChecksums && bodyBytes > 0 && this.uint32() !== Checksum.ofContent(this.type, this.rest()))
-      throw badChecksum()
+    this.cursor = this.frameEnd + frameHeaderBytes
+    this.frameEnd = this.cursor + bodyBytes
+    if (this.hasChecksums && bodyBytes > 0) {
+      // This moves the cursor past the checksum, so the caller reads a checked frame like any other.
+      const expectedChecksum = this.uint32()
+      if (Checksum.ofContent(this.type, this.rest()) !== expectedChecksum) throw badChecksum()
+    }
     return true
   }
 
@@ -136,34 +165,38 @@ export class FrameReader {
    * arrived.
    */
   takeRaw(count: number): Uint8Array | undefined {
-    if (this.end - this.frameEnd < count) return undefined
+    if (this.receivedEnd - this.frameEnd < count) return undefined
     this.frameEnd += count
-    return this.bytes.slice(this.frameEnd - count, this.frameEnd)
+    return this.source.slice(this.frameEnd - count, this.frameEnd)
   }
 
-  /** The received bytes that were not read yet. They must not be changed. */
+  /** The received bytes after the current frame, without consuming them. They must not be changed. */
   peek(): Uint8Array {
-    return this.bytes.subarray(this.frameEnd, this.end)
+    return this.source.subarray(this.frameEnd, this.receivedEnd)
   }
 
-  /** Must be called if views of the current frame are kept. */
+  /**
+   * Protects the current frame from being overwritten. Call it if you hold on to a view of the frame. Only
+   * the slab is ever used again, so there is nothing to do for the other buffers.
+   */
   keep(): void {
-    if (this.bytes === this.slab) this.slabKeptBytes = this.frameEnd
+    if (this.source === this.slab) this.slabKeptBytes = this.frameEnd
   }
 
   /** Number of unread bytes of the current frame. */
   remaining(): number {
-    return this.frameEnd - this.at
+    return this.frameEnd - this.cursor
   }
 
-  /** The unread bytes of the current frame. They must not be changed. */
+  /** The unread bytes of the current frame, without consuming them. They must not be changed. */
   rest(): Uint8Array {
-    return this.bytes.subarray(this.at, this.frameEnd)
+    return this.source.subarray(this.cursor, this.frameEnd)
   }
 
   /** Lets `decode` read the rest of the current frame in place. */
   decoded<A>(decode: (bytes: Uint8Array, start: number, end: number) => A): A {
-    return decode(this.bytes, this.advance(this.remaining()), this.frameEnd)
+    const start = this.advance(this.remaining())
+    return decode(this.source, start, this.frameEnd)
   }
 
   byte(): number {
@@ -174,107 +207,129 @@ export class FrameReader {
     return this.view.getUint32(this.advance(4), true)
   }
 
-  /** Bytes after their length, as {@link raw} returns them. */
+  /** Reads a length, and then that many bytes. The result is a view, as that of {@link raw} is. */
   bytestring(): Uint8Array {
     return this.raw(this.uint32())
   }
 
-  /** A view of the frame. It stays valid if {@link keep} is called before the next {@link feed}. */
+  /**
+   * Reads bytes as a view of the frame. To hold on to it, call {@link keep} before you move to the next frame.
+   */
   raw(byteLength: number): Uint8Array {
     const start = this.advance(byteLength)
-    return new Uint8Array(this.bytes.buffer, this.bytes.byteOffset + start, byteLength)
+    return new Uint8Array(this.source.buffer, this.source.byteOffset + start, byteLength)
   }
 
   /** Throws if the frame has unread bytes. */
   finish(): void {
-    if (this.at !== this.frameEnd)
+    if (this.cursor !== this.frameEnd)
       throw new MalformedFrame({ detail: `${this.remaining()} unexpected bytes at the end of a frame` })
   }
 
+  /** Consumes this many bytes of the current frame, and returns the offset at which they start. */
   private advance(bytes: number): number {
-    const start = this.at
+    const start = this.cursor
     if (this.frameEnd - start < bytes)
       throw new MalformedFrame({ detail: "a frame that is too short for its type" })
-    this.at = start + bytes
+    this.cursor = start + bytes
     return start
   }
 
-  /** Adds a chunk when no unread bytes are before it. */
-  private begin(chunk: Uint8Array): void {
+  /** Adds a chunk when all earlier bytes have been consumed, so that there is nothing to join it to. */
+  private startFrom(chunk: Uint8Array): void {
     if (chunk.byteLength >= this.policy.useInPlaceFromBytes) return this.readFrom(chunk, 0, chunk.byteLength)
     this.moveToSlab(noBytes, chunk.byteLength)
-    this.append(chunk)
+    this.appendToSlab(chunk)
   }
 
-  /** Moves the incomplete frame to a buffer with enough space, and adds the chunk. */
-  private moveToBuffer(pending: number, chunk: Uint8Array): void {
-    const frameBytes = this.frameBytes(pending)
-    if (!this.isLarge(frameBytes)) {
-      this.moveToSlab(this.unread(), pending + chunk.byteLength)
-      return this.append(chunk)
+  /**
+   * Adds a chunk that continues an incomplete frame, when the buffer of that frame has no room for it. The
+   * frame first moves to the slab or, if it is large, to a buffer of its own.
+   */
+  private moveToBuffer(pendingBytes: number, chunk: Uint8Array): void {
+    const frameBytes = this.unfinishedFrameSize(pendingBytes)
+    if (this.isLarge(frameBytes)) {
+      const large = this.moveToLarge(frameBytes)
+      this.appendToLarge(large, chunk)
+    } else {
+      this.moveToSlab(this.unread(), pendingBytes + chunk.byteLength)
+      this.appendToSlab(chunk)
     }
-    this.completeLarge(this.moveToLarge(frameBytes), chunk)
   }
 
   /** Moves the incomplete frame to a buffer of its exact size. */
   private moveToLarge(frameBytes: number): Uint8Array {
     const large = new Uint8Array(frameBytes)
-    const pending = this.end - this.frameEnd
+    const pendingBytes = this.receivedEnd - this.frameEnd
     large.set(this.unread())
-    this.readFrom(large, 0, pending)
+    this.readFrom(large, 0, pendingBytes)
     return large
   }
 
-  /** Moves the incomplete frame to a slab with enough space. */
-  private moveToSlab(rest: Uint8Array, neededBytes: number): void {
+  /**
+   * Continues in the slab, right after its last kept frame, and copies the start of an incomplete frame
+   * there. If fewer than `neededBytes` are free, it allocates a new slab, and leaves the old one to the views
+   * that use it.
+   */
+  private moveToSlab(unfinished: Uint8Array, neededBytes: number): void {
     if (this.slab.byteLength - this.slabKeptBytes < neededBytes) {
       this.slab = new Uint8Array(Math.max(this.policy.slabBytes, neededBytes))
       this.slabKeptBytes = 0
     }
     const start = this.slabKeptBytes
-    this.slab.set(rest, start)
-    this.readFrom(this.slab, start, start + rest.byteLength)
+    this.slab.set(unfinished, start)
+    this.readFrom(this.slab, start, start + unfinished.byteLength)
   }
 
   /**
-   * The bytes after the current frame. If there are none the buffer is not accessed, because it may be in use
-   * elsewhere by now.
+   * The bytes after the current frame. If there are none, the buffer is not touched, because whoever has kept
+   * it may have detached it with `ArrayBuffer.transfer`.
    */
   private unread(): Uint8Array {
-    return this.end === this.frameEnd ? noBytes : this.bytes.subarray(this.frameEnd, this.end)
+    return this.receivedEnd === this.frameEnd
+      ? noBytes
+      : this.source.subarray(this.frameEnd, this.receivedEnd)
   }
 
-  private append(chunk: Uint8Array): void {
-    this.slab.set(chunk, this.end)
-    this.end += chunk.byteLength
+  private appendToSlab(chunk: Uint8Array): void {
+    this.slab.set(chunk, this.receivedEnd)
+    this.receivedEnd += chunk.byteLength
   }
 
-  private completeLarge(large: Uint8Array, chunk: Uint8Array): void {
-    const missing = large.byteLength - this.end
-    large.set(chunk.byteLength > missing ? chunk.subarray(0, missing) : chunk, this.end)
-    this.end += Math.min(missing, chunk.byteLength)
-    this.large = chunk.byteLength < missing ? large : undefined
-    if (chunk.byteLength > missing) this.later = chunk.subarray(missing)
+  /** Copies as much of the chunk as belongs to the large frame, and sets the rest aside for {@link next}. */
+  private appendToLarge(large: Uint8Array, chunk: Uint8Array): void {
+    const missingBytes = large.byteLength - this.receivedEnd
+    const hasSurplus = chunk.byteLength > missingBytes
+    const part = hasSurplus ? chunk.subarray(0, missingBytes) : chunk
+    large.set(part, this.receivedEnd)
+    this.receivedEnd += part.byteLength
+    const isComplete = this.receivedEnd === large.byteLength
+    this.largeFrame = isComplete ? undefined : large
+    if (hasSurplus) this.afterLargeFrame = chunk.subarray(missingBytes)
   }
 
   /**
-   * Size of the incomplete frame, of which `pending` bytes have arrived; the header's size until the header
-   * is complete.
+   * The full size of the incomplete frame, of which `pendingBytes` bytes have arrived. Until its header is
+   * complete, that size is unknown, and the result is the size of a header.
    */
-  private frameBytes(pending: number): number {
-    const isKnown = pending >= frameHeaderBytes
-    return frameHeaderBytes + (isKnown ? this.view.getUint32(this.frameEnd, true) : 0)
+  private unfinishedFrameSize(pendingBytes: number): number {
+    if (pendingBytes < frameHeaderBytes) return frameHeaderBytes
+    return frameHeaderBytes + this.view.getUint32(this.frameEnd, true)
   }
 
-  /** Whether a frame of this size gets its own buffer. A frame above the limit is refused later. */
+  /**
+   * Whether a frame of this size gets its own buffer. A frame above the limit does not, or a mere header
+   * could make us allocate gigabytes. {@link next} refuses such a frame.
+   */
   private isLarge(frameBytes: number): boolean {
     return frameBytes > this.policy.slabBytes && frameBytes - frameHeaderBytes <= this.maxBodyBytes
   }
 
+  /** Makes `bytes` the buffer that is being read. Its unread bytes lie between `start` and `end`. */
   private readFrom(bytes: Uint8Array, start: number, end: number): void {
-    if (bytes !== this.bytes) this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-    this.bytes = bytes
+    if (bytes !== this.source) this.view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+    this.source = bytes
     this.frameEnd = start
-    this.end = end
+    this.receivedEnd = end
   }
 }
