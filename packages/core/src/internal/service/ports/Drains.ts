@@ -2,8 +2,11 @@ import * as Context from "effect/Context"
 import type * as Effect from "effect/Effect"
 
 /**
- * What `NodeRaft.launch` runs when it is asked to stop, while the node still works. A web server adds its
- * drain here.
+ * The _drains_ of a process: effects that let its work in progress finish before its node stops. A web server
+ * adds one that stops taking requests and waits for the open ones.
+ *
+ * `NodeRaft.launch` provides the set. When it is asked to stop, it runs all drains concurrently, while the
+ * node still works. Without `launch`, the value is `undefined`.
  */
 export const Drains = Context.Reference<Set<Effect.Effect<void>> | undefined>("@effect-raft/core/Drains", {
   defaultValue: () => undefined

@@ -1,7 +1,8 @@
 /**
- * A group switches to a new version of a machine a moment after it could: in a new cluster after the first
- * election, and in a rollout after the last restart. A command that needs the new version waits for that
- * moment, instead of failing with `VersionNotActive`.
+ * Holds a command that needs a new version of its state machine, if the group is about to upgrade to that
+ * version. The leader proposes an upgrade only when it knows that all members have the version. So there is a
+ * short gap after the first election of a new cluster, and after the last restart of a rolling upgrade. A
+ * command that arrives in that gap waits, instead of failing with `VersionNotActive`.
  */
 import * as Effect from "effect/Effect"
 import type { SpecificReason } from "../../../RaftError.ts"
@@ -10,8 +11,11 @@ import * as NodeState from "../../raft/consensus/NodeState.ts"
 import type { RunningNode } from "../node/RunningNode.ts"
 
 /**
- * Succeeds when the version that the refused command needs is active. Fails with `refusal` if it has another
- * reason, if a member lacks the version, or after the request timeout.
+ * Takes the reason for which a command was refused, and succeeds when the version that the command needs is
+ * active. The caller should then check the command again.
+ *
+ * Fails with that same `refusal` if it is not about a version, if the upgrade is not about to happen, or
+ * after the request timeout.
  */
 export const awaitVersion = (
   node: RunningNode,
@@ -19,19 +23,25 @@ export const awaitVersion = (
   refusal: SpecificReason
 ): Effect.Effect<void, SpecificReason> => {
   if (refusal._tag !== "VersionNotActive") return Effect.fail(refusal)
-  if (refusal.needed <= replica.version() || refusal.needed > replica.machine.version)
-    return Effect.fail(refusal)
+  const isUpcomingVersion = refusal.needed > replica.version() && refusal.needed <= replica.machine.version
+  if (!isUpcomingVersion) return Effect.fail(refusal)
   const dueMillis = node.nowMillis() + node.config.requestTimeoutMillis
-  // A node without a leader may not have heard from its peers yet.
-  const maySwitch = () =>
-    NodeState.leaderOf(node.state()) === null ||
-    (node.rollout.commonVersion(replica.machine) >= refusal.needed && replica.upgradeFailure === undefined)
+
+  const isUpgradeExpected = (): boolean => {
+    // A node without a leader may not have heard from its peers yet, and so cannot tell which versions they
+    // have.
+    if (NodeState.leaderOf(node.state()) === null) return true
+    const allMembersHaveIt = node.rollout.commonVersion(replica.machine) >= refusal.needed
+    return allMembersHaveIt && replica.upgradeFailure === undefined
+  }
 
   return Effect.gen(function* () {
     while (replica.version() < refusal.needed) {
-      if (!maySwitch() || node.nowMillis() >= dueMillis) return yield* refusal
-      const applied = Effect.mapError(node.appliedBeyond(node.appliedIndex()), () => refusal)
-      yield* Effect.raceFirst(applied, node.nextStatus(dueMillis))
+      if (!isUpgradeExpected() || node.nowMillis() >= dueMillis) return yield* refusal
+      // Check again after the next entry, which may be the upgrade, after a change such as a new leader, or
+      // at the deadline.
+      const nextEntryApplied = Effect.mapError(node.appliedBeyond(node.appliedIndex()), () => refusal)
+      yield* Effect.raceFirst(nextEntryApplied, node.nextStatus(dueMillis))
     }
   })
 }
