@@ -55,7 +55,7 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a page shows a new stream before it has answered all queries",
     package: "web",
     file: "page/View.ts",
-    find: "nextIndex === undefined || all.some((each) => each.isOfState && !each.isCurrent && !each.refusal)",
+    find: "nextIndex === undefined || Array.from(queries).some(holdsStateBack)",
     replace: "nextIndex === undefined"
   },
   {
@@ -63,8 +63,8 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a page changes its queries one after the other",
     package: "web",
     file: "page/View.ts",
-    find: "batch(() => all.forEach((answer) => answer.onChange(render(answer))))",
-    replace: "all.forEach((answer) => batch(() => answer.onChange(render(answer))))"
+    find: "batch(() => answers.forEach((answer) => answer.onChange(render(answer))))",
+    replace: "answers.forEach((answer) => batch(() => answer.onChange(render(answer))))"
   },
   {
     ...neverBack,
@@ -85,11 +85,11 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a page without a stream shows the answer before the latest again",
     package: "web",
     file: "page/View.ts",
-    find: "Object.assign(query, { shown: result, isOfState, isStale: false, next: undefined })",
+    find: "setShown(query, next.result, next.isOfState)",
     replace: [
-      "{ let [previous, latest] = [query.shown, result]",
-      "Object.assign(query, { isOfState, isStale: false, next: undefined })",
-      "const get = () => (query.isCurrent ? latest : previous)",
+      "{ let [previous, latest] = [query.shown, next.result]",
+      "Object.assign(query, { isOfState: next.isOfState, next: undefined })",
+      "const get = () => (query.isAnswered ? latest : previous)",
       'Object.defineProperty(query, "shown", { get, set: (other: Result) => (previous = latest = other) }) }'
     ].join("\n")
   },
@@ -165,8 +165,8 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a new stream learns only the first of the keys that were sent",
     package: "web",
     file: "page/View.ts",
-    find: "request: { after: index, keys }",
-    replace: "request: { after: index, keys: keys.slice(0, 1) }"
+    find: "request: { after: shownIndex, keys }",
+    replace: "request: { after: shownIndex, keys: keys.slice(0, 1) }"
   },
   {
     ...inOrder,
@@ -213,8 +213,8 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a new page of a list does not hold back the other queries",
     package: "web",
     file: "page/View.ts",
-    find: "isCurrent: false,\n        isStale: false",
-    replace: "isCurrent: true,\n        isStale: false"
+    find: "isAnswered: false,\n      isStale: false",
+    replace: "isAnswered: true,\n      isStale: false"
   },
   {
     ...oneState,
