@@ -1,4 +1,11 @@
-/** The steps that the handshakes of peers and of clients have in common. */
+/**
+ * The steps that the handshakes of peers (`PeerHandshake`) and of clients (`ClientHandshake`) have in common.
+ *
+ * Each end first sends a _preamble_, which names its protocol and version, and then the two take turns
+ * sending frames. An end that won't go on sends the frame `Refuse` with its reason. A step fails with
+ * `NotAPeer` if the bytes that arrive don't belong to the protocol, and with `ConnectionLost` if the
+ * connection ends.
+ */
 import { steppedTimeout } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import type { FrameReader } from "../frames/FrameReader.ts"
@@ -6,7 +13,10 @@ import * as Preamble from "../frames/Preamble.ts"
 import { type ConnectionLost, NotAPeer, Refused } from "../tls/PeerError.ts"
 import * as Connection from "./Connection.ts"
 
-/** Largest body of a frame during a handshake. */
+/**
+ * The largest body of a frame during a handshake. Any process can connect, so this is small. Each protocol
+ * raises the limit after its handshake.
+ */
 export const maxBytes = 16 * 1024
 
 /** Waits for the other end's preamble, and returns its version. */
@@ -27,7 +37,7 @@ export const receive = Effect.fnUntraced(function* <A>(
   return yield* Connection.parse(() => decode(frame))
 })
 
-/** Tells the other end why it is refused, and fails with that reason. */
+/** Tells the other end why it is refused, ends the stream, and fails with that reason. */
 export const refuse = (
   connection: Connection.Connection,
   protocol: Preamble.Protocol,
@@ -38,12 +48,20 @@ export const refuse = (
     Effect.fail(new Refused({ detail }))
   )
 
-/** Limits the time of a listener's handshake, including TLS. */
+/**
+ * Makes a handshake fail with `NotAPeer` if it takes longer than `millis`. The listening end applies this
+ * twice, with the full time for each: to the TLS handshake, and then to the protocol's own.
+ */
 export const timeout = (millis: number) =>
   steppedTimeout(millis, () =>
     Effect.fail(new NotAPeer({ detail: `it did not complete the handshake in ${millis} ms` }))
   )
 
+/**
+ * Reads from the connection until `take` finds what it needs in the reader, and so returns something other
+ * than `undefined`. It tries `take` before the first read, because the bytes may have arrived together with
+ * those of the previous step.
+ */
 const pullUntil = Effect.fnUntraced(function* <A>(
   connection: Connection.Connection,
   take: (reader: FrameReader) => A | undefined

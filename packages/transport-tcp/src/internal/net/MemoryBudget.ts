@@ -1,11 +1,13 @@
 /**
- * The memory that the connections of one listener hold: requests in transfer, and responses that are not read
- * yet.
+ * Counts the memory that the connections of one listener hold, such as requests that are still arriving and
+ * responses that the client has not read yet. Each connection reports its bytes through its `Share`.
  *
- * Memory is taken back by closing the connections that hold the most. That also ends the requests that they
- * have queued, and unlike an error it cannot be mistaken for "no effect": a client that loses its connection
- * knows that the outcome of its writes is unknown. Each protocol decides when to wait, to reject a request
- * before it runs, or to take memory back.
+ * The budget enforces nothing by itself. When memory is short, each protocol decides whether to wait, to
+ * reject a request before it runs, or to call `reclaim`, which closes the connections that hold the most.
+ *
+ * Closing a connection also ends the requests that it has queued. It is safer than answering with an error,
+ * which the client could take to mean that its request had no effect. A client that loses its connection
+ * knows that the outcome of its writes is unknown.
  */
 import * as NodeOs from "node:os"
 
@@ -27,11 +29,13 @@ export interface Share {
   readonly end: () => void
 }
 
+/** The budget's own view of a share. */
 interface Holder extends Share {
   isOpen: boolean
   bytes: number
-  /** Since when it has held memory without a break, by `performance.now()`. */
-  sinceMillis: number
+  /** When `bytes` last rose from zero, by `performance.now()`. */
+  holdingSinceMillis: number
+  /** Closes the connection. */
   readonly close: () => void
 }
 
@@ -42,7 +46,9 @@ interface Holder extends Share {
  * @category models
  */
 export class MemoryBudget {
+  /** The limit with which the protocol compares `heldBytes`. */
   readonly maxBytes: number
+  /** The sum of the bytes of all open shares. */
   heldBytes = 0
   /** Called after each change of `heldBytes`. */
   onChange: (() => void) | undefined
@@ -52,21 +58,22 @@ export class MemoryBudget {
     this.maxBytes = maxBytes
   }
 
-  /** Adds a connection. `close` must close it. */
+  /** Returns the share of a new connection. `reclaim` calls `close` to close that connection. */
   open(close: () => void): Share {
     const holder: Holder = {
       isOpen: true,
       bytes: 0,
-      sinceMillis: 0,
+      holdingSinceMillis: 0,
       close,
       add: (bytes) => {
         if (!holder.isOpen || bytes === 0) return
-        if (holder.bytes === 0) holder.sinceMillis = performance.now()
+        if (holder.bytes === 0) holder.holdingSinceMillis = performance.now()
         holder.bytes += bytes
         this.heldBytes += bytes
         this.onChange?.()
       },
       end: () => {
+        // This comes first, because `add` does nothing once the share is closed.
         holder.add(-holder.bytes)
         holder.isOpen = false
         this.holders.delete(holder)
@@ -77,16 +84,17 @@ export class MemoryBudget {
   }
 
   /**
-   * Closes connections, the largest first, until at most `targetBytes` are held. Only those that have held
-   * memory for `minAgeMillis` are closed. Returns whether the target was reached.
+   * Closes connections, the largest first, until at most `targetBytes` are held. It spares those that have
+   * held memory for less than `minAgeMillis` without a break. Returns whether the target was reached.
    */
   reclaim(targetBytes: number, minAgeMillis = 0): boolean {
     if (this.heldBytes <= targetBytes) return true
-    const latestMillis = performance.now() - minAgeMillis
+    const cutoffMillis = performance.now() - minAgeMillis
     const candidates = Array.from(this.holders).filter(
-      ({ bytes, sinceMillis }) => bytes > 0 && sinceMillis <= latestMillis
+      ({ bytes, holdingSinceMillis }) => bytes > 0 && holdingSinceMillis <= cutoffMillis
     )
-    for (const holder of candidates.toSorted((one, other) => other.bytes - one.bytes)) {
+    const largestFirst = candidates.toSorted((one, other) => other.bytes - one.bytes)
+    for (const holder of largestFirst) {
       holder.end()
       holder.close()
       if (this.heldBytes <= targetBytes) return true
@@ -95,12 +103,16 @@ export class MemoryBudget {
   }
 }
 
-/** The memory that this process may use. Without a limit, Node returns 0 or a very large number. */
-const processBytes = (): number => Math.min(NodeOs.totalmem(), process.constrainedMemory() || Infinity)
+/**
+ * The memory that this process may use: the limit of its container, or else all memory of the host. If there
+ * is no such limit, `constrainedMemory` returns 0 or a very large number.
+ */
+const processMemoryBytes = (): number => Math.min(NodeOs.totalmem(), process.constrainedMemory() || Infinity)
 
 /**
- * A default limit of `bytes`, but at most a sixteenth of the memory, because the system would kill the node
- * in a small container. What clients send is copied several times.
+ * Lowers a default memory limit of `bytes` to at most a sixteenth of the available memory. In a small
+ * container, the system would otherwise kill the node before the limit is reached. The fraction is small
+ * because the node makes several copies of what clients send.
  */
-export const fitToMemory = (bytes: number, availableBytes = processBytes()): number =>
+export const fitToMemory = (bytes: number, availableBytes = processMemoryBytes()): number =>
   Math.min(bytes, Math.floor(availableBytes / 16))

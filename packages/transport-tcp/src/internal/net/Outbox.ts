@@ -1,7 +1,10 @@
 /**
- * The Queue of a connection's writer fiber, and the size of what is not written yet. The ports send
- * synchronously and never wait, so the Queue itself has no bound: its users check `length` and `bytes` before
- * they offer.
+ * Holds the _items_ that wait to be written to one connection, such as Raft messages or answers to a client,
+ * and keeps count of their number and size. The connection's writer fiber (see `Connection.ts`) takes them
+ * from `queue`, encodes them with `encodeBatch`, and calls `release` when it has written a batch.
+ *
+ * Senders call `offer` from synchronous code that cannot wait, so the Queue has no bound. Each protocol sets
+ * its own limits, for which it can read `length` and `bytes`.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -10,32 +13,34 @@ import type { FrameWriter } from "../frames/FrameWriter.ts"
 
 /** How the items of a protocol become bytes. */
 export interface Format<A> {
+  /** The size of an item in bytes, as it counts towards `maxBatchBytes` and `Outbox.bytes`. */
   readonly sizeOf: (item: A) => number
-  /** Appends the frames of one batch. */
+  /** Appends the frames of one batch to the writer. */
   readonly encode: (writer: FrameWriter, batch: ReadonlyArray<A>) => void
-  /** A larger batch has only one item. */
+  /** The size limit of a batch. An item that is larger than this forms a batch of its own. */
   readonly maxBatchBytes: number
   readonly maxBatchItems: number
-  /** A larger write buffer is not kept for the next batch. */
+  /** The largest write buffer that is kept for the next batch. A larger one is used only once. */
   readonly maxKeptBytes: number
 }
 
-/** A number of items, and their size. */
+/** A number of items, and their total size. */
 export interface Amount {
   readonly length: number
   readonly bytes: number
 }
 
-/** A sum over several outboxes. */
+/** The sum of `bytes` over all outboxes that share this object, so that a server can limit them together. */
 export interface Total {
   unsentBytes: number
 }
 
 export class Outbox<A> {
-  /** Number and size of the items that are queued or being written. */
+  /** The number of items that are queued or being written. */
   length = 0
+  /** The total size of those items. */
   bytes = 0
-  /** Open while all items are written. */
+  /** Open while no item is queued or being written. */
   readonly drained = Latch.makeUnsafe(true)
   readonly queue: Queue.Queue<A>
   readonly format: Format<A>
@@ -47,22 +52,26 @@ export class Outbox<A> {
     this.total = total
   }
 
-  /** Queues an item; `false` if the connection has ended. */
+  /** Queues an item. Returns `false` if the outbox is closed, because its connection has ended. */
   offer(item: A): boolean {
     if (!Queue.offerUnsafe(this.queue, item)) return false
-    this.count(1, this.format.sizeOf(item))
+    this.addToCounts(1, this.format.sizeOf(item))
     this.drained.closeUnsafe()
     return true
   }
 
-  /** Encodes the first items, as many as belong in one write, and removes them from the array. */
+  /**
+   * Encodes as many of the first items as fit in one batch, but at least one, and removes them from the
+   * array. They still count as unsent until the returned amount is passed to `release`.
+   */
   encodeBatch(writer: FrameWriter, items: Array<A>): Amount {
     const { encode, maxBatchBytes, maxBatchItems, sizeOf } = this.format
     let length = 0
     let bytes = 0
     for (const item of items) {
       const itemBytes = sizeOf(item)
-      if (length > 0 && (length >= maxBatchItems || bytes + itemBytes > maxBatchBytes)) break
+      const exceedsBatch = length >= maxBatchItems || bytes + itemBytes > maxBatchBytes
+      if (exceedsBatch && length > 0) break
       length += 1
       bytes += itemBytes
     }
@@ -70,19 +79,19 @@ export class Outbox<A> {
     return { length, bytes }
   }
 
-  /** A batch was written. */
+  /** Stops counting these items, because they have been written or dropped. */
   release({ bytes, length }: Amount): void {
-    this.count(-length, -bytes)
+    this.addToCounts(-length, -bytes)
     if (this.length === 0) this.drained.openUnsafe()
   }
 
   /** Drops all items, and refuses further ones. */
   close(): void {
     Queue.shutdownUnsafe(this.queue)
-    this.release(this)
+    this.release({ length: this.length, bytes: this.bytes })
   }
 
-  private count(length: number, bytes: number): void {
+  private addToCounts(length: number, bytes: number): void {
     this.length += length
     this.bytes += bytes
     this.total.unsentBytes += bytes
