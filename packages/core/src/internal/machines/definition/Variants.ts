@@ -108,8 +108,8 @@ const isSame = (a: Signature.Signature, b: Signature.Signature): boolean =>
 /** Whether a method keeps its variant when its Schemas change from `earlier` to `later`. */
 const isCompatible = (kind: MethodKind, earlier: AnySchemas, later: AnySchemas): boolean => {
   if (describeCodecs(earlier) !== describeCodecs(later)) return false
-  // A query with a hand-written codec leaves out the first byte of its answers, until it gains an `error`.
-  // The reply of a command always has that byte.
+  // A query or stream with a hand-written `success` codec and no `error` leaves out the first byte of its
+  // answers, which tells a success from an error. The reply of a command always has that byte.
   if (kind !== "command" && isBareAnswer(earlier) !== isBareAnswer(later)) return false
   // We cannot know what a hand-written codec does with a new field, so its Schema must stay the same.
   const isPayloadCompatible = later.codecs?.payload ? isSame : onlyGainsOptionalFields
