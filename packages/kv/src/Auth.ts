@@ -1,9 +1,10 @@
 /**
  * Users, roles and permissions for key ranges, as in etcd's Auth service. They are part of the replicated
- * state. Once enabled, they are enforced on every API of the store; see docs/guides/store/etcd-api.md.
+ * state. Once authentication is enabled, the permissions are enforced on every API of the key-value store;
+ * see docs/guides/store/etcd-api.md.
  *
- * The node's own process is trusted: `Kv` and the methods here are checked only while `Caller.Current` is
- * provided.
+ * Code that runs in the node's own process is trusted. Its calls of `Kv` and `Auth` are checked only if it
+ * makes them on somebody's behalf, by providing `Caller.Current`.
  *
  * @since 0.1.0
  */
@@ -20,9 +21,11 @@ export type { Credentials, Password, Permission } from "./internal/auth/AuthApi.
 export { AuthError } from "./internal/auth/AuthError.ts"
 
 /**
- * Manages users and roles, and authenticates clients. A `KvError` with the reason `Denied` means that the
- * caller may not do this. All changes need the role root, and a certificate with the role `operator` if the
- * client has one.
+ * Manages users and roles, and authenticates clients.
+ *
+ * While authentication is enabled, only a user with the role `root` may change users, roles or permissions. A
+ * client that connects with a certificate also needs the role `operator` in that certificate. A call that is
+ * not allowed fails with a `KvError` whose reason is `Denied`.
  *
  * **Example**
  *

@@ -1,7 +1,9 @@
 /**
  * Leader election: one of several processes runs a task, and another takes over when that process stops.
  *
- * An election is a lock (`Lock`), with the same keys, that a process tries to reacquire after losing it.
+ * An election is a lock (see `Lock`) that a process tries to reacquire after losing it. The _leader_ is the
+ * process that holds the lock. It is one of your processes, and has nothing to do with the leader of the Raft
+ * cluster. An election and a lock with the same name use the same keys.
  *
  * **Example**
  *
@@ -34,8 +36,9 @@ import * as Errors from "./internal/Errors.ts"
  * when the process is next elected. The effect completes when the task does. It keeps retrying while the
  * store is unreachable.
  *
- * For a moment, a suspended leader and its successor can both run the task, so pass the fencing token to
- * everything that the task changes.
+ * A leader that was suspended may not notice at once that it has been replaced, so for a moment two processes
+ * can run the task. Pass the fencing token to every system that the task changes, so that it can reject the
+ * former leader.
  *
  * @since 0.1.0
  * @category functions
@@ -49,7 +52,9 @@ export const runWhileLeader =
     E | KvError.KvError<Exclude<KvError.LockReason, KvError.LeaseLost>>,
     Exclude<R, Scope.Scope> | Kv
   > =>
-    // An error of the task is not one of the lock.
+    // The task's result is wrapped in an `Exit`, which `flatten` unwraps at the end, so that only the lock's
+    // errors are logged and retried. Otherwise a task that fails with a `KvError` of its own could be
+    // mistaken for a lost election, and run again.
     Lock.withLock(
       name,
       options
@@ -75,7 +80,7 @@ export interface Leader extends Lock.Held {
 }
 
 /**
- * Emits the current leader, and then every change of leader.
+ * Emits the current leader, and then every change of leader. It emits `None` when there is no leader.
  *
  * @since 0.1.0
  * @category functions
@@ -86,23 +91,28 @@ export const observe = (
   Stream.unwrap(Kv.useSync((kv) => kv.follow({ prefix: `${name}/` }))).pipe(
     Stream.mapAccum(
       () => new Map<string, Entry>(),
-      (candidates, item) => {
-        const next = apply(candidates, item)
-        return [next, [Option.fromUndefinedOr(queueOf(name, Array.from(next.values()))[0])]]
+      (previousEntries, update) => {
+        const entries = applyUpdate(previousEntries, update)
+        const [leaderEntry] = queueOf(name, Array.from(entries.values()))
+        return [entries, [Option.fromUndefinedOr(leaderEntry)]]
       }
     ),
     Stream.map(Option.map(toLeader)),
+    // An update that only adds or removes a waiting process yields the same leader again, so drop the
+    // repetitions.
     Stream.changes
   )
 
+/** With `ignoreBOM`, a byte order mark at the start of a value is kept instead of being stripped. */
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
 const toLeader = (entry: Entry): Leader => ({ ...heldBy(entry), value: decoder.decode(entry.value) })
 
-const apply = (candidates: ReadonlyMap<string, Entry>, item: Reset | Changes): Map<string, Entry> => {
-  if (item._tag === "Reset") return new Map(item.entries.map((entry) => [entry.key, entry]))
-  const next = new Map(candidates)
-  for (const change of item.changes) {
+/** Applies an item of `kv.follow` to a copy of `entries`, which holds the election's entries by key. */
+const applyUpdate = (entries: ReadonlyMap<string, Entry>, update: Reset | Changes): Map<string, Entry> => {
+  if (update._tag === "Reset") return new Map(update.entries.map((entry) => [entry.key, entry]))
+  const next = new Map(entries)
+  for (const change of update.changes) {
     if (change._tag === "Put") next.set(change.entry.key, change.entry)
     else next.delete(change.key)
   }

@@ -1,7 +1,9 @@
 /**
- * The store over HTTP: its routes for a node's server, for `curl` and the dashboard.
+ * The HTTP API of the key-value store, for clients such as `curl` and the dashboard. This module adds its
+ * routes to a node's HTTP server.
  *
- * Every node answers every request: it forwards writes to the leader, and asks it to confirm reads.
+ * A client can send any request to any node. A follower forwards writes to the leader, and asks the leader to
+ * confirm that its reads are up to date.
  *
  * @since 0.1.0
  */
@@ -54,5 +56,9 @@ export const layer: Layer.Layer<
   KeyHandlers.layer,
   RangeHandlers.layer,
   Metrics.layerGauges
-  // Otherwise only the first of several nodes in a process would get the routes.
-]).pipe(Layer.provide(Auth.layer), Layer.fresh)
+]).pipe(
+  Layer.provide(Auth.layer),
+  // A memoized layer would be built only once, so only the first of several nodes in a process would get the
+  // routes.
+  Layer.fresh
+)

@@ -1,6 +1,7 @@
 /**
- * Typed keys and values: the functions of `Kv` for the keys with a prefix. Values are stored as JSON, so
- * other clients can read them.
+ * A typed view of the keys under one prefix of the key-value store. It has functions like those of `Kv`, but
+ * encodes and decodes keys and values with Schemas. Values are stored as JSON, so other clients can read
+ * them.
  *
  * **Example**
  *
@@ -51,7 +52,8 @@ export type Change<Key, Value> =
   | { readonly _tag: "Delete"; readonly key: Key }
 
 /**
- * All entries, or the changes that follow them; see `Kv.follow`.
+ * An item of `follow`: either all current entries (`Reset`), or the changes at a later revision (`Changes`).
+ * See `Kv.follow`.
  *
  * @since 0.1.0
  * @category models
@@ -65,8 +67,9 @@ export type Followed<Key, Value> =
     }
 
 /**
- * The functions of `Kv` for a schema. They fail with the reason `SchemaMismatch` if a key or value does not
- * match it.
+ * The functions of `Kv` for the keys under a prefix, with typed keys and values. They fail with the reason
+ * `SchemaMismatch` if a key or value does not match its Schema. In `entries` and `follow`, one such entry
+ * fails the whole stream.
  *
  * @since 0.1.0
  * @category models
@@ -92,6 +95,9 @@ export interface KvSchema<Key, Value> {
     KvError.KvError<KvError.WriteReason | KvError.ConditionFailed | KvError.SchemaMismatch>,
     Kv
   >
+  /**
+   * Removes all keys under the prefix, even those that do not match the Schemas, and returns their number.
+   */
   readonly deleteAll: Effect.Effect<
     number,
     KvError.KvError<KvError.ReadReason | KvError.WriteReason | KvError.RangeTooLarge>,
@@ -110,8 +116,9 @@ export interface KvSchema<Key, Value> {
 }
 
 /**
- * Reads and writes the keys under `prefix`, with one schema for keys and one for values. The values are
- * stored as JSON.
+ * Creates the functions that read and write the keys under `prefix`. The Schema `key` encodes a key as the
+ * text after the prefix, and the Schema `value` describes the values, which are stored as JSON. Throws
+ * `InvalidOptions` if an option is invalid.
  *
  * @since 0.1.0
  * @category functions
@@ -122,41 +129,44 @@ export const make = <Key, Value, EncodedValue>(options: {
   readonly value: Schema.ConstraintCodec<Value, EncodedValue>
 }): KvSchema<Key, Value> => {
   const { prefix } = OptionSchema.decodeOrThrow(optionsSchema, options)
-  const json = Schema.fromJsonString(Schema.toCodecJson(options.value))
-  const toText = Schema.encodeEffect(options.key)
-  const fromText = Schema.decodeEffect(options.key)
-  const toJson = Schema.encodeEffect(json)
-  const fromJson = Schema.decodeEffect(json)
+  const valueAsJson = Schema.fromJsonString(Schema.toCodecJson(options.value))
+  const keyToText = Schema.encodeEffect(options.key)
+  const keyFromText = Schema.decodeEffect(options.key)
+  const valueToJson = Schema.encodeEffect(valueAsJson)
+  const valueFromJson = Schema.decodeEffect(valueAsJson)
 
-  const keyOf = (key: string) => matching(key, fromText(key.slice(prefix.length)))
-  const textOf = (key: Key) => Effect.map(matching(prefix, toText(key)), (text) => prefix + text)
+  // A _stored key_ is a key as `Kv` sees it: the prefix, followed by the encoded key.
+  const decodeKey = (storedKey: string) =>
+    orSchemaMismatch(storedKey, keyFromText(storedKey.slice(prefix.length)))
+  const encodeKey = (key: Key) =>
+    Effect.map(orSchemaMismatch(prefix, keyToText(key)), (text) => prefix + text)
 
-  const entryOf = (
+  const decodeEntry = (
     stored: StoredEntry
   ): Effect.Effect<Entry<Key, Value>, KvError.KvError<KvError.SchemaMismatch>> =>
     Effect.zipWith(
-      keyOf(stored.key),
-      matching(stored.key, fromJson(decoder.decode(stored.value))),
+      decodeKey(stored.key),
+      orSchemaMismatch(stored.key, valueFromJson(decoder.decode(stored.value))),
       (key, value) => ({ ...stored, key, value })
     )
 
-  const changeOf = (
+  const decodeChange = (
     change: StoredChanges["changes"][number]
   ): Effect.Effect<Change<Key, Value>, KvError.KvError<KvError.SchemaMismatch>> =>
     change._tag === "Put"
-      ? Effect.map(entryOf(change.entry), (entry) => ({ _tag: "Put", entry }))
-      : Effect.map(keyOf(change.key), (key) => ({ _tag: "Delete", key }))
+      ? Effect.map(decodeEntry(change.entry), (entry) => ({ _tag: "Put", entry }))
+      : Effect.map(decodeKey(change.key), (key) => ({ _tag: "Delete", key }))
 
-  const followedOf = (
+  const decodeFollowed = (
     item: StoredReset | StoredChanges
   ): Effect.Effect<Followed<Key, Value>, KvError.KvError<KvError.SchemaMismatch>> =>
     item._tag === "Reset"
-      ? Effect.map(Effect.forEach(item.entries, entryOf), (entries) => ({
+      ? Effect.map(Effect.forEach(item.entries, decodeEntry), (entries) => ({
           _tag: "Reset",
           revision: item.revision,
           entries
         }))
-      : Effect.map(Effect.forEach(item.changes, changeOf), (changes) => ({
+      : Effect.map(Effect.forEach(item.changes, decodeChange), (changes) => ({
           _tag: "Changes",
           revision: item.revision,
           changes
@@ -165,21 +175,25 @@ export const make = <Key, Value, EncodedValue>(options: {
   return {
     get: Effect.fnUntraced(function* (key) {
       const kv = yield* Kv
-      const found = yield* kv.get(yield* textOf(key))
-      return Option.isNone(found) ? Option.none() : Option.some(yield* entryOf(found.value))
+      const storedKey = yield* encodeKey(key)
+      const found = yield* kv.get(storedKey)
+      if (Option.isNone(found)) return Option.none()
+      return Option.some(yield* decodeEntry(found.value))
     }),
     put: Effect.fnUntraced(function* (key, value, options) {
       const kv = yield* Kv
-      const text = yield* textOf(key)
-      return yield* kv.put(text, encoder.encode(yield* matching(text, toJson(value))), options)
+      const storedKey = yield* encodeKey(key)
+      const json = yield* orSchemaMismatch(storedKey, valueToJson(value))
+      return yield* kv.put(storedKey, encoder.encode(json), options)
     }),
     delete: Effect.fnUntraced(function* (key, options) {
       const kv = yield* Kv
-      return yield* kv.delete(yield* textOf(key), options)
+      const storedKey = yield* encodeKey(key)
+      return yield* kv.delete(storedKey, options)
     }),
     deleteAll: Kv.use((kv) => kv.deleteAll({ prefix })),
-    entries: Stream.unwrap(Kv.useSync((kv) => Stream.mapEffect(kv.entries({ prefix }), entryOf))),
-    follow: Stream.unwrap(Kv.useSync((kv) => Stream.mapEffect(kv.follow({ prefix }), followedOf)))
+    entries: Stream.unwrap(Kv.useSync((kv) => Stream.mapEffect(kv.entries({ prefix }), decodeEntry))),
+    follow: Stream.unwrap(Kv.useSync((kv) => Stream.mapEffect(kv.follow({ prefix }), decodeFollowed)))
   }
 }
 
@@ -189,7 +203,10 @@ const optionsSchema = Schema.Struct({ prefix: Schema.String, key: AnySchema, val
 const decoder = new TextDecoder()
 const encoder = new TextEncoder()
 
-const matching = <A>(key: string, result: Effect.Effect<A, Schema.SchemaError>) =>
+/**
+ * Turns a failure to encode or decode into a `KvError` with the reason `SchemaMismatch`, which names `key`.
+ */
+const orSchemaMismatch = <A>(key: string, result: Effect.Effect<A, Schema.SchemaError>) =>
   Effect.mapError(result, ({ message }) =>
     Errors.because(new KvError.SchemaMismatch({ key, detail: message }))
   )

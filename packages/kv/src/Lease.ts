@@ -1,5 +1,10 @@
 /**
- * A lease held by a process. Its keys are deleted if the process crashes or loses its connection.
+ * Leases, which tie keys to the life of a process.
+ *
+ * A lease expires unless it is renewed within its time to live (TTL), and the store then deletes the keys
+ * that were written with it. So the keys of a process disappear if it crashes or loses its connection.
+ * `kv.lease` returns a lease that is renewed in the background, and `whileHeld` stops the work that depends
+ * on it when it is lost.
  *
  * **Example**
  *
@@ -56,7 +61,10 @@ export const parseId: (text: string) => Id | undefined = LeaseId.parse
 export interface Lease {
   /** Pass this as the `lease` option of a put. */
   readonly id: Id
-  /** Never succeeds. Fails when the lease has ended, or may end soon because no renewal was confirmed. */
+  /**
+   * Waits until the lease is lost, and then fails with `LeaseLost`. A lease counts as lost when it has ended,
+   * or when it may end soon because no renewal was confirmed in time.
+   */
   readonly lost: Effect.Effect<never, KvError.KvError<KvError.LeaseLost>>
 }
 
@@ -97,7 +105,10 @@ export interface LeaseOperations {
   readonly revoke: (
     id: Id
   ) => Effect.Effect<void, KvError.KvError<KvError.WriteReason | KvError.LeaseNotFound>>
-  /** The remaining time and the keys of a lease. Appends a log entry, like a write. */
+  /**
+   * Returns the remaining time and the keys of a lease. It appends a log entry, and so costs as much as a
+   * write.
+   */
   readonly get: (
     id: Id
   ) => Effect.Effect<LeaseStatus, KvError.KvError<KvError.WriteReason | KvError.LeaseNotFound>>
@@ -106,7 +117,10 @@ export interface LeaseOperations {
 }
 
 /**
- * Runs an effect, and interrupts it if the lease is lost. Returns only once the effect has finished.
+ * Runs an effect for as long as a lease is held. If the lease is lost, it interrupts the effect, and fails
+ * with the error of `lease.lost`.
+ *
+ * It returns only once the effect has finished, including its finalizers.
  *
  * @since 0.1.0
  * @category functions
@@ -115,7 +129,9 @@ export const whileHeld = <A, E, R, Lost>(
   lease: { readonly lost: Effect.Effect<never, Lost> },
   effect: Effect.Effect<A, E, R>
 ): Effect.Effect<A, E | Lost, R> =>
-  // A race ends before the interrupted effect has ended, and then another process could get a lock too early.
+  // `Fiber.interrupt` waits until the effect has ended. That matters because a caller such as `Lock.withLock`
+  // revokes the lease next, and another process could otherwise get the lock while the effect is still
+  // running.
   Effect.acquireUseRelease(
     Effect.forkChild(effect),
     (fiber) => Effect.raceFirst(Fiber.join(fiber), lease.lost),

@@ -74,7 +74,7 @@ const Ttl = OptionSchema.millis(
 )
 const Wait = OptionSchema.millis('a duration such as "10 seconds", or 0', (millis) => millis >= 0)
 
-const schema = OptionSchema.struct<Options>()({
+const optionsSchema = OptionSchema.struct<Options>()({
   ttlMillis: OptionSchema.withDefault(Ttl, "10 seconds"),
   value: OptionSchema.withDefault(Schema.String, ""),
   waitMillis: OptionSchema.withDefault(Wait, Infinity),
@@ -100,16 +100,19 @@ export const withLock =
   ): Effect.Effect<A, E | KvError.KvError<KvError.LockReason>, Exclude<R, Scope.Scope> | Kv> =>
     Effect.scoped(
       Effect.gen(function* () {
-        const { ttlMillis, value, waitMillis } = yield* Arguments.decode("withLock", schema, options)
+        const { ttlMillis, value, waitMillis } = yield* Arguments.decode("withLock", optionsSchema, options)
         const { onWait } = options
         const kv = yield* Kv
+        // Closing the scope revokes the lease, which deletes this process's key. That is what releases the
+        // lock, or leaves the queue if the call ends while it is still waiting.
         const lease = yield* kv.lease(ttlMillis)
         // Completed with the key of the current holder, if this call has to wait.
         const holderKey = Deferred.makeUnsafe<string>()
         const acquisition = acquire(kv, name, lease.id, ttlMillis, value, holderKey)
+        const waitsSilentlyForever = waitMillis === Infinity && onWait === undefined
         const held = yield* Lease.whileHeld(
           lease,
-          waitMillis === Infinity && onWait === undefined
+          waitsSilentlyForever
             ? acquisition
             : Effect.raceFirst(acquisition, reportAndLimitWait(kv, name, holderKey, waitMillis, onWait))
         )
@@ -191,6 +194,8 @@ const acquire = (
     Effect.catchReason("KvError", "LeaseFull", () =>
       failLeaseLost(lease, "another process has filled it with keys")
     ),
+    // The first three reasons are handled above. The others need a read at a given revision, or one that
+    // sorts, filters or must be `complete`, and `readEntriesUnder` makes no such read.
     Errors.ruleOut(
       "ConditionFailed",
       "LeaseNotFound",
@@ -233,7 +238,10 @@ const failWhenKeyChanges = (kv: Kv["Service"], held: Held, lease: Lease.Id) =>
     Effect.andThen(failKeyLost(lease, held.key))
   )
 
-/** Waits until the key no longer has this revision. */
+/**
+ * Waits until the key no longer has this revision. `follow` begins with the key's current entry, which
+ * reveals a change that has already happened, and then reports each later change.
+ */
 const awaitChange = (kv: Kv["Service"], key: string, revision: Revision) =>
   kv.follow(key).pipe(
     Stream.takeUntil((item) => item._tag === "Changes" || item.entries[0]?.revision !== revision),

@@ -1,6 +1,8 @@
 /**
- * A key-value store on a replicated state machine. `KvHttp` is imported by its path, because it needs
- * `@effect-raft/node`.
+ * A key-value store on a replicated state machine. Start with `Kv`, the service that applications use.
+ *
+ * `KvHttp` is not exported here, because it needs `@effect-raft/node`. Import it from
+ * `@effect-raft/kv/KvHttp`.
  */
 export * as Auth from "./Auth.ts"
 export * as Election from "./Election.ts"

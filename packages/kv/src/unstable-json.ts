@@ -1,6 +1,6 @@
 /**
- * The JSON form of entries, which the command prints. It is apart from `unstable` so that `@effect-raft/etcd`
- * does not load it.
+ * The JSON form of entries and changes, which the CLI prints. These exports are separate from `unstable.ts`,
+ * so that `@effect-raft/etcd`, which imports that module, does not load them.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *

@@ -1,6 +1,7 @@
 /**
- * The internals that `@effect-raft/etcd` needs to serve watches and locks, and to import the data of an etcd
- * cluster, and what the command needs to simulate transactions.
+ * Internals of the key-value store that other packages of effect-raft need. `@effect-raft/etcd` uses them to
+ * serve etcd's API and to import the data of an etcd cluster. The CLI uses `toTxnResult` to simulate
+ * transactions.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *
