@@ -1,4 +1,18 @@
-/** The endpoint of a node: its link to each peer. */
+/**
+ * The TCP implementation of an `Endpoint`, through which one node of one Raft group talks to its peers.
+ * `TcpTransport` creates one for each group that is opened.
+ *
+ * The endpoint keeps a `PeerLink` for each peer, which holds the connections with that peer and the messages
+ * that wait for them. A link exists for one of two reasons:
+ *
+ * - The peer is _configured_: the node has given us its address, at the start or with `setPeers`. The link then
+ *   has an `address`, and a fiber dials it whenever there is no connection.
+ * - The peer has dialled this node, although it is not configured. It may be a member of which this node has
+ *   not heard yet. Such a link has no `address`, and is removed with its last connection.
+ *
+ * An invalid address fails `make` or `setPeers` before any link has changed. An unreachable peer is no error:
+ * its link keeps dialling.
+ */
 import {
   type Endpoint,
   type EndpointOptions,
@@ -19,22 +33,24 @@ import * as Address from "../net/Address.ts"
 import type { ListeningNode } from "./HandshakeFrames.ts"
 import { PeerLink, type PeerLinkOptions } from "./PeerLink.ts"
 
-/** An endpoint as the listener sees it. */
+/** An endpoint, with what `PeerListener` needs to hand it an incoming connection. */
 export interface TcpEndpoint extends Endpoint {
   readonly identity: ListeningNode
   /**
-   * The link to a peer that has dialled. It lasts as long as the Scope, or longer if the peer is a member.
+   * Returns the link to a peer that has dialled this node, and creates it if there is none. The Scope is that
+   * of the incoming connection. If the peer is not configured, the link is removed when its last such Scope
+   * closes.
    */
   readonly accept: (peer: NodeId) => Effect.Effect<PeerLink, never, Scope.Scope>
 }
 
 /**
- * A lost connection is logged only if this node still runs this much later, so nodes that stop together say
- * nothing about each other.
+ * A lost connection is logged after this delay, and only if the endpoint is still open then. So nodes that
+ * are stopped together don't log the loss of each other.
  */
 const lossLogDelayMillis = 1_000
 
-/** Connects to the peers of a node. Its links close with the scope. */
+/** Creates an endpoint, and starts to dial its peers. Its links close with the scope. */
 export const make: (
   endpoint: EndpointOptions,
   options: Pick<PeerLinkOptions, "security" | "tcp" | "warn">
@@ -42,14 +58,16 @@ export const make: (
   function* (endpoint, options) {
     const { attributes = {}, clusterName, groupId, handler, nodeId } = endpoint
     const links = new Map<NodeId, PeerLink>()
-    const dialling = yield* FiberMap.make<NodeId>()
-    const reconciling = yield* Semaphore.make(1)
+    /** For each configured peer, the fiber that keeps it connected. */
+    const dialFibers = yield* FiberMap.make<NodeId>()
+    /** `reconcile` waits for fibers to end, so two calls of `setPeers` could otherwise interleave. */
+    const reconcileLock = yield* Semaphore.make(1)
 
     const scope = yield* Effect.scope
     const logLoss = (message: string) =>
       Effect.logInfo(message).pipe(Effect.delay(lossLogDelayMillis), Effect.forkIn(scope), Effect.asVoid)
 
-    const linkTo = (peer: NodeId): PeerLink => {
+    const getOrCreateLink = (peer: NodeId): PeerLink => {
       const known = links.get(peer)
       if (known !== undefined) return known
       const introduce = () => ({ attributes, introduction: handler.introduce?.(peer) ?? "" })
@@ -67,46 +85,50 @@ export const make: (
       return link
     }
 
-    const remove = (link: PeerLink): void => {
+    const removeLink = (link: PeerLink): void => {
       link.close()
+      // This link may have been removed before, and the peer may have a new one by now.
       if (links.get(link.peer) === link) links.delete(link.peer)
     }
 
+    /** Makes `wanted` the configured peers: drops those that it lacks, and dials new or changed addresses. */
     const reconcile = Effect.fnUntraced(function* (wanted: ReadonlyMap<NodeId, Host.HostPort>) {
       for (const link of Array.from(links.values())) {
-        if (link.address === undefined || wanted.has(link.peer)) continue
-        remove(link)
-        yield* FiberMap.remove(dialling, link.peer)
+        const isConfigured = link.address !== undefined
+        if (!isConfigured || wanted.has(link.peer)) continue
+        removeLink(link)
+        yield* FiberMap.remove(dialFibers, link.peer)
       }
       for (const [peer, address] of wanted) {
-        // A peer whose address changes may already have dialled from its new address; that connection stays.
-        const link = linkTo(peer)
+        // If the address has changed, keep the link and replace only its dial fiber. The peer may already
+        // have dialled us from its new address, and that connection should stay open.
+        const link = getOrCreateLink(peer)
         if (Equal.equals(link.address, address)) continue
         link.address = address
-        yield* FiberMap.run(dialling, peer, link.dialer.run(address))
+        yield* FiberMap.run(dialFibers, peer, link.dialer.run(address))
       }
     })
 
     const setPeers = (addresses: ReadonlyMap<NodeId, PeerAddress>) =>
-      Effect.flatMap(Effect.fromResult(parseAll(nodeId, addresses)), (wanted) =>
-        reconciling.withPermits(1)(Effect.uninterruptible(reconcile(wanted)))
+      Effect.flatMap(Effect.fromResult(parsePeerAddresses(nodeId, addresses)), (wanted) =>
+        reconcileLock.withPermits(1)(Effect.uninterruptible(reconcile(wanted)))
       )
 
     const accept = (peer: NodeId) =>
       Effect.acquireRelease(
         Effect.sync(() => {
-          const link = linkTo(peer)
+          const link = getOrCreateLink(peer)
           link.dialledByPeer += 1
           return link
         }),
         (link) =>
           Effect.sync(() => {
             link.dialledByPeer -= 1
-            if (link.address === undefined && link.dialledByPeer === 0) remove(link)
+            if (link.address === undefined && link.dialledByPeer === 0) removeLink(link)
           })
       )
 
-    yield* Effect.addFinalizer(() => Effect.sync(() => links.forEach(remove)))
+    yield* Effect.addFinalizer(() => Effect.sync(() => links.forEach(removeLink)))
     yield* setPeers(endpoint.peers)
     return {
       identity: { clusterName, groupId, nodeId },
@@ -120,7 +142,9 @@ export const make: (
   }
 )
 
-/** Why no peer can be reached at this address; `undefined` if one can. */
+/**
+ * Returns why this address cannot be that of a peer, or `undefined` if it can. It does not try to connect.
+ */
 const validateAddress = (address: PeerAddress): string | undefined => {
   const parsed = Address.parse(address)
   if (Result.isFailure(parsed)) return parsed.failure
@@ -130,8 +154,8 @@ const validateAddress = (address: PeerAddress): string | undefined => {
     : undefined
 }
 
-/** The addresses of all other nodes, or the error of the first invalid one. */
-const parseAll = (
+/** Parses the addresses of all nodes except `self`. Fails with the first invalid one. */
+const parsePeerAddresses = (
   self: NodeId,
   addresses: ReadonlyMap<NodeId, PeerAddress>
 ): Result.Result<Map<NodeId, Host.HostPort>, TransportError> => {

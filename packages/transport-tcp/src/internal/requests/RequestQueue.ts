@@ -1,52 +1,62 @@
 /**
- * Protects the event loop from more requests than it can serve. Each port has two of these queues in front of
- * its handlers.
+ * Protects the event loop from more requests than it can serve. The web, HTTP and etcd ports each have two of
+ * these queues in front of their handlers (see `PortQueues`).
  *
- * A request waits here for one of two reasons, and both mean that the process is short of CPU time:
+ * A _tick_ is one iteration of the event loop. A request waits here for one of two reasons, and both mean
+ * that the process is short of CPU time:
  *
- * - In each tick of the event loop, requests start for only a short time. So heartbeats are on time in any load
- *   spike.
- * - While the event loop is busy, only so many requests run as can be answered soon, see `ConcurrencyLimit`.
- *   While it is mostly idle, the running requests wait for something else, such as a leader, and must not
- *   keep others out. Then there is no limit.
+ * - In each tick, we spend only a short time, a _slice_, on starting requests. So Raft's heartbeats stay on
+ *   time in a load spike.
+ * - While the event loop is busy, only as many requests run as can be answered soon (see `ConcurrencyLimit`).
+ *   While it is mostly idle, there is no limit. The running requests are then waiting for something else,
+ *   such as a leader, and must not keep others out.
  *
- * A waiting request has cost no fiber, no Schema and no login, so it is cheap to drop. `AdmissionQueue`
- * decides which is next.
+ * In addition, the first request of a connection is _held_ while further connections are being accepted,
+ * before it joins the waiting ones. `addFirst` explains why.
+ *
+ * A waiting request has not yet cost a fiber, any decoding or a login, so it is cheap to drop.
+ * `AdmissionQueue` decides which one starts next. A request is refused if the queue is full or _flooded_
+ * (thousands wait, and many of their callers give up), or if it has waited too long.
  */
 import { AdmissionQueue, ConcurrencyLimit, type Place, sliceMillis } from "@effect-raft/core/unstable"
 
-/** Bounds the memory of the waiting requests. */
+/** The limit on held and waiting requests together, which bounds their memory. */
 const maxWaitingRequests = 8192
+/** A request that has waited this long is refused. */
 const maxWaitMillis = 10_000
 
 /**
- * While requests wait, they start for this time in each tick. It is shorter than `sliceMillis`, which the
- * node's own loops take, because most of a request's cost comes after its start.
+ * The length of the slice in which a tick starts waiting requests. It is shorter than `sliceMillis`, which
+ * applies to the node's own loops and to requests that start without waiting, because most of a request's
+ * cost comes after its start.
  */
 const busySliceMillis = 1
 
+/** How long new requests are added to the same `Generation`. */
+const generationMillis = 1000
+
+/** While requests start without waiting, the clock is read only once for this many of them. */
+const requestsPerClockRead = 16
+
 /**
- * A request that has run for once to twice this long waits for something other than CPU time, and no longer
- * counts.
+ * A wait that callers notice. The queue is saturated when its oldest request has waited this long, and the
+ * first request of a connection is held for at most this long.
  */
-const countedMillis = 1000
-
-/** A reading of the clock serves this many requests that start at once. */
-const requestsPerReading = 16
-
-/** Callers notice such a wait. The first request of a connection is held for at most this long. */
 const noticeableMillis = 250
 
 /**
- * How often a queue that waits for running requests checks for overdue ones, and whether the event loop is
- * still busy.
+ * While the concurrency limit keeps requests waiting, the queue looks this often whether any are overdue, and
+ * whether the event loop is still busy.
  */
-const checkMillis = 25
+const recheckMillis = 25
 
 /**
- * Call it once, when a request has ended, and say whether its caller was still there. A request is `stalled`
- * if its body has not arrived. It then gives up its place, and is not taken as a sign of server load;
- * otherwise anybody could keep others out by sending only headers.
+ * Tells the queue that a request has ended. Call it exactly once, with one of these outcomes:
+ *
+ * - `answered`: the caller has got its answer. Only this outcome raises the concurrency limit.
+ * - `abandoned`: the caller has left without an answer, which may be a sign of overload.
+ * - `stalled`: the request's body has not arrived. The request stops counting towards the limit, and is not
+ *   taken as a sign of overload. Otherwise anybody could keep others out by sending only headers.
  *
  * @since 0.1.0
  * @category models
@@ -66,19 +76,28 @@ export interface WaitingRequest {
   readonly refuse: () => void
 }
 
+/** The state of a request that was passed to `add` or `addFirst`. */
 interface Entry {
   readonly request: WaitingRequest
   readonly arrivedMillis: number
-  /** `undefined` while it is held. */
+  /**
+   * Its place among the waiting requests. It is `undefined` while the request is held, and stays set after
+   * its start.
+   */
   place: Place<Entry> | undefined
-  /** `undefined` until it starts. */
+  /** Takes it out of the count of running requests. It is `undefined` until the request starts. */
   endRunning: EndRequest | undefined
+  /** Whether it has ended, or was refused because it was overdue. */
   isOver: boolean
 }
 
 /**
- * The running requests that have started at about the same time. They share `end`, so a request costs no
- * allocation.
+ * Counts the running requests that started within the same `generationMillis`.
+ *
+ * A request that runs for a long time is waiting for something other than CPU time, and should not keep
+ * others out. So only the two newest generations count towards the concurrency limit, and a request stops
+ * counting after roughly one to two seconds. The requests of a generation share `end`, so starting one
+ * allocates nothing.
  */
 interface Generation {
   readonly beganMillis: number
@@ -86,22 +105,25 @@ interface Generation {
   readonly end: EndRequest
 }
 
-/** What the queue needs of its process. */
+/** What the queue needs from its process. `PortQueues` implements it with Node's event loop. */
 export interface Host {
+  /** Reads a monotonic clock. */
   readonly nowMillis: () => number
   /**
-   * Runs `task` after the input of this tick of the event loop. If a task calls it, that is the next tick.
+   * Runs `task` once this tick has handled its I/O, like `setImmediate`. If such a task calls it, the new
+   * task runs in the next tick.
    */
   readonly afterInput: (task: () => void) => void
   readonly afterMillis: (task: () => void, millis: number) => void
   /** Whether the event loop has recently had so much work that the running requests are limited. */
   readonly isBusy: () => boolean
-  /** A request was refused, or its caller has found the queue too long. */
+  /** Called for each request that is refused, or whose caller gives up because the queue is too long. */
   readonly onShed: () => void
 }
 
 /**
- * A queue of a port. Call `tryStart` for each request, and `add` those that it does not allow.
+ * Decides when the requests of a port may start. Call `tryStart` for each request, and `add` those that it
+ * does not allow.
  *
  * @since 0.1.0
  * @category models
@@ -110,17 +132,23 @@ export class RequestQueue {
   private readonly host: Host
   private readonly waiting: AdmissionQueue<Entry>
   private readonly limit: ConcurrencyLimit
+  /** The first requests of new connections that have not joined `waiting` yet, oldest first. */
   private readonly held: Array<Entry> = []
-  private current = this.makeGeneration(-Infinity)
-  private previous = this.current
+  /** Requests start in this generation. The initial one is infinitely old, so the first slice replaces it. */
+  private currentGeneration = this.makeGeneration(-Infinity)
+  private previousGeneration = this.currentGeneration
   private isTickScheduled = false
-  private isCheckScheduled = false
-  /** How many requests have started at once in this tick, and when the first one did. */
-  private started = 0
+  private isRecheckScheduled = false
+  /** How many requests `tryStart` has allowed in this tick. `runTick` resets it. */
+  private startedInTick = 0
+  /**
+   * When the latest slice began. It also serves as the clock of `limit`, which saves reading the real one.
+   */
   private sliceBeganMillis = 0
-  private hasAccepted = false
+  /** Whether the port has accepted a connection in this tick. `runTick` resets it. */
+  private hasNewConnection = false
 
-  /** Whether requests have to wait noticeably. */
+  /** Whether the oldest waiting request had waited for `noticeableMillis` at the last tick. */
   isSaturated = false
 
   constructor(host: Host) {
@@ -129,65 +157,78 @@ export class RequestQueue {
     this.limit = new ConcurrencyLimit(() => this.sliceBeganMillis)
   }
 
-  /** Returns `undefined` unless a request may start immediately. */
+  /**
+   * If a request may start immediately, counts it as running, and returns the function that ends it.
+   * Otherwise returns `undefined`.
+   */
   tryStart(): EndRequest | undefined {
+    // A new request must not overtake the waiting ones.
     if (this.waiting.size > 0) return undefined
-    if (this.started === 0) {
+    if (this.startedInTick === 0) {
       this.beginSlice()
+      // `runTick` ends this slice, by resetting `startedInTick`.
       this.scheduleTick()
-    } else if (this.started % requestsPerReading === 0) {
-      if (this.host.nowMillis() - this.sliceBeganMillis >= sliceMillis) return undefined
+    } else if (this.startedInTick % requestsPerClockRead === 0) {
+      const isSliceOver = this.host.nowMillis() - this.sliceBeganMillis >= sliceMillis
+      if (isSliceOver) return undefined
     }
     if (this.isAtLimit()) return undefined
-    this.started++
-    return this.start()
+    this.startedInTick++
+    return this.countAsRunning()
   }
 
   /**
-   * A request that ends while it waits is dropped. Returns `undefined` if the queue is full or flooded, and
-   * the caller then refuses it.
+   * Queues a request, and returns the function that ends it. If it ends while it waits, it never starts.
+   * Returns `undefined` if the queue is full or flooded, and the port must then refuse the request itself.
    */
   add(request: WaitingRequest): EndRequest | undefined {
-    return this.enter(request, (entry) => this.enqueue(entry))
+    return this.admit(request, (entry) => this.enqueue(entry))
   }
 
   /**
-   * Like `add`, for the first request of a connection. Node accepts only one connection in each tick, so in a
-   * load spike thousands wait in the kernel, and each is accepted just as its caller gives up. Starting those
-   * would keep the ticks long, and the rest waiting. So they are held until a tick has found no further
-   * connection, and those whose callers have left cost nothing.
+   * Like `add`, but for the first request of a connection. Call it without trying `tryStart` first.
+   *
+   * Node accepts only one connection in each tick. So in a load spike, thousands of connections wait in the
+   * kernel, and each is accepted just as its caller gives up. Starting their requests would keep the ticks
+   * long, and the remaining connections waiting. Instead, these requests are held until a tick accepts no
+   * further connection. Those whose callers have left by then never start.
    */
   addFirst(request: WaitingRequest): EndRequest | undefined {
-    return this.enter(request, (entry) => this.held.push(entry))
+    return this.admit(request, (entry) => this.held.push(entry))
   }
 
   /**
-   * Whether `add` would refuse a request. If so, it is counted. Call this first if a request is expensive to
-   * prepare.
+   * Whether `add` would refuse a request. If so, the request is counted as shed, and must not be passed to
+   * `add` as well. Call this first if a request is expensive to prepare.
    */
   refusesNew(nowMillis = this.host.nowMillis()): boolean {
-    const isRefused =
-      this.held.length + this.waiting.size >= maxWaitingRequests || this.waiting.refusesNew(nowMillis)
+    const isFull = this.held.length + this.waiting.size >= maxWaitingRequests
+    const isRefused = isFull || this.waiting.refusesNew(nowMillis)
     if (isRefused) this.host.onShed()
     return isRefused
   }
 
+  /** Call this whenever the port accepts a connection. It keeps the held requests back for another tick. */
   onConnection(): void {
-    this.hasAccepted = true
+    this.hasNewConnection = true
     this.scheduleTick()
   }
 
-  private enter(request: WaitingRequest, put: (entry: Entry) => void): EndRequest | undefined {
+  /** The common part of `add` and `addFirst`. `insert` puts the new entry into `waiting` or `held`. */
+  private admit(request: WaitingRequest, insert: (entry: Entry) => void): EndRequest | undefined {
     const arrivedMillis = this.host.nowMillis()
     if (this.refusesNew(arrivedMillis)) return undefined
     const entry: Entry = { request, arrivedMillis, place: undefined, endRunning: undefined, isOver: false }
-    put(entry)
+    insert(entry)
     this.scheduleTick()
     return (outcome) => {
       if (entry.isOver) return
       entry.isOver = true
       entry.endRunning?.(outcome)
+      // A held entry stays in `held`, and `enqueue` skips it later.
       if (entry.place === undefined) return
+      // `AdmissionQueue` detects overload by the callers who give up, even if their requests have already
+      // started.
       if (outcome === "abandoned") this.waiting.abandon(entry.place, this.host.nowMillis())
       else this.waiting.remove(entry.place)
     }
@@ -201,28 +242,34 @@ export class RequestQueue {
     const end: EndRequest = (outcome) => {
       generation.running--
       if (outcome === "answered") this.limit.onAnswered()
+      // There may be room for a waiting request now.
       if (this.waiting.size > 0) this.scheduleTick()
     }
     const generation = { beganMillis, running: 0, end }
     return generation
   }
 
+  /** Begins a slice, and a new generation if one is due. Returns the current time. */
   private beginSlice(): number {
-    const nowMillis = (this.sliceBeganMillis = this.host.nowMillis())
-    const ageMillis = nowMillis - this.current.beganMillis
-    if (ageMillis < countedMillis) return nowMillis
-    this.previous = ageMillis < 2 * countedMillis ? this.current : this.makeGeneration(nowMillis)
-    this.current = this.makeGeneration(nowMillis)
+    const nowMillis = this.host.nowMillis()
+    this.sliceBeganMillis = nowMillis
+    const ageMillis = nowMillis - this.currentGeneration.beganMillis
+    if (ageMillis < generationMillis) return nowMillis
+    // After a time without slices, even the current generation may be too old to count.
+    const stillCounts = ageMillis < 2 * generationMillis
+    this.previousGeneration = stillCounts ? this.currentGeneration : this.makeGeneration(nowMillis)
+    this.currentGeneration = this.makeGeneration(nowMillis)
     return nowMillis
   }
 
   private isAtLimit(): boolean {
-    return !this.limit.allows(this.current.running + this.previous.running) && this.host.isBusy()
+    const running = this.currentGeneration.running + this.previousGeneration.running
+    return !this.limit.allows(running) && this.host.isBusy()
   }
 
-  private start(): EndRequest {
-    this.current.running++
-    return this.current.end
+  private countAsRunning(): EndRequest {
+    this.currentGeneration.running++
+    return this.currentGeneration.end
   }
 
   private scheduleTick(): void {
@@ -231,45 +278,79 @@ export class RequestQueue {
     this.host.afterInput(this.runTick)
   }
 
+  /**
+   * Runs at the end of a tick. Resets the state of that tick, serves the held and waiting requests for one
+   * slice, and arranges its own next run if any are left.
+   */
   private readonly runTick = (): void => {
-    const { hasAccepted, held, waiting } = this
-    this.isTickScheduled = this.hasAccepted = false
-    this.started = 0
-    if (held.length + waiting.size === 0) return void (this.isSaturated = false)
+    const { hasNewConnection, held, waiting } = this
+    this.isTickScheduled = false
+    this.hasNewConnection = false
+    this.startedInTick = 0
+    if (held.length + waiting.size === 0) {
+      this.isSaturated = false
+      return
+    }
+
     const nowMillis = this.beginSlice()
-    const kept = hasAccepted ? held.findIndex((one) => nowMillis - one.arrivedMillis < noticeableMillis) : -1
-    for (const entry of held.splice(0, kept === -1 ? Infinity : kept)) this.enqueue(entry)
-    this.isSaturated = nowMillis - (waiting.oldest?.arrivedMillis ?? nowMillis) >= noticeableMillis
+    this.releaseHeld(hasNewConnection, nowMillis)
+    const longestWaitMillis = nowMillis - (waiting.oldest?.arrivedMillis ?? nowMillis)
+    this.isSaturated = longestWaitMillis >= noticeableMillis
     const isSliceOver = this.serveWaiting(nowMillis)
+
     if (isSliceOver || held.length > 0) this.scheduleTick()
-    else if (waiting.size > 0 || this.isSaturated) this.scheduleCheck()
+    // Any requests that still wait are blocked by the limit. If none are left, one more run must reset
+    // `isSaturated`.
+    else if (waiting.size > 0 || this.isSaturated) this.scheduleRecheck()
   }
 
-  private scheduleCheck(): void {
-    if (this.isCheckScheduled) return
-    this.isCheckScheduled = true
+  /**
+   * Moves held requests to `waiting`. If this tick has accepted no connection, it moves all of them.
+   * Otherwise it moves only those that have been held for `noticeableMillis`.
+   */
+  private releaseHeld(hasNewConnection: boolean, nowMillis: number): void {
+    const { held } = this
+    const firstToKeep = hasNewConnection
+      ? held.findIndex((entry) => nowMillis - entry.arrivedMillis < noticeableMillis)
+      : -1
+    const count = firstToKeep === -1 ? held.length : firstToKeep
+    for (const entry of held.splice(0, count)) this.enqueue(entry)
+  }
+
+  private scheduleRecheck(): void {
+    if (this.isRecheckScheduled) return
+    this.isRecheckScheduled = true
     this.host.afterMillis(() => {
-      this.isCheckScheduled = false
+      this.isRecheckScheduled = false
       this.scheduleTick()
-    }, checkMillis)
+    }, recheckMillis)
   }
 
-  /** Refuses the overdue requests, and starts others. Returns whether it has stopped for lack of time. */
+  /**
+   * Refuses the overdue requests, and starts others. Returns `true` if it has stopped because the slice is
+   * over, and `false` if no request waits or the concurrency limit is reached.
+   */
   private serveWaiting(beganMillis: number): boolean {
     const { host, waiting } = this
-    for (let now = beganMillis; now - beganMillis < busySliceMillis; now = host.nowMillis()) {
+    let nowMillis = beganMillis
+    while (nowMillis - beganMillis < busySliceMillis) {
       const { oldest } = waiting
       if (oldest === undefined) return false
-      if (now - oldest.arrivedMillis >= maxWaitMillis) {
-        oldest.call.isOver = true
-        waiting.abandon(oldest, now)
-        oldest.call.request.refuse()
-      } else if (this.isAtLimit()) return false
-      else {
-        const { call: entry } = waiting.take()!
-        entry.endRunning = this.start()
-        entry.request.start(now - entry.arrivedMillis)
+      const isOverdue = nowMillis - oldest.arrivedMillis >= maxWaitMillis
+      if (isOverdue) {
+        const entry = oldest.call
+        entry.isOver = true
+        // This counts like a caller who gives up, so `AdmissionQueue` calls `onShed`.
+        waiting.abandon(oldest, nowMillis)
+        entry.request.refuse()
+      } else {
+        if (this.isAtLimit()) return false
+        // This need not be the oldest request: while callers give up, the newest ones go first.
+        const entry = waiting.take()!.call
+        entry.endRunning = this.countAsRunning()
+        entry.request.start(nowMillis - entry.arrivedMillis)
       }
+      nowMillis = host.nowMillis()
     }
     return true
   }

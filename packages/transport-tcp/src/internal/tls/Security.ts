@@ -1,4 +1,8 @@
-/** Chooses between TLS and plain text, by the options `tls` and `insecure`. */
+/**
+ * Chooses between TLS and plain text for a listener or a client, according to its options `tls` and
+ * `insecure`. Without either, only loopback addresses are allowed, so that unencrypted traffic never leaves
+ * the host by accident.
+ */
 import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -7,15 +11,12 @@ import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import * as Credentials from "./Credentials.ts"
 
-/**
- * How connections are protected: by certificates on both ends, or not at all. Unencrypted connections beyond
- * this host must be requested explicitly.
- */
+/** How connections are protected: by certificates on both ends, or not at all. */
 export type Security =
   | { readonly _tag: "Tls"; readonly credentials: Credentials.Credentials }
   | {
       readonly _tag: "Plain"
-      /** Whether connections may leave this host. */
+      /** Whether unencrypted connections may leave this host, which the option `insecure` allows. */
       readonly anywhere: boolean
     }
 
@@ -25,6 +26,7 @@ export interface Options {
   readonly insecure?: boolean | undefined
 }
 
+/** Rejects the contents of a PEM file, which Node's own TLS options would take instead of a path. */
 const PemPath = OptionSchema.string(
   "the path of a PEM file",
   (text) => text !== "" && !text.includes("-----BEGIN")
@@ -36,12 +38,16 @@ export const tlsSchema = OptionSchema.struct<Credentials.TlsFiles>()({
   caFile: PemPath
 })
 
-/** The options that all listeners and clients have. */
+/** The Schemas of `Options`, which listeners and clients spread into the Schemas of their own options. */
 export const securityFields = {
   tls: Schema.optional(tlsSchema),
   insecure: Schema.optional(Schema.Boolean)
 }
 
+/**
+ * With `tls`, reads the files, and keeps reloading them until the Scope closes. `insecure` then has no
+ * effect.
+ */
 export const makeSecurity = ({
   insecure,
   tls
@@ -50,15 +56,21 @@ export const makeSecurity = ({
     ? Effect.succeed({ _tag: "Plain", anywhere: insecure === true })
     : Effect.map(Credentials.make(tls), (credentials) => ({ _tag: "Tls", credentials }))
 
-/** Why no connection with this host is allowed; `undefined` if it is. */
-export const checkPlainText = (security: Security, host: Host.Host): string | undefined =>
-  security._tag === "Tls" || security.anywhere || isLoopback(host)
-    ? undefined
-    : `${Host.formatHost(host)} is outside this host, and without encryption others could read and change the messages; ` +
-      "give this layer the option tls, or insecure: true on a trusted network (for the effect-raft command: --tls-cert or --insecure)"
+/**
+ * Returns why we must not listen on `host` or dial it, because plain text would leave this host. Returns
+ * `undefined` if it is allowed.
+ */
+export const checkPlainText = (security: Security, host: Host.Host): string | undefined => {
+  if (security._tag === "Tls" || security.anywhere || isLoopback(host)) return undefined
+  return (
+    `${Host.formatHost(host)} is outside this host, and without encryption others could read and change the messages; ` +
+    "give this layer the option tls, or insecure: true on a trusted network (for the effect-raft command: --tls-cert or --insecure)"
+  )
+}
 
 /**
- * Whether a host is guaranteed to be this host. A name other than `localhost` may resolve to any address.
+ * Whether `host` is certain to be a loopback address. A name other than `localhost` may resolve to any
+ * address.
  */
 export const isLoopback = (host: Host.Host): boolean =>
   NetAddress.isIpAddress(host) ? NetAddress.isLoopback(host) : host === "localhost"
