@@ -30,8 +30,8 @@ export interface QueryFailure {
   readonly reason: SpecificReason
   /**
    * Whether the query has been removed from the set, as it is after an exception or when it exceeds a limit.
-   * `false` if an `allow` rule has denied it: the denial depends on the state, so a later state may bring an
-   * answer.
+   * `false` if its `allow` rule or its handler has denied the caller: the denial depends on the state, so a
+   * later state may bring an answer.
    */
   readonly hasEnded: boolean
 }

@@ -117,7 +117,8 @@ export class Replicas {
 
     // Time passes for all replicas, except for one that this entry migrates. Its files have already committed
     // the migration, together with its tables as they were before the entry (see `MigrationPlan`). If
-    // anything expired or was cleaned up now, the replica would differ from what was committed.
+    // a session or key expired now, or the database hashed its next part (`DatabasePort.scrub`), the replica
+    // would differ from what was committed.
     const migrated = entry.kind === Kind.Migration ? this.byId.get(entry.machine) : undefined
     for (const replica of this.all) {
       if (index > replica.openedIndex && replica !== migrated) replica.advance(before, clock)
