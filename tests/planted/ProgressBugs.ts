@@ -72,7 +72,7 @@ export const progressBugs: ReadonlyArray<Bug> = [
     package: "kv",
     file: "LeaseHolder.ts",
     find: "Math.max(attemptTimeoutMillis, marginMillis)",
-    replace: "Math.max(attemptTimeoutMillis, renewalPart * ttlMillis)",
+    replace: "Math.max(attemptTimeoutMillis, renewalFraction * ttlMillis)",
     machine: "OverloadedStore"
   }
 ]

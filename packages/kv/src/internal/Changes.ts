@@ -1,8 +1,11 @@
-/** What a watch delivers. */
+/**
+ * The items that `Kv.watch` and `Kv.follow` emit, and the options of both. A _revision_ is the log index of a
+ * write. All writes of one transaction have the same revision.
+ */
 import * as Schema from "effect/Schema"
 import { Entry, Key } from "./store/Entry.ts"
 
-/** The index of a command in the log, or 0 before the first write. */
+/** The revision of a state of the store, which is that of its last write, or 0 before the first write. */
 const StateRevision = Schema.Natural
 
 /**
@@ -19,8 +22,8 @@ export const Change = Schema.Union([Put, Delete])
 export type Change = typeof Change.Type
 
 /**
- * All changes to the range at one revision. An empty list means that nothing in the range has changed since
- * the previous item, so a later watch can continue after this one.
+ * All changes to the watched range at one revision. An empty list reports progress: nothing in the range has
+ * changed between the previous item and `revision`, so a later watch can resume after `revision`.
  */
 export const Changes = Schema.TaggedStruct("Changes", {
   revision: StateRevision,
@@ -28,13 +31,16 @@ export const Changes = Schema.TaggedStruct("Changes", {
 })
 export interface Changes extends Schema.Schema.Type<typeof Changes> {}
 
-/** All entries of the range. They replace all entries received earlier. */
+/** All entries that the watched range has at one revision. They replace all entries received earlier. */
 export const Reset = Schema.TaggedStruct("Reset", { revision: StateRevision, entries: Schema.Array(Entry) })
 export interface Reset extends Schema.Schema.Type<typeof Reset> {}
 
 /** What a watch returns besides the changes. */
 export interface WatchOptions {
-  /** Adds the entry before each change, if the node still has it. Default: false. */
+  /**
+   * Adds to each change the entry that the key had before it, if the node still has that entry. Default:
+   * false.
+   */
   readonly previous?: boolean
   /**
    * Adds an empty `Changes` from time to time. It says that nothing has changed up to its revision, so that

@@ -1,4 +1,14 @@
-/** Turns the failures of the state machine's methods, and invalid arguments, into a `KvError`. */
+/**
+ * Builds the `KvError`s with which the key-value store's operations fail. They have three sources:
+ *
+ * - The cluster could not serve a call, so the state machine's method failed with a `RaftError`. `ofRead` and
+ *   `ofWrite` translate it.
+ * - The state machine refused the call, for example with `ConditionFailed`. Such an error is already a reason
+ *   of `KvError`, and is only wrapped.
+ * - An argument is invalid, so the call is not sent at all. See `refuse` and the functions named `invalid…`.
+ *
+ * Some reasons, such as `InvalidInput` and `Denied`, are _groups_, whose `cause` is the specific reason.
+ */
 import {
   InvalidCommand,
   InvalidQuery,
@@ -16,27 +26,39 @@ import type { TxnProblem } from "./machine/TxnCommand.ts"
 
 type Reason = KvError.KvErrorReason
 
-/** The `bound` of `Overloaded` when too many passwords are waiting to be checked. */
+/**
+ * The `bound` of `Overloaded` when too many passwords are waiting to be checked. The etcd API recognizes this
+ * text, and tells the client to try its login at another node.
+ */
 export const passwordsBound = "the limit of passwords waiting to be checked"
 
+/** Wraps a reason in a `KvError`. */
 export const because = <R extends Reason>(reason: R): KvError.KvError<R> => new KvError.KvError({ reason })
 
 export const fail = <R extends Reason>(reason: R) => Effect.fail(because(reason))
 
+/** The error for a caller that lacks valid credentials or a permission. Its reason is the group `Denied`. */
 export const denied = (cause: AccessDenied) => because(toGroup<Denied>(cause))
 
+/** The error for an invalid argument. Its reason is the group `InvalidInput`. */
 export const invalidInput = (cause: KvError.InvalidInput["cause"]) =>
   because(toGroup<KvError.InvalidInput>(cause))
 
+/** Fails with `invalidInput(cause)`. */
 export const refuse = (cause: KvError.InvalidInput["cause"]) => Effect.fail(invalidInput(cause))
 
-/** The error of a failed read. */
+/**
+ * Translates the failure of a query or a stream. A `RaftError` can have more reasons than `ReadReason`
+ * allows, so each of the others is replaced by a reason that it does allow, with the original message as the
+ * detail.
+ */
 export const ofRead = ({ message: detail, reason }: RaftError): KvError.KvError<KvError.ReadReason> => {
   switch (reason._tag) {
-    // These are the reasons of commands and of SQL. No node gives them for a read of the store, but the
-    // protocol allows it.
+    // The reasons listed here belong to commands and to SQL. No node gives them for a read of the key-value
+    // store, but the protocol allows them.
     case "OutcomeUnknown":
     case "SessionExpired":
+      // A `waitedMillis` of 0 would mean that the nodes refuse this client, and that a retry is useless.
       return because(new Unreachable({ waitedMillis: 1, detail }))
     case "AlreadyAcknowledged":
     case "StaleToken":
@@ -50,19 +72,25 @@ export const ofRead = ({ message: detail, reason }: RaftError): KvError.KvError<
   }
 }
 
-/** The error of a failed write. `valueBytes` is the size of its value, if it has one. */
+/**
+ * Translates the failure of a command into a `WriteReason`. `valueBytes` is the size of the value that the
+ * command writes, if it has one.
+ */
 export const ofWrite = (
   { message: detail, outcome, reason }: RaftError,
   valueBytes?: number
 ): KvError.KvError<KvError.WriteReason> => {
+  // The store promises that a write which may have taken effect always fails with `OutcomeUnknown`.
   if (outcome === "unknown" && reason._tag !== "OutcomeUnknown")
     return because(new OutcomeUnknown({ detail }))
+  // Callers deal in values, not in encoded commands, so tell them how large a value may be.
   if (reason._tag === "InvalidInput" && reason.cause._tag === "CommandTooLarge") {
     const maxBytes = Math.max(0, reason.cause.maxBytes - maxOverheadBytes)
     return invalidInput(new KvError.ValueTooLarge({ bytes: valueBytes ?? reason.cause.bytes, maxBytes }))
   }
   switch (reason._tag) {
-    // No node gives these for a write of the store that had no effect, but the protocol allows it.
+    // No node gives these reasons for a write to the key-value store that had no effect, but the protocol
+    // allows them.
     case "AlreadyAcknowledged":
     case "StaleToken":
     case "AnswerTooLarge":
@@ -76,19 +104,30 @@ export const ofWrite = (
 
 const isRaftError = (error: RaftError | Reason): error is RaftError => error._tag === "RaftError"
 
-/** Runs a command of the state machine. */
+/**
+ * Turns the errors of a command into `KvError`s. `R` are the reasons with which the state machine itself can
+ * refuse the command. For `valueBytes`, see `ofWrite`.
+ */
 export const write = <A, R extends Reason = never>(
   command: Effect.Effect<A, RaftError | R>,
   valueBytes?: number
 ): Effect.Effect<A, KvError.KvError<KvError.WriteReason | R>> =>
   Effect.mapError(command, (error) => (isRaftError(error) ? ofWrite(error, valueBytes) : because(error)))
 
+/** Like `write`, for a query that the state machine can refuse. */
+export const read = <A, R extends Reason = never>(
+  query: Effect.Effect<A, RaftError | R>
+): Effect.Effect<A, KvError.KvError<KvError.ReadReason | R>> =>
+  Effect.mapError(query, (error) => (isRaftError(error) ? ofRead(error) : because(error)))
+
+/** A `KvError` with those reasons of `R` that do not have this tag. */
 type Without<R, Tag> =
   Exclude<R, { readonly _tag: Tag }> extends infer Rest extends Reason ? KvError.KvError<Rest> : never
 
 /**
- * Removes reasons from the type of a call that has handled them, or whose arguments rule them out. They
- * become defects.
+ * Removes reasons from the error type of a call, because the call has already handled them or its arguments
+ * make them impossible. For example, a put without a lease cannot fail with `LeaseNotFound`. If such a reason
+ * occurs all the same, it becomes a defect.
  */
 export const ruleOut =
   <Tag extends Reason["_tag"]>(...tags: ReadonlyArray<Tag>) =>
@@ -107,13 +146,7 @@ export const invalidRevision = (revision: number) => refuse(new KvError.InvalidR
 
 export const invalidLease = (id: bigint) => refuse(new KvError.InvalidLeaseId({ id: String(id) }))
 
-/** Runs a query of the state machine that can be refused. */
-export const read = <A, R extends Reason = never>(
-  query: Effect.Effect<A, RaftError | R>
-): Effect.Effect<A, KvError.KvError<KvError.ReadReason | R>> =>
-  Effect.mapError(query, (error) => (isRaftError(error) ? ofRead(error) : because(error)))
-
-/** Fails for a transaction or a range that is refused before it is sent. */
+/** Fails with the error for a problem that validation has found in a transaction or a range request. */
 export const invalidRequest = (
   problem: TxnProblem
 ): Effect.Effect<never, KvError.KvError<KvError.InvalidInput>> => {

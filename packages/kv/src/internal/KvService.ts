@@ -1,6 +1,10 @@
 /**
- * The service `Kv`, made of the methods of its state machine. It checks all arguments, so that errors say
- * which is invalid.
+ * Implements the service `Kv` with the commands, queries and streams of `KvMachine`, which may run on this
+ * node or be reached through a remote client. `Store.ts` documents the operations.
+ *
+ * Arguments are checked here, before a call is sent, so that the error can say which one is invalid. Every
+ * failure is a `KvError`; see `Errors.ts`. Watches are implemented in `WatchStreams.ts`, and leases in
+ * `LeaseHolder.ts`.
  */
 import { OutcomeUnknown } from "@effect-raft/core/RaftError"
 import * as Effect from "effect/Effect"
@@ -24,32 +28,66 @@ import * as KvKey from "./store/KvKey.ts"
 export const make = (machine: KvMachine["Service"], maxValueBytes: number): Store => {
   const leases = LeaseHolder.operations(machine)
 
+  const get: Store["get"] = (key, options) => {
+    const problem = KvKey.validate(key)
+    if (problem !== undefined) return Errors.invalidKey(problem)
+    return Effect.mapBoth(machine.Get({ key }, options), {
+      onSuccess: Option.fromNullOr,
+      onFailure: Errors.ofRead
+    })
+  }
+
   const put: Store["put"] = (key, value, options) => {
     const problem = KvKey.validate(key)
     if (problem !== undefined) return Errors.invalidKey(problem)
     const bytes = value.byteLength
     if (bytes > maxValueBytes)
       return Errors.refuse(new KvError.ValueTooLarge({ bytes, maxBytes: maxValueBytes }))
+    // A plain put, the common case, does not pay for decoding options.
     if (options === undefined) return Errors.write(machine.Put({ key, value }), bytes)
-    return Effect.flatMapEager(Arguments.decode("put", Arguments.put, options), (valid) => {
-      const { lease } = valid
-      const condition = conditionOf(valid)
+    return Effect.flatMapEager(Arguments.decode("put", Arguments.put, options), (decoded) => {
+      const { lease } = decoded
+      const condition = conditionOf(decoded)
       const payload = condition === undefined ? { key, value } : { key, value, condition }
       return Errors.write(machine.Put(lease === undefined ? payload : { ...payload, lease }), bytes)
     })
   }
 
-  const range: Store["range"] = Effect.fnUntraced(function* (range, given) {
-    yield* Arguments.checkRange("range", range)
-    const { consistency, revision, ...options } = yield* Arguments.decode("range", Arguments.range, given)
-    const request = TxnResults.toRequest(range, options)
-    const invalid = validateRange(request)
-    if (invalid !== undefined) return yield* Errors.invalidRequest(invalid)
-    const query = revision === undefined ? request : { ...request, revision }
-    return yield* entriesOrFailure(
-      yield* Errors.read(machine.Range(query, consistency && { consistency })),
-      revision
+  const deleteKey: Store["delete"] = (key, options) => {
+    const problem = KvKey.validate(key)
+    if (problem !== undefined) return Errors.invalidKey(problem)
+    return Effect.flatMapEager(Arguments.decode("delete", Arguments.remove, options), ({ ifMatch }) => {
+      if (ifMatch === undefined) return Errors.write(machine.Delete({ key }))
+      return Errors.write(machine.Delete({ key, condition: { _tag: "IfMatch", revision: ifMatch } }))
+    })
+  }
+
+  const compareAndSet: Store["compareAndSet"] = (key, options) =>
+    Arguments.decode("compareAndSet", Arguments.compareAndSet, options).pipe(
+      Effect.flatMap(({ expected, value }) =>
+        put(key, value, expected === null ? { ifAbsent: true } : { ifMatch: expected })
+      ),
+      Effect.map((revision): CompareAndSetResult => ({ swapped: true, revision })),
+      Effect.catchReason("KvError", "ConditionFailed", ({ revision }) =>
+        Effect.succeed<CompareAndSetResult>({ swapped: false, revision })
+      ),
+      // The first was handled above, and the put names no lease.
+      Errors.ruleOut("ConditionFailed", "LeaseNotFound", "LeaseFull")
     )
+
+  const range: Store["range"] = Effect.fnUntraced(function* (keys, options) {
+    yield* Arguments.checkRange("range", keys)
+    const { consistency, revision, ...rangeOptions } = yield* Arguments.decode(
+      "range",
+      Arguments.range,
+      options
+    )
+    const request = TxnResults.toRequest(keys, rangeOptions)
+    const problem = validateRange(request)
+    if (problem !== undefined) return yield* Errors.invalidRequest(problem)
+    const query = revision === undefined ? request : { ...request, revision }
+    const answer = yield* Errors.read(machine.Range(query, consistency && { consistency }))
+    return yield* entriesOrFailure(answer, revision)
   })
 
   const txn: Store["txn"] = <
@@ -59,10 +97,11 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
     parts: Txn.Txn<Then, Else>,
     options?: Parameters<Store["txn"]>[1]
   ) =>
-    Effect.flatMap(checkTxn(parts, options), () => {
+    Effect.flatMap(checkTxnShape(parts, options), () => {
       const payload = { if: parts.if ?? [], then: parts.then ?? [], else: parts.else ?? [] }
       const problem = TxnCommand.validate(payload)
       if (problem !== undefined) return Errors.invalidRequest(problem)
+      // A transaction that cannot write is sent as a query, so that it adds no log entry.
       const call: Effect.Effect<
         TxnCommand.TxnDone,
         KvError.KvError<KvError.TxnReason>
@@ -75,111 +114,99 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
       }))
     })
 
+  /**
+   * Deletes a range in steps, from its first key onward. Each step reads a page of keys, only to learn where
+   * the page ends, and then deletes everything up to there in one transaction.
+   */
+  const deleteAll: Store["deleteAll"] = Effect.fnUntraced(
+    function* (keys) {
+      yield* Arguments.checkRange("deleteAll", keys)
+      let remaining = KeyRange.from(keys)
+      let removedCount = 0
+      while (true) {
+        // A page is also limited in bytes, so a step has fewer keys if they are long.
+        const readPage = range(remaining, { limit: maxKeysPerStep, keysOnly: true })
+        const { next } = yield* reportPartialRemoval(removedCount, readPage)
+        const page = next === null ? remaining : { from: remaining.from, to: next.from }
+        const { results } = yield* reportPartialRemoval(removedCount, txn({ then: [Txn.delete(page)] }))
+        removedCount += results[0]?.count ?? 0
+        if (next === null) return removedCount
+        remaining = next
+      }
+    },
+    // The steps read a small page of the current state, and put no keys.
+    Errors.ruleOut(
+      "Compacted",
+      "FutureRevision",
+      "ResultTooLarge",
+      "KeyNotFound",
+      "LeaseNotFound",
+      "LeaseFull"
+    )
+  )
+
+  const compact: Store["compact"] = (revision) =>
+    isStateRevision(revision) ? Errors.write(machine.Compact({ revision })) : Errors.invalidRevision(revision)
+
   return {
     maxValueBytes,
     put,
     range,
     txn,
-    get: (key, options) => {
-      const problem = KvKey.validate(key)
-      if (problem !== undefined) return Errors.invalidKey(problem)
-      return Effect.mapBoth(machine.Get({ key }, options), {
-        onSuccess: Option.fromNullOr,
-        onFailure: Errors.ofRead
-      })
-    },
-    delete: (key, options) => {
-      const problem = KvKey.validate(key)
-      if (problem !== undefined) return Errors.invalidKey(problem)
-      return Effect.flatMapEager(
-        Arguments.decode("delete", Arguments.remove, options),
-        ({ ifMatch: revision }) =>
-          Errors.write(
-            machine.Delete(
-              revision === undefined ? { key } : { key, condition: { _tag: "IfMatch", revision } }
-            )
-          )
-      )
-    },
-    deleteAll: Effect.fnUntraced(
-      function* (keys) {
-        yield* Arguments.checkRange("deleteAll", keys)
-        let rest = KeyRange.from(keys)
-        let removed = 0
-        while (true) {
-          // A page of long keys ends earlier.
-          const { next } = yield* afterRemoving(removed, range(rest, { limit: keysOfStep, keysOnly: true }))
-          const step = next === null ? rest : { from: rest.from, to: next.from }
-          const { results } = yield* afterRemoving(removed, txn({ then: [Txn.delete(step)] }))
-          removed += results[0]?.count ?? 0
-          if (next === null) return removed
-          rest = next
-        }
-      },
-      Errors.ruleOut(
-        "Compacted",
-        "FutureRevision",
-        "ResultTooLarge",
-        "KeyNotFound",
-        "LeaseNotFound",
-        "LeaseFull"
-      )
-    ),
-    compact: (revision) =>
-      isStateRevision(revision)
-        ? Errors.write(machine.Compact({ revision }))
-        : Errors.invalidRevision(revision),
-    compareAndSet: (key, options) =>
-      Arguments.decode("compareAndSet", Arguments.compareAndSet, options).pipe(
-        Effect.flatMap(({ expected, value }) =>
-          put(key, value, expected === null ? { ifAbsent: true } : { ifMatch: expected })
-        ),
-        Effect.map((revision): CompareAndSetResult => ({ swapped: true, revision })),
-        Effect.catchReason("KvError", "ConditionFailed", ({ revision }) =>
-          Effect.succeed<CompareAndSetResult>({ swapped: false, revision })
-        ),
-        Errors.ruleOut("ConditionFailed", "LeaseNotFound", "LeaseFull")
-      ),
+    get,
+    delete: deleteKey,
+    deleteAll,
+    compact,
+    compareAndSet,
     watch: (range, options) => WatchStreams.watch(machine, range, options),
     follow: (range, options) => WatchStreams.follow(machine, range, options),
     entries: (range) => WatchStreams.entries(machine, range),
+    // `hold` revokes the lease in a finalizer, which must not wait for a cluster that is gone.
     lease: (ttl) => LeaseHolder.hold(LeaseHolder.operations(machine, { failFast: true }), ttl),
     leases
   }
 }
 
-const checkTxn = (parts: unknown, options: unknown) =>
+/** Checks only the outer shape of the arguments. `TxnCommand.validate` checks the operations. */
+const checkTxnShape = (parts: unknown, options: unknown) =>
   Effect.andThen(
     Arguments.decode("txn", Arguments.txnParts, parts, "txn"),
     Arguments.decode("txn", Arguments.txn, options)
   )
 
 /**
- * The most keys that a step of `deleteAll` removes, if no others are created meanwhile. Few, because a step
- * delays other commands.
+ * The most keys that one step of `deleteAll` removes, unless others are created between its read and its
+ * deletion. The number is small because all other commands wait while a step is applied.
  */
-const keysOfStep = 2048
+const maxKeysPerStep = 2048
 
-/** Once a step of `deleteAll` has removed keys, no later failure may say that the call had no effect. */
-const afterRemoving = <A, R extends KvError.KvErrorReason>(
-  removed: number,
-  step: Effect.Effect<A, KvError.KvError<R>>
+/**
+ * Turns any failure of a call in `deleteAll` into `OutcomeUnknown` if earlier steps have removed keys. Every
+ * other reason would tell the caller that `deleteAll` had no effect.
+ */
+const reportPartialRemoval = <A, R extends KvError.KvErrorReason>(
+  removedCount: number,
+  call: Effect.Effect<A, KvError.KvError<R>>
 ): Effect.Effect<A, KvError.KvError<R | OutcomeUnknown>> =>
-  removed === 0
-    ? step
-    : Effect.catch(step, ({ message }) =>
-        Errors.fail(new OutcomeUnknown({ detail: `${removed} keys were removed, and then: ${message}` }))
+  removedCount === 0
+    ? call
+    : Effect.catch(call, ({ message }) =>
+        Errors.fail(new OutcomeUnknown({ detail: `${removedCount} keys were removed, and then: ${message}` }))
       )
 
+/**
+ * Converts the answer to a range query. If the node does not have the requested revision, it answers with the
+ * span of revisions that it does have, and the requested one is either too new or too old.
+ */
 const entriesOrFailure = (
   answer: RangeAnswer,
-  revision = 0
+  requestedRevision = 0
 ): Effect.Effect<Txn.RangeResult, KvError.KvError<KvError.Compacted | KvError.FutureRevision>> => {
   if (answer._tag === "Entries") return Effect.succeed(TxnResults.toRangeResult(answer))
   const { oldest, revision: current } = answer
   return Errors.fail(
-    revision > current
-      ? new KvError.FutureRevision({ revision, current })
+    requestedRevision > current
+      ? new KvError.FutureRevision({ revision: requestedRevision, current })
       : new KvError.Compacted({ oldest, newest: current })
   )
 }

@@ -1,4 +1,12 @@
-/** The keys of a lock, which locks and elections read in the same way. */
+/**
+ * How a lock is represented in the key-value store. `Lock`, `Election` and the etcd API's lock service share
+ * this layout.
+ *
+ * Each process that wants the lock `NAME` puts the key `NAME/ID`, where `ID` is the id of its lease, and
+ * attaches the key to that lease. These keys, in the order of their creation, are the lock's _queue_. The
+ * first one holds the lock, and the others wait. When a process crashes, its lease expires, which removes its
+ * key from the queue.
+ */
 import type { Entry, Revision } from "../Kv.ts"
 import * as Lease from "../Lease.ts"
 import * as Txn from "../Txn.ts"
@@ -13,8 +21,8 @@ export interface Held {
   /** The key of this holder. */
   readonly key: string
   /**
-   * The key's revision, which is higher than any previous holder's token. To check it in a transaction, use
-   * `condition`.
+   * The revision at which the key was created, which is higher than any previous holder's token. To check in
+   * a transaction that the lock is still held, use `condition`.
    */
   readonly fencingToken: Revision
   /**
@@ -30,19 +38,19 @@ export interface Held {
  */
 export const keyOf = (name: string, lease: Lease.Id): string => `${name}/${Lease.formatId(lease)}`
 
-/**
- * What the holder with this key has.
- */
+/** Describes the lock as held by this entry, which must be the first key of the queue. */
 export const heldBy = ({ createRevision, key, revision }: Entry): Held => ({
   key,
   fencingToken: createRevision,
-  // A leader that was elected by etcd's client rewrites its key to proclaim a value, and remains the leader.
+  // `revision` can differ from `createRevision`: a leader that was elected through etcd's client rewrites its
+  // key to publish a value, and remains the leader. So the token, which must stay the same, is the creation's
+  // revision, while the condition compares the latest one.
   condition: Txn.hasRevision(key, revision)
 })
 
 /**
- * The holder of a lock and the processes that wait for it, in order. Other keys with the same prefix, such as
- * those of the lock `NAME/OTHER`, do not count.
+ * Picks a lock's queue out of the entries under `NAME/`: first the holder, and then the waiters in order.
+ * Other keys with that prefix, such as those of the lock `NAME/OTHER`, are left out.
  */
 export const queueOf = (name: string, entries: ReadonlyArray<Entry>): ReadonlyArray<Entry> =>
   entries

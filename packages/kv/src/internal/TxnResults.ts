@@ -1,5 +1,7 @@
 /**
- * Converts between what callers of `Kv` pass and receive, and the payloads and replies of the state machine.
+ * Converts ranges and transactions between the form that callers of `Kv` see (`TxnTypes.ts`) and the form
+ * that the state machine uses. The main difference is that the state machine returns entries as _records_,
+ * their binary encoding, joined in one byte array. They are decoded here.
  */
 import type * as Arguments from "./Arguments.ts"
 import type { Operation, RangeResult, TxnResult } from "./TxnTypes.ts"
@@ -7,7 +9,7 @@ import * as RangeRequest from "./machine/RangeRequest.ts"
 import type * as TxnCommand from "./machine/TxnCommand.ts"
 import * as KeyRange from "./store/KeyRange.ts"
 
-/** The request for a range. */
+/** Builds the state machine's request for a range, in which the option `reverse` is named `isReversed`. */
 export const toRequest = (
   range: KeyRange.KeyRange,
   { reverse, ...options }: typeof Arguments.txnRange.Type
@@ -17,7 +19,7 @@ export const toRequest = (
   ...(reverse !== undefined && { isReversed: reverse })
 })
 
-/** The result of a range. */
+/** Decodes the state machine's answer to a range request. */
 export const toRangeResult = ({
   count,
   more,
@@ -32,7 +34,10 @@ export const toRangeResult = ({
   next
 })
 
-/** The result of the transaction to which the machine gave this answer. */
+/**
+ * Decodes the state machine's answer to a transaction. The answer has one result for each operation of the
+ * branch that ran, in order. The compiler cannot know that these match `Then` or `Else`, hence the cast.
+ */
 export const toTxnResult = <
   Then extends ReadonlyArray<Operation>,
   Else extends ReadonlyArray<Operation>
@@ -40,9 +45,13 @@ export const toTxnResult = <
   readonly succeeded: boolean
   readonly results: ReadonlyArray<TxnCommand.Result>
 }): TxnResult<Then, Else> =>
-  ({ succeeded: answer.succeeded, results: answer.results.map(resultOf) }) as unknown as TxnResult<Then, Else>
+  ({ succeeded: answer.succeeded, results: answer.results.map(toOperationResult) }) as unknown as TxnResult<
+    Then,
+    Else
+  >
 
-const resultOf = (result: TxnCommand.Result): unknown => {
+/** Decodes the result of one operation into the shape that the type `ResultOf` promises. */
+const toOperationResult = (result: TxnCommand.Result): unknown => {
   switch (result._tag) {
     case "Put":
       return { revision: result.revision, previous: RangeRequest.entriesOf(result.previous)[0] ?? null }

@@ -1,4 +1,7 @@
-/** What callers of `Kv` pass to a transaction or a range, and what they receive. */
+/**
+ * The types of what callers of `Kv` pass to a transaction or a range read, and of what they receive. The
+ * public module `Txn` exports them, together with the functions that build comparisons and operations.
+ */
 import type * as TxnCommand from "./machine/TxnCommand.ts"
 import type { Entry } from "./store/Entry.ts"
 import type * as KeyRange from "./store/KeyRange.ts"
@@ -10,9 +13,11 @@ import type * as KeyRange from "./store/KeyRange.ts"
  * @category models
  */
 export type Comparison = TxnCommand.Comparison
+
 export type PutOperation = typeof TxnCommand.PutOperation.Type
 export type DeleteOperation = typeof TxnCommand.DeleteOperation.Type
 export type RangeOperation = typeof TxnCommand.RangeOperation.Type
+
 /**
  * A transaction nested inside another as an operation.
  *
@@ -28,8 +33,9 @@ export interface NestedTxn<
   readonly then: Then
   readonly else: Else
 }
+
 /**
- * What a transaction does if its comparisons hold, or if they do not.
+ * One step in a branch of a transaction: a put, a delete, a read, or a nested transaction.
  *
  * @since 0.1.0
  * @category models
@@ -56,28 +62,33 @@ export interface Txn<Then extends ReadonlyArray<Operation>, Else extends Readonl
  */
 export interface RangeOptions {
   /**
-   * The maximum number of entries. Default: as many as fit, which is 10,000 and 4 MiB without `complete`.
-   * With 0, the keys are only counted.
+   * The maximum number of entries. With 0, the keys are only counted. Unless `complete` is set, a result also
+   * ends at 10,000 entries or 4 MiB. Default: as many as fit.
    */
   readonly limit?: number | undefined
   /**
-   * Default: `"key"`. Ties are ordered by key. Any other order, and any filter, scans the whole range, and
-   * fails with `RangeTooLarge` above 20,000 keys.
+   * The field by which the entries are sorted. Ties are ordered by key. Sorting by anything but the key scans
+   * the whole range, and so does any filter. Such a scan fails with `RangeTooLarge` above 20,000 keys.
+   * Default: `"key"`.
    */
   readonly sortBy?: "key" | "version" | "createRevision" | "revision" | "value" | undefined
   /** Whether the order is descending. Default: false. */
   readonly reverse?: boolean | undefined
-  /** Whether the entries have empty values. Default: false. */
+  /** Returns the entries with empty values. Default: false. */
   readonly keysOnly?: boolean | undefined
   /**
-   * Returns all entries that `limit` allows. If the whole response would exceed 20,000 entries or 12 MiB, the
-   * call fails with `ResultTooLarge`, and changes nothing. Default: false.
+   * Returns all entries that `limit` allows, instead of stopping at 10,000 entries or 4 MiB. If the whole
+   * response would exceed 20,000 entries or 12 MiB, the call fails with `ResultTooLarge`, and changes
+   * nothing. Default: false.
    */
   readonly complete?: boolean | undefined
-  /** A filter: only entries with at least this `revision`. All filters are inclusive. */
+  /** A filter: only entries whose `revision` is at least this. */
   readonly minRevision?: number | undefined
+  /** A filter: only entries whose `revision` is at most this. */
   readonly maxRevision?: number | undefined
+  /** A filter: only entries whose `createRevision` is at least this. */
   readonly minCreateRevision?: number | undefined
+  /** A filter: only entries whose `createRevision` is at most this. */
   readonly maxCreateRevision?: number | undefined
 }
 
@@ -126,7 +137,7 @@ export type ResultOf<Op> = Op extends PutOperation
  * @category models
  */
 export type Results<Operations extends ReadonlyArray<Operation>> = {
-  readonly [Place in keyof Operations]: ResultOf<Operations[Place]>
+  readonly [Index in keyof Operations]: ResultOf<Operations[Index]>
 }
 
 /**

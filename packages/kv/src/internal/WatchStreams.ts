@@ -1,8 +1,13 @@
 /**
- * Watches as streams, for every layer of the service.
+ * Implements `Kv.watch`, `Kv.follow` and `Kv.entries`, both on a node and in a remote client. All three read
+ * the state machine's stream `Watch`, whose requests and items `WatchCodec.ts` describes. An item is one of:
  *
- * A stream remembers the last revision that its consumer has received. When the connection is lost, it
- * continues after this revision at another node.
+ * - `Changes`: the changes of one revision. Without any changes, it only reports progress.
+ * - `Entries`: a part of a _listing_, which is all entries that the range has at one revision.
+ * - `Compacted`: the node no longer has what the request needs, and the subscription ends.
+ *
+ * When a remote client loses its connection, it subscribes again, possibly at another node. So each stream
+ * remembers how far it has come, and builds the request for each subscription from that.
  */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -17,8 +22,6 @@ import * as WatchCodec from "./watch/WatchCodec.ts"
 
 type Machine = Pick<KvMachine["Service"], "Revision" | "Watch">
 
-const revisionOf = (machine: Machine) => Effect.mapError(machine.Revision(), Errors.ofRead)
-
 /** The changes of a range after a revision; see `Kv.watch`. */
 export const watch = (
   machine: Machine,
@@ -32,14 +35,15 @@ export const watch = (
       previous = false,
       progress = false
     } = yield* Arguments.decode("watch", Arguments.watch, options)
-    let last = yield* after === undefined ? revisionOf(machine) : checked(machine, after)
-    return items(
+    /** The revision up to which all changes have been emitted. A new subscription continues after it. */
+    let lastRevision = yield* after === undefined ? currentRevision(machine) : requireReached(machine, after)
+    return subscribe(
       machine,
-      () => ({ range: KeyRange.from(range), after: last, entries: "None", previous }),
+      () => ({ range: KeyRange.from(range), after: lastRevision, entries: "None", previous }),
       (item) => {
-        if (item._tag !== "Changes") return compacted(item)
-        last = item.revision
-        return Effect.succeed(reported(item, progress))
+        if (item._tag !== "Changes") return failCompacted(item)
+        lastRevision = item.revision
+        return emitChanges(item, progress)
       }
     )
   }).pipe(Stream.unwrap)
@@ -57,34 +61,46 @@ export const follow = (
       Arguments.follow,
       options
     )
-    let last = yield* revisionOf(machine)
-    let hasEntries = false
-    /** The entries so far, until all have arrived. */
-    let partial = { revision: -1, entries: [] as Array<Entry> }
-    return items<Reset | Changes>(
-      machine,
-      () => {
-        partial = { revision: -1, entries: [] }
-        const entries = hasEntries ? "IfCompacted" : "First"
-        return { range: KeyRange.from(range), after: last, entries, previous }
-      },
-      (item) => {
-        // For this request a node sends all entries again instead.
-        if (item._tag === "Compacted") return Effect.orDie(compacted(item))
-        if (item._tag === "Changes") {
-          last = item.revision
-          return Effect.succeed(reported(item, progress))
+    /**
+     * The revision of the last `Reset` or `Changes`, after which a new subscription continues. Until the
+     * first `Reset`, it is the revision at the start, so that a lagging node does not list an older state.
+     */
+    let lastRevision = yield* currentRevision(machine)
+    /** Whether a `Reset` has been emitted. From then on, a listing is needed only if changes are missing. */
+    let hasEmittedReset = false
+    /**
+     * The parts of the latest listing in this subscription, which are collected until the last one arrives.
+     */
+    let listing: { readonly revision: number; readonly entries: Array<Entry> } | undefined
+
+    const makeRequest = (): WatchCodec.WatchRequest => {
+      // A new subscription does not continue an incomplete listing, but begins its own.
+      listing = undefined
+      const entries = hasEmittedReset ? "IfCompacted" : "First"
+      return { range: KeyRange.from(range), after: lastRevision, entries, previous }
+    }
+
+    return subscribe<Reset | Changes>(machine, makeRequest, (item) => {
+      switch (item._tag) {
+        case "Compacted":
+          // This cannot happen: for our requests, a node sends a new listing instead.
+          return Effect.orDie(failCompacted(item))
+        case "Changes":
+          lastRevision = item.revision
+          return emitChanges(item, progress)
+        case "Entries": {
+          const { entries, isLast, revision } = item
+          // A different revision means that the node has begun a new listing, even if the last one is
+          // incomplete.
+          if (listing?.revision !== revision) listing = { revision, entries: [] }
+          for (const entry of entries) listing.entries.push(entry)
+          if (!isLast) return emitNothing
+          lastRevision = revision
+          hasEmittedReset = true
+          return Effect.succeed([{ _tag: "Reset", ...listing }])
         }
-        const { entries, isLast, revision } = item
-        // Another revision means that the node has started over.
-        if (revision !== partial.revision) partial = { revision, entries: [] }
-        for (const entry of entries) partial.entries.push(entry)
-        if (!isLast) return nothing
-        last = revision
-        hasEntries = true
-        return Effect.succeed([{ _tag: "Reset", ...partial }])
       }
-    )
+    })
   }).pipe(Stream.unwrap)
 
 /** All entries of a range at one revision; see `Kv.entries`. */
@@ -94,72 +110,99 @@ export const entries = (
 ): Stream.Stream<Entry, KvError.KvError<KvError.ReadReason | KvError.Compacted>> =>
   Effect.gen(function* () {
     yield* Arguments.checkRange("entries", range)
-    const first = yield* revisionOf(machine)
-    let left = KeyRange.from(range)
-    let begun: number | undefined
-    return items(
+    /** The listing must be at least this recent, even if it comes from a lagging node. */
+    const minRevision = yield* currentRevision(machine)
+    /** The part of the range that has not been emitted yet. A new subscription asks only for this part. */
+    let remaining = KeyRange.from(range)
+    /**
+     * The revision of the first item, once it has arrived. All further entries must be from this revision.
+     */
+    let listedRevision: number | undefined
+    return subscribe(
       machine,
       () => ({
-        range: left,
-        after: begun ?? first,
-        entries: begun === undefined ? "First" : "Exact",
+        range: remaining,
+        after: listedRevision ?? minRevision,
+        entries: listedRevision === undefined ? "First" : "Exact",
         previous: false
       }),
       (item) => {
-        // Another revision means that the node has started over, because it does not have the records of the
-        // first one any more.
-        if (item._tag !== "Entries" || item.revision !== (begun ?? item.revision)) return compacted(item)
-        begun = item.revision
-        const last = item.entries.at(-1)
-        if (last !== undefined) left = { from: `${last.key}\0`, to: left.to }
+        if (item._tag !== "Entries") return failCompacted(item)
+        // A node that no longer has the listed revision may start over at a newer one. Entries of the old one
+        // have been emitted already, so continuing would mix two states.
+        const hasStartedOver = listedRevision !== undefined && item.revision !== listedRevision
+        if (hasStartedOver) return failCompacted(item)
+        listedRevision = item.revision
+        const lastEntry = item.entries.at(-1)
+        // Appending U+0000 gives the first possible key after this one.
+        if (lastEntry !== undefined) remaining = { from: `${lastEntry.key}\0`, to: remaining.to }
         return Effect.succeed([item])
       }
     ).pipe(
+      // After the listing, the node would go on to send changes.
       Stream.takeUntil(({ isLast }) => isLast),
       Stream.map(({ entries }) => entries),
       Stream.flattenIterable
     )
   }).pipe(Stream.unwrap)
 
-/** A watch after a revision that the cluster has not reached would silently miss all changes up to it. */
-const checked = (
+const currentRevision = (machine: Machine) => Effect.mapError(machine.Revision(), Errors.ofRead)
+
+/**
+ * Returns `after`, or fails with `FutureRevision` if the cluster has not reached it. A watch after such a
+ * revision would silently miss all changes up to it.
+ */
+const requireReached = (
   machine: Machine,
   after: number
 ): Effect.Effect<number, KvError.KvError<KvError.ReadReason | KvError.FutureRevision>> =>
-  Effect.flatMap(revisionOf(machine), (current) =>
+  Effect.flatMap(currentRevision(machine), (current) =>
     after <= current
       ? Effect.succeed(after)
       : Effect.fail(Errors.because(new KvError.FutureRevision({ revision: after, current })))
   )
 
-/** Subscribes, and emits what `take` makes of each item. */
-const items = <A, R extends KvError.Compacted = never>(
+/**
+ * Subscribes to `Watch`, decodes its items, and emits the elements that `onItem` returns for each.
+ * `makeRequest` is called for the first subscription, and again for each later one.
+ */
+const subscribe = <A, R extends KvError.Compacted = never>(
   machine: Machine,
-  request: () => WatchCodec.WatchRequest,
-  take: (item: WatchCodec.Item) => Effect.Effect<ReadonlyArray<A>, KvError.KvError<R>>
+  makeRequest: () => WatchCodec.WatchRequest,
+  onItem: (item: WatchCodec.Item) => Effect.Effect<ReadonlyArray<A>, KvError.KvError<R>>
 ): Stream.Stream<A, KvError.KvError<KvError.ReadReason | R>> => {
+  /**
+   * The changes of a large revision arrive in parts. The decoder returns `undefined` until it has them all.
+   */
   let decode = WatchCodec.decoder()
-  const subscribe = () => {
-    // The next node sends an incomplete revision again.
+  const beginSubscription = () => {
+    // Drop the parts of an incomplete revision, because the next node sends that revision from its beginning.
     decode = WatchCodec.decoder()
-    return request()
+    return makeRequest()
   }
-  return machine.Watch(subscribe, { isMiss: WatchCodec.isCompacted }).pipe(
+  // With `isMiss`, a remote client tries the other nodes before it accepts a `Compacted`, since their change
+  // histories may reach further back.
+  return machine.Watch(beginSubscription, { isMiss: WatchCodec.isCompacted }).pipe(
     Stream.mapError(Errors.ofRead),
     Stream.mapEffect((bytes) => {
       const item = decode(bytes)
-      return item === undefined ? nothing : take(item)
+      return item === undefined ? emitNothing : onItem(item)
     }),
     Stream.flattenIterable
   )
 }
 
-const nothing = Effect.succeed([])
+const emitNothing = Effect.succeed([])
 
-const reported = (changes: Changes, progress: boolean): ReadonlyArray<Changes> =>
-  progress || changes.changes.length > 0 ? [changes] : []
+/** Emits an item of changes, unless it only reports progress and the consumer has not asked for that. */
+const emitChanges = (item: Changes, wantsProgress: boolean): Effect.Effect<ReadonlyArray<Changes>> =>
+  Effect.succeed(wantsProgress || item.changes.length > 0 ? [item] : [])
 
-const compacted = (item: WatchCodec.Item): Effect.Effect<never, KvError.KvError<KvError.Compacted>> =>
-  Effect.fail(
-    Errors.because(new KvError.Compacted({ oldest: item._tag === "Compacted" ? item.oldest : item.revision }))
-  )
+/**
+ * Fails with `Compacted`. If the item is not itself a `Compacted`, the node has started over, and the item's
+ * revision is the oldest that we know it to have.
+ */
+const failCompacted = (item: WatchCodec.Item): Effect.Effect<never, KvError.KvError<KvError.Compacted>> => {
+  const oldest = item._tag === "Compacted" ? item.oldest : item.revision
+  return Effect.fail(Errors.because(new KvError.Compacted({ oldest })))
+}

@@ -65,7 +65,7 @@ type Result = Effect.Effect<void, AuthError | KvError<ReadReason | WriteReason>>
 export interface AuthApi {
   /**
    * Whether authentication is enabled. `revision` is 1 in a new store, and increases by one with each change
-   * to users or roles.
+   * to users or roles, and when authentication is turned off.
    */
   readonly status: Effect.Effect<
     { readonly enabled: boolean; readonly revision: number },

@@ -1,3 +1,7 @@
+/**
+ * The error of the service `Auth` for a request that is wrong in itself. If access is denied or the cluster
+ * is unavailable, the error is a `KvError` instead.
+ */
 import * as Schema from "effect/Schema"
 
 /**

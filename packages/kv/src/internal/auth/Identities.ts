@@ -1,6 +1,12 @@
 /**
- * Checks passwords and tokens on a node. What this node's state accepts is enough, because each call checks
- * the caller's epoch again. What it refuses is confirmed with the leader, because the node may be behind.
+ * Checks passwords and tokens on a node: `identify` finds out who a client is, and `authenticate` issues a
+ * token for a password. Wrong credentials fail with `Denied`.
+ *
+ * `identify` accepts credentials on the basis of this node's own state, although that may be stale. This is
+ * safe because the caller's id includes the _epoch_ of the password, a number that changes whenever the
+ * password is set, and each call checks it again (see `CallerId.ts`). Before it refuses credentials, it
+ * repeats the check on a linearizable state, because the node may not yet have applied the change that makes
+ * them valid.
  */
 import type { Caller } from "@effect-raft/core/Caller"
 import type { MachineNode } from "@effect-raft/core/RaftNode"
@@ -19,31 +25,41 @@ import * as CallerId from "./CallerId.ts"
 import { invalidCredentials } from "./Rules.ts"
 import type * as SecretsModule from "./Secrets.ts"
 
-type Check = (auth: AuthState) => Effect.Effect<User | undefined, KvError<ReadReason>>
+/** Returns the user to whom some credentials belong in this state, or `undefined` if they are wrong. */
+type CredentialCheck = (auth: AuthState) => Effect.Effect<User | undefined, KvError<ReadReason>>
 
-/** Longer than etcd's five minutes, because only the node at which a token is used extends it. */
+/**
+ * How long a token is valid after it was issued or extended. This is longer than etcd's five minutes, because
+ * using a token extends it only at the node where it is used.
+ */
 const tokenTtlMillis = 3_600_000
-/** A token is extended at most this often, so that most calls only read `extended`. */
-const extendMillis = 60_000
-/** More tokens than a node can issue in an hour. Beyond it, the least recently extended one expires. */
-const maxExtended = 100_000
+/** A token is extended at most this often, so that most calls do not have to update the map of extensions. */
+const extensionIntervalMillis = 60_000
+/**
+ * The most extensions that a node remembers, which is more than the tokens that it can issue in an hour.
+ * Beyond that, the least recently extended token falls back to its original expiry.
+ */
+const maxExtendedTokens = 100_000
 
 const wrongPassword = "wrong user or password"
 
+/** `Secrets` is a parameter because that module needs Node.js, and is loaded on demand. */
 export const make = (
   node: Pick<MachineNode<KvState, never>, "read">,
   Secrets: typeof SecretsModule
 ): Pick<AuthApi, "authenticate" | "identify"> => {
-  const read = (consistency: Consistency) =>
+  const readAuth = (consistency: Consistency) =>
     Effect.mapError(
       node.read(({ store }) => store.auth, { consistency }),
       Errors.ofRead
     )
 
   const byPassword =
-    (name: string, password: string | Redacted.Redacted, address = ""): Check =>
+    (name: string, password: string | Redacted.Redacted, address = ""): CredentialCheck =>
     ({ users }) => {
       const user = users.get(name)
+      // Hash the password even if the user does not exist, so that the time taken does not reveal which users
+      // do.
       return Effect.map(
         Secrets.verify(textOf(password), user?.password ?? null, [address, name]),
         (isRight) => (isRight ? user : undefined)
@@ -51,45 +67,59 @@ export const make = (
     }
 
   /**
-   * The new expiry of tokens that were used at this node, earliest first. Clients of etcd rely on it, and log
-   * in only once.
+   * The extended expiry of each token that was used at this node, earliest first. Clients of etcd log in only
+   * once, and expect a token to stay valid for as long as they use it. This map is not replicated.
    */
-  const extended = new Map<string, number>()
+  const extendedUntilMillis = new Map<string, number>()
   const extend = (token: string, nowMillis: number): void => {
-    extended.delete(token)
-    extended.set(token, nowMillis + tokenTtlMillis)
-    for (const [oldest, untilMillis] of extended) {
-      if (untilMillis > nowMillis && extended.size <= maxExtended) break
-      extended.delete(oldest)
+    // Deleting the token first moves it to the end of the map, which keeps the map sorted by expiry.
+    extendedUntilMillis.delete(token)
+    extendedUntilMillis.set(token, nowMillis + tokenTtlMillis)
+    // Forget the extensions that have run out, and the oldest ones if there are too many.
+    for (const [oldestToken, untilMillis] of extendedUntilMillis) {
+      if (untilMillis > nowMillis && extendedUntilMillis.size <= maxExtendedTokens) break
+      extendedUntilMillis.delete(oldestToken)
     }
   }
 
+  /** Checks a token, and extends it if it is valid. */
   const byToken =
-    (token: string): Check =>
+    (token: string): CredentialCheck =>
     ({ data: { secret }, users }) =>
       Effect.map(Clock.currentTimeMillis, (nowMillis) => {
         const { expiresMillis, name } = Secrets.claimsOf(token)
         const user = users.get(name)
         if (secret === null || user === undefined || user.password === null) return undefined
+        // The token is genuine if signing its claims again gives the same token. The signature covers the
+        // password's hash, so a token from before a change of password fails here.
         if (!Secrets.isSame(token, Secrets.tokenOf(secret, user, expiresMillis))) return undefined
-        const leftMillis = (extended.get(token) ?? expiresMillis) - nowMillis
-        if (leftMillis <= 0) return undefined
-        if (leftMillis < tokenTtlMillis - extendMillis) extend(token, nowMillis)
+        const remainingMillis = (extendedUntilMillis.get(token) ?? expiresMillis) - nowMillis
+        if (remainingMillis <= 0) return undefined
+        if (remainingMillis < tokenTtlMillis - extensionIntervalMillis) extend(token, nowMillis)
         return user
       })
 
-  /** `undefined` while authentication is disabled. */
-  const userBy = Effect.fnUntraced(function* (check: Check, refusal: string) {
-    const local = yield* read("stale")
-    const known = local.isEnabled ? yield* check(local) : undefined
-    if (known !== undefined) return known
-    // Without a leader, the caller stays anonymous, which is enough for a stale read.
+  /**
+   * Returns the user that `check` finds, or `undefined` if authentication is disabled. If the credentials are
+   * wrong, it fails with `refusalDetail` as the explanation.
+   */
+  const findUser = Effect.fnUntraced(function* (check: CredentialCheck, refusalDetail: string) {
+    const local = yield* readAuth("stale")
+    const localUser = local.isEnabled ? yield* check(local) : undefined
+    if (localUser !== undefined) return localUser
+
+    // The node may be behind, so consult the latest state. If authentication is disabled here and that read
+    // fails, for example because there is no leader, ignore the credentials instead of failing. The client
+    // can then still make stale reads.
     const latest = yield* local.isEnabled
-      ? read("linearizable")
-      : Effect.orElseSucceed(read("linearizable"), () => local)
+      ? readAuth("linearizable")
+      : Effect.orElseSucceed(readAuth("linearizable"), () => local)
     if (!latest.isEnabled) return undefined
+    // An `AuthState` is immutable, so if it is the same object, a second slow check would fail like the
+    // first.
     const user = latest === local ? undefined : yield* check(latest)
-    return user ?? (yield* Errors.denied(invalidCredentials(refusal)))
+    if (user === undefined) return yield* Errors.denied(invalidCredentials(refusalDetail))
+    return user
   })
 
   const identify = ({
@@ -99,29 +129,34 @@ export const make = (
     token,
     user
   }: Credentials): Effect.Effect<Caller, KvError<ReadReason>> => {
-    const owner: Caller = { kind: "client", id: certificateName ?? null, role }
-    // Behind a proxy with the certificate of a node, a user must not become a node.
-    const ownRole = role === "node" ? "operator" : role
-    const found =
-      token === undefined
-        ? user && userBy(byPassword(user.name, user.password, address), wrongPassword)
-        : userBy(byToken(token), "the token is invalid or has expired")
-    return found === undefined
-      ? Effect.succeed(owner)
-      : Effect.map(found, (proved) =>
-          proved === undefined ? owner : { kind: "client", id: CallerId.fromUser(proved), role: ownRole }
-        )
+    // Who the client is without a login. It is anonymous if it has no certificate either.
+    const certificateOwner: Caller = { kind: "client", id: certificateName ?? null, role }
+    let login: ReturnType<typeof findUser>
+    if (token !== undefined) login = findUser(byToken(token), "the token is invalid or has expired")
+    else if (user !== undefined)
+      login = findUser(byPassword(user.name, user.password, address), wrongPassword)
+    else return Effect.succeed(certificateOwner)
+
+    // The role `node` skips all permission checks. A user who logs in through a proxy that has a node's
+    // certificate must not inherit that.
+    const roleAfterLogin = role === "node" ? "operator" : role
+    return Effect.map(login, (loggedIn) =>
+      loggedIn === undefined
+        ? certificateOwner
+        : { kind: "client", id: CallerId.fromUser(loggedIn), role: roleAfterLogin }
+    )
   }
 
   const authenticate: AuthApi["authenticate"] = Effect.fnUntraced(function* (name, password, options) {
     const { address } = yield* Arguments.decode("authenticate", Arguments.authenticate, options)
-    const auth = yield* read("linearizable")
+    const auth = yield* readAuth("linearizable")
     const { secret } = auth.data
     if (secret === null)
       return yield* new AuthError({ reason: "NotEnabled", message: "Authentication is not enabled" })
     const user = yield* byPassword(name, password, address)(auth)
     if (user === undefined) return yield* Errors.denied(invalidCredentials(wrongPassword))
-    return Secrets.tokenOf(secret, user, Math.ceil((yield* Clock.currentTimeMillis) + tokenTtlMillis))
+    const nowMillis = yield* Clock.currentTimeMillis
+    return Secrets.tokenOf(secret, user, Math.ceil(nowMillis + tokenTtlMillis))
   })
 
   return { authenticate, identify }
