@@ -1,6 +1,10 @@
 /**
- * The errors of the store's routes: JSON with a name in `error` and a sentence in `message`. `outcome` says
- * whether a failed write may have taken effect: `none` or `unknown`.
+ * The Schemas of the error responses of the key-value store's HTTP API. `KvApi` and `RangeApi` declare them,
+ * and `Failures` builds the responses.
+ *
+ * Each is a JSON object with the error's name in `error`, and a sentence in `message`. Those about access and
+ * availability also have `outcome`, which says whether a failed write may have taken effect: `none` or
+ * `unknown`.
  */
 
 import {
@@ -18,10 +22,9 @@ import { LeaseId } from "../store/LeaseId.ts"
 
 export { BadRequest, Forbidden, RefuseBadRequests, Unavailable } from "@effect-raft/node/NodeHttp"
 
-/** 404: the key does not exist. */
 export const NotFound = apiError(404, "NotFound", "The key does not exist.", { key: Schema.String })
 
-/** 412: the condition of a write does not hold. `revision` is that of the current value. */
+/** `revision` is that of the key's current value, or `null` if the key does not exist. */
 const ConditionFailed = apiError(
   412,
   "ConditionFailed",
@@ -29,19 +32,17 @@ const ConditionFailed = apiError(
   { revision: Schema.NullOr(Revision) }
 )
 
-/** 413: the value is too large. */
 export const ValueTooLarge = apiError(413, "ValueTooLarge", "The value is too large; nothing was changed.", {
   sizeBytes: Schema.Natural,
   limitBytes: Schema.Natural
 })
 
-/** 410: the history does not reach back to the requested revision. */
+/** The requested revision is older than the node's change history, or than the last `Kv.compact`. */
 export const Compacted = apiError(410, "Compacted", "The node no longer has this revision.", {
-  /** The first revision that it has. */
+  /** The oldest revision that the node can still read. */
   oldest: Schema.Natural
 })
 
-/** 404: the lease does not exist. */
 const LeaseNotFound = apiError(
   404,
   "LeaseNotFound",
@@ -49,7 +50,7 @@ const LeaseNotFound = apiError(
   { lease: LeaseId }
 )
 
-/** 413: a limit of the store is reached. */
+/** One Schema for the store's other limits. `error` names the limit that was reached. */
 const LimitReached = Schema.Struct({
   error: Schema.Literals([
     "LeaseFull",
@@ -64,7 +65,10 @@ const LimitReached = Schema.Struct({
   .annotate({ identifier: "LimitReached", description: "A limit has been reached; nothing was changed." })
   .pipe(HttpApiSchema.status(413))
 
-/** The errors that a route for writes declares, besides `BadRequest`. */
+/**
+ * The errors that a route for writes declares. `BadRequest` and the denials of access (`Denial`) are not
+ * listed, because the middleware `RefuseBadRequests` declares them for every route.
+ */
 export const ofWrites = [
   Forbidden,
   NotFound,
@@ -76,5 +80,5 @@ export const ofWrites = [
   OutcomeUnknown
 ] as const
 
-/** The errors of a write. */
+/** The body of any error response to a write. */
 export type WriteFailure = Denial | (typeof BadRequest | (typeof ofWrites)[number])["Type"]

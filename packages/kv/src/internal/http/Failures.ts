@@ -1,18 +1,22 @@
 /**
- * The error responses of the HTTP API.
+ * Builds the bodies of the HTTP API's error responses, mostly from a `KvError`. The name in `error` selects
+ * one of the Schemas in `ApiError`, which determines the status.
+ *
+ * The `reason` of a `KvError` can be a group, such as `Denied` or `InvalidInput`, whose `cause` is the
+ * specific reason. `specificOf` unwraps it.
  */
 import { type Forbidden, specificOf } from "@effect-raft/core/RaftError"
 import { type Denial, toDenial } from "@effect-raft/node/NodeHttp"
 import type * as KvError from "../../KvError.ts"
 import type * as ApiError from "./ApiError.ts"
 
-/** The body of a 400. `part` is the invalid part of the request. */
+/** A 400. `part` is the part of the request that is invalid. */
 export const badRequest = (
   part: (typeof ApiError.BadRequest.Type)["in"],
   message: string
 ): typeof ApiError.BadRequest.Type => ({ error: "BadRequest", message, in: part })
 
-/** The body of a 413. */
+/** A 413. `sizeBytes` may be only a lower bound, because a body is not read beyond the limit. */
 export const valueTooLarge = (sizeBytes: number, limitBytes: number): typeof ApiError.ValueTooLarge.Type => ({
   error: "ValueTooLarge",
   message: `The value is ${sizeBytes} bytes or more; at most ${limitBytes} are allowed`,
@@ -20,7 +24,7 @@ export const valueTooLarge = (sizeBytes: number, limitBytes: number): typeof Api
   limitBytes
 })
 
-/** The body of a 503 for an answer that does not fit into memory. */
+/** A 503 for a response for which the server could not reserve memory. */
 export const noMemory = (message: string): typeof ApiError.Unavailable.Type => ({
   error: "Unavailable",
   message,
@@ -28,7 +32,7 @@ export const noMemory = (message: string): typeof ApiError.Unavailable.Type => (
   reason: "Overloaded"
 })
 
-/** The body of a 403. */
+/** A 403 for a client whose certificate lacks the role that the call needs. */
 const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError.Forbidden.Type => ({
   error: "Forbidden",
   message,
@@ -37,36 +41,37 @@ const forbidden = ({ message, needed, role }: Forbidden): typeof ApiError.Forbid
   needed
 })
 
-/** The response to a request that could not be checked, or that its caller may not make. */
+/** A 401 or 403 if the caller's credentials or permissions were refused. Any other error becomes a 503. */
 export const ofAccess = (error: KvError.KvError): Denial | typeof ApiError.Unavailable.Type =>
   error.reason._tag === "Denied" && error.reason.cause._tag === "AccessDenied"
     ? toDenial(error.reason.cause)
     : unavailable(error)
 
-/** The response to a failed read. `keyIn` is the part of the request that has the key. */
+/**
+ * The response to a failed read. `keyIn` is the part of the request that contains the key. An error that is
+ * neither temporary nor about access is blamed on the query parameters.
+ */
 export const ofRead = (
   error: KvError.KvError,
   keyIn: "path" | "query" = "path"
 ): typeof ApiError.BadRequest.Type | ReturnType<typeof ofAccess> => {
   const reason = specificOf(error.reason)
   if (reason._tag === "InvalidKey") return badRequest(keyIn, reason.detail)
-  return error.isRetryable || error.reason._tag === "Denied"
-    ? ofAccess(error)
-    : badRequest("query", error.message)
+  if (error.isRetryable || error.reason._tag === "Denied") return ofAccess(error)
+  return badRequest("query", error.message)
 }
 
-/** The response to a failed read of a range. */
+/** The response to a failed read of a range, which may have asked for a revision that the node lacks. */
 export const ofRange = (
   error: KvError.KvError
 ): ReturnType<typeof ofRead> | typeof ApiError.Compacted.Type => {
   const { message, reason } = error
   if (reason._tag === "FutureRevision") return badRequest("query", message)
-  return reason._tag === "Compacted"
-    ? { error: "Compacted", message, oldest: reason.oldest }
-    : ofRead(error, "query")
+  if (reason._tag === "Compacted") return { error: "Compacted", message, oldest: reason.oldest }
+  return ofRead(error, "query")
 }
 
-/** The response to a failed write. */
+/** The response to a failed write. Only after `OutcomeUnknown` may the write have taken effect. */
 export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
   const reason = specificOf(error.reason)
   switch (reason._tag) {
@@ -107,7 +112,7 @@ export const ofWrite = (error: KvError.KvError): ApiError.WriteFailure => {
   }
 }
 
-/** The body of a 503. */
+/** A 503, which tells the client that the request had no effect, and may be retried. */
 const unavailable = ({ message, reason }: KvError.KvError): typeof ApiError.Unavailable.Type => ({
   error: "Unavailable",
   message,

@@ -1,6 +1,7 @@
 /**
- * The handlers of `/kv/{key}`. Bodies are read as bytes, whatever their content type is, up to the largest
- * value allowed.
+ * The handlers of `GET`, `PUT` and `DELETE /kv/{key}`, which `KvApi` declares. A value is the raw body of the
+ * request or response. Writes go through the service `Kv`, which checks the caller's permissions. Reads go
+ * through `Values`, which also limits their memory. `Failures` turns errors into responses.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as ByteSize from "effect/ByteSize"
@@ -32,12 +33,12 @@ export const layer = HttpApiBuilder.group(
     const trackGet = Metrics.track(nodeId, "get")
     return handlers
       .handle("get", ({ headers, params, query }) =>
-        Effect.flatMap(keyOf(params, query), (key) =>
+        Effect.flatMap(decodeKey(params, query), (key) =>
           Values.get(node, key, { consistency: query.consistency ?? "linearizable" }).pipe(
             Effect.flatMap(
               Option.match({
-                onNone: () => Effect.fail(noValue(key)),
-                onSome: (entry) => Effect.succeed(found(entry, headers["if-none-match"]))
+                onNone: () => Effect.fail(notFound(key)),
+                onSome: (entry) => Effect.succeed(entryResponse(entry, headers["if-none-match"]))
               })
             ),
             trackGet
@@ -46,9 +47,11 @@ export const layer = HttpApiBuilder.group(
       )
       .handleRaw(
         "put",
+        // The handler is raw so that it can read the body itself, with the store's limit on the size of a
+        // value.
         Effect.fnUntraced(
           function* ({ headers, params, query, request }) {
-            const key = yield* keyOf(params, query)
+            const key = yield* decodeKey(params, query)
             const condition = yield* conditionOf(query, headers)
             const options = query.lease === undefined ? condition : { ...condition, lease: query.lease }
             const value = yield* readBody(request, kv.maxValueBytes)
@@ -62,7 +65,7 @@ export const layer = HttpApiBuilder.group(
         "delete",
         Effect.fnUntraced(
           function* ({ headers, params, query }) {
-            const key = yield* keyOf(params, query)
+            const key = yield* decodeKey(params, query)
             const { ifMatch } = yield* conditionOf(query, headers)
             const options = ifMatch === undefined ? {} : { ifMatch }
             const deleted = yield* Effect.mapError(kv.delete(key, options), Failures.ofWrite)
@@ -74,20 +77,21 @@ export const layer = HttpApiBuilder.group(
   })
 )
 
-const keyOf = ({ key }: { readonly key: string }, form: Parameters.Form) => {
-  const mistake = Parameters.validateForm(key, form)
-  return mistake === undefined
-    ? Effect.succeed(Parameters.keyOf(key, form))
-    : Effect.fail(Failures.badRequest("path", mistake))
+const decodeKey = ({ key }: { readonly key: string }, encoding: Parameters.KeyEncoding) => {
+  const problem = Parameters.validateKeyEncoding(key, encoding)
+  return problem === undefined
+    ? Effect.succeed(Parameters.decodeKey(key, encoding))
+    : Effect.fail(Failures.badRequest("path", problem))
 }
 
-const noValue = (key: string): typeof ApiError.NotFound.Type => ({
+const notFound = (key: string): typeof ApiError.NotFound.Type => ({
   error: "NotFound",
   message: `${JSON.stringify(key)} has no value`,
   key
 })
 
-const found = (entry: Entry, ifNoneMatch: string | undefined) => {
+/** The value with its metadata in headers, or a 304 if the client already has this revision. */
+const entryResponse = (entry: Entry, ifNoneMatch: string | undefined) => {
   const { createRevision, lease, revision, value, version } = entry
   const etag = KvApi.etagOf(revision)
   if (ifNoneMatch === etag) return HttpServerResponse.empty({ status: 304, headers: { etag } })
@@ -102,48 +106,66 @@ const found = (entry: Entry, ifNoneMatch: string | undefined) => {
   })
 }
 
-/** The condition of a write, from the query or the headers. */
+/**
+ * Finds the condition of a write. It can be given in the query (`ifMatch`, `ifAbsent`) or in a header
+ * (`If-Match`, `If-None-Match`), and a request may have only one of these four. The Schemas have validated
+ * the query, but the headers are parsed here.
+ */
 const conditionOf = (
   query: { readonly ifMatch?: number; readonly ifAbsent?: "true" | "false" },
   headers: { readonly "if-match"?: string; readonly "if-none-match"?: string }
 ): Effect.Effect<PutOptions, typeof ApiError.BadRequest.Type> => {
-  const ifMatch = headers["if-match"]
-  const ifNoneMatch = headers["if-none-match"]
-  const given = [query.ifMatch, query.ifAbsent, ifMatch, ifNoneMatch].filter((part) => part !== undefined)
-  if (given.length > 1) {
+  const ifMatchHeader = headers["if-match"]
+  const ifNoneMatchHeader = headers["if-none-match"]
+  const conditions = [query.ifMatch, query.ifAbsent, ifMatchHeader, ifNoneMatchHeader].filter(
+    (condition) => condition !== undefined
+  )
+  if (conditions.length > 1) {
     return Effect.fail(Failures.badRequest("headers", "more than one condition; send only one"))
   }
-  if (ifNoneMatch !== undefined) {
-    return ifNoneMatch.trim() === "*"
+  if (ifNoneMatchHeader !== undefined) {
+    return ifNoneMatchHeader.trim() === "*"
       ? Effect.succeed({ ifAbsent: true })
       : Effect.fail(Failures.badRequest("headers", 'If-None-Match on a write must be "*"'))
   }
-  if (ifMatch !== undefined) {
-    const revision = /^"([1-9][0-9]{0,15})"$/.exec(ifMatch.trim())?.[1]
-    return revision === undefined || !Number.isSafeInteger(Number(revision))
-      ? Effect.fail(Failures.badRequest("headers", `If-Match must be one ETag such as "17", not ${ifMatch}`))
-      : Effect.succeed({ ifMatch: Number(revision) })
+  if (ifMatchHeader !== undefined) {
+    const revision = parseEtag(ifMatchHeader)
+    return revision === undefined
+      ? Effect.fail(
+          Failures.badRequest("headers", `If-Match must be one ETag such as "17", not ${ifMatchHeader}`)
+        )
+      : Effect.succeed({ ifMatch: revision })
   }
   if (query.ifAbsent === "true") return Effect.succeed({ ifAbsent: true })
   return Effect.succeed(query.ifMatch === undefined ? {} : { ifMatch: query.ifMatch })
 }
 
+/** Returns the revision in an ETag such as `"17"`, or `undefined` if the text is anything else. */
+const parseEtag = (text: string): number | undefined => {
+  const digits = /^"([1-9][0-9]{0,15})"$/.exec(text.trim())?.[1]
+  if (digits === undefined) return undefined
+  const revision = Number(digits)
+  return Number.isSafeInteger(revision) ? revision : undefined
+}
+
 /**
- * Reads bodies that may be larger than those of most requests.
- *
- * The bytes of a body, whatever its content type is.
+ * Reads a body of at most `maxBytes` as bytes, whatever its content type is. The limit replaces the server's
+ * usual one, because a value may be larger than the bodies of most requests.
  */
 const readBody = (
   request: HttpServerRequest,
   maxBytes: number
 ): Effect.Effect<Uint8Array, typeof ApiError.ValueTooLarge.Type | typeof ApiError.BadRequest.Type> => {
   const announcedBytes = Number(request.headers["content-length"])
-  // The header is enough, so the body is not read.
+  // Refuse a body that is announced as too large without reading it. If the header is missing, the number is
+  // `NaN`, and the limit is enforced while reading.
   if (announcedBytes > maxBytes) return Effect.fail(Failures.valueTooLarge(announcedBytes, maxBytes))
   return request.arrayBuffer.pipe(
     Effect.provideService(HttpIncomingMessage.MaxBodySize, ByteSize.bytes(maxBytes)),
     Effect.mapBoth({
       onSuccess: (buffer) => new Uint8Array(buffer),
+      // Reading stops at the limit, so all that is known of a larger body is that it has at least one byte
+      // more.
       onFailure: (error) =>
         isTooLarge(error)
           ? Failures.valueTooLarge(maxBytes + 1, maxBytes)

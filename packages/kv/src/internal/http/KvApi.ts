@@ -1,5 +1,9 @@
 /**
- * The declaration of the HTTP API. The routes, their rules and the OpenAPI document are made from it.
+ * Declares the key-value store's HTTP API. The node's server derives its routes, their access rules and the
+ * OpenAPI document from this declaration. The routes for single keys are here, and `KeyHandlers` implements
+ * them. Those for ranges are in `RangeApi`.
+ *
+ * The ETag of a value is its _revision_: the log index of the write that stored it.
  */
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Schema from "effect/Schema"
@@ -15,7 +19,8 @@ import * as Parameters from "./Parameters.ts"
 import { RangeGroup } from "./RangeApi.ts"
 import { LeaseId } from "../store/LeaseId.ts"
 
-const params = {
+/** The parameter in the path of `/kv/{key}`. */
+const keyParams = {
   key: Schema.String.annotate({ description: "1 to 4096 bytes, percent-encoded" }).check(
     Schema.makeFilter((key: string) =>
       key === "." || key === ".."
@@ -25,13 +30,13 @@ const params = {
   )
 }
 
-const ifMatch = Schema.optionalKey(
+const IfMatchParameter = Schema.optionalKey(
   Parameters.RevisionFromText.annotate({ description: "Only if the current value has this revision" })
 )
 
 const PutQuery = Schema.Struct({
   ...Parameters.keys,
-  ifMatch,
+  ifMatch: IfMatchParameter,
   ifAbsent: Schema.optionalKey(
     Schema.Literals(["true", "false"]).annotate({ description: "Only if the key does not exist" })
   ),
@@ -48,6 +53,7 @@ const PutQuery = Schema.Struct({
   )
 )
 
+/** The conditions of a write as standard HTTP headers. `KeyHandlers` parses them. */
 const conditionHeaders = {
   "if-match": Schema.optionalKey(
     Schema.String.annotate({ description: "Like ifMatch: the ETag of the value" })
@@ -55,12 +61,14 @@ const conditionHeaders = {
   "if-none-match": Schema.optionalKey(Schema.String.annotate({ description: "`*`, as ifAbsent" }))
 }
 
-/** A revision as an ETag. */
 export const etagOf = (revision: number): string => `"${revision}"`
 
 const Bytes = Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array({ contentType: "application/octet-stream" }))
 
-/** Proxies that compress a response add `W/`. */
+/**
+ * The header `ETag` of a response. A client that decodes it must also accept a weak ETag such as `W/"17"`,
+ * because proxies that compress a response add that prefix.
+ */
 const ETag = Schema.String.check(Schema.isPattern(/^(W\/)?"[1-9][0-9]{0,15}"$/)).pipe(
   Schema.decodeTo(
     Revision,
@@ -71,11 +79,11 @@ const ETag = Schema.String.check(Schema.isPattern(/^(W\/)?"[1-9][0-9]{0,15}"$/))
   )
 )
 
-const etag = { etag: ETag.annotate({ description: "The revision, in double quotes" }) }
+const etagHeader = { etag: ETag.annotate({ description: "The revision, in double quotes" }) }
 
-/** The numbers of an `Entry`. */
+/** The metadata of an entry. It is sent in headers, because the body is the raw value. */
 const entryHeaders = {
-  ...etag,
+  ...etagHeader,
   "create-revision": Parameters.RevisionFromText.annotate({
     description: "The revision of the write that created the key"
   }),
@@ -88,19 +96,19 @@ const entryHeaders = {
 }
 
 const put = HttpApiEndpoint.put("put", "/kv/:key", {
-  params,
+  params: keyParams,
   query: PutQuery,
   headers: conditionHeaders,
   // Any content type is accepted, and the bytes are stored unchanged.
   payload: Bytes,
-  success: HttpApiSchema.WithHeaders(Schema.Struct({ revision: Revision }), etag),
+  success: HttpApiSchema.WithHeaders(Schema.Struct({ revision: Revision }), etagHeader),
   error: ApiError.ofWrites
 })
   .annotate(OpenApi.Summary, "Write a value, optionally with a condition")
   .annotate(NodeHttp.Role, "writer")
 
 const get = HttpApiEndpoint.get("get", "/kv/:key", {
-  params,
+  params: keyParams,
   query: { ...Parameters.keys, ...Parameters.consistency },
   headers: { "if-none-match": Schema.optionalKey(Schema.String) },
   success: HttpApiSchema.WithHeaders(Bytes, entryHeaders),
@@ -108,8 +116,8 @@ const get = HttpApiEndpoint.get("get", "/kv/:key", {
 }).annotate(OpenApi.Summary, "Read a value")
 
 const remove = HttpApiEndpoint.delete("delete", "/kv/:key", {
-  params,
-  query: { ...Parameters.keys, ifMatch },
+  params: keyParams,
+  query: { ...Parameters.keys, ifMatch: IfMatchParameter },
   headers: { "if-match": conditionHeaders["if-match"] },
   success: Schema.Struct({ deleted: Schema.Boolean }),
   error: ApiError.ofWrites
@@ -117,12 +125,13 @@ const remove = HttpApiEndpoint.delete("delete", "/kv/:key", {
   .annotate(OpenApi.Summary, "Remove a key")
   .annotate(NodeHttp.Role, "writer")
 
-/** Reading and writing keys. */
+/** The routes for single keys. `RestOfPath` lets the key in the path contain slashes. */
 class KeysGroup extends HttpApiGroup.make("keys")
   .add(put, get, remove)
   .annotate(NodeHttp.RestOfPath, true)
   .middleware(ApiError.RefuseBadRequests)
-  // With a misspelt condition, a write must not be unconditional.
+  // Refuse unknown query parameters. If they were ignored, a misspelt condition would turn a conditional
+  // write into an unconditional one.
   .annotate(HttpApi.QueryParseOptions, { onExcessProperty: "error" }) {}
 
 /**
@@ -133,6 +142,7 @@ class KeysGroup extends HttpApiGroup.make("keys")
  */
 export class KvApi extends HttpApi.make("effect-raft-kv")
   .add(KeysGroup, RangeGroup)
+  // The routes are not only for operators: each call is checked against the permissions of its caller.
   .annotate(NodeHttp.Access, "caller")
   .annotate(
     OpenApi.Description,

@@ -1,7 +1,8 @@
 /**
- * The metrics of the key-value store: number, results and duration of operations over HTTP, and the size of
- * the store. Every series has the node's name, because a process can have several nodes. `RaftMetrics` has
- * those of the node.
+ * The metrics of the key-value store: the number, results and durations of operations on single keys over
+ * HTTP, and the size of the store. The metrics of the node itself are in `RaftMetrics`.
+ *
+ * Every series is labelled with the node's id, because one process can run several nodes.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
@@ -18,26 +19,31 @@ const operationsTotal = Metric.counter("kv_operations_total", {
   incremental: true
 })
 
-/** The bounds of the durations in seconds, in ascending order. */
-const boundsSeconds: ReadonlyArray<number> = [
+const bucketBoundariesSeconds: ReadonlyArray<number> = [
   0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5
 ]
 
 const operationSeconds = Metric.histogram("kv_operation_duration_seconds", {
   description: "Time from the request's headers to the response, in seconds",
-  boundaries: boundsSeconds
+  boundaries: bucketBoundariesSeconds
 })
 
 /**
- * Counts and times the operations of one kind on one node. Call it once, because building a series takes
- * long.
+ * Returns a function that wraps a handler's effect, to count and time it. The label `result` is `ok`, or the
+ * name of the error in the response.
+ *
+ * Call `track` once for each node and operation, and not for each request, because creating a labelled series
+ * is slow.
  */
-export const track = (node: string, operation: Operation) => {
-  const attributes = { node, operation }
+export const track = (nodeId: string, operation: Operation) => {
+  const attributes = { node: nodeId, operation }
   const seconds = Metric.withAttributes(operationSeconds, attributes)
-  const counters: Record<string, Effect.Effect<void>> = {}
-  const count = (result: string) =>
-    (counters[result] ??= Metric.update(Metric.withAttributes(operationsTotal, { ...attributes, result }), 1))
+  /** For each result, the effect that increments its counter. It is created when it is first needed. */
+  const increments: Record<string, Effect.Effect<void>> = {}
+  const count = (result: string) => {
+    increments[result] ??= Metric.update(Metric.withAttributes(operationsTotal, { ...attributes, result }), 1)
+    return increments[result]
+  }
   return <A, E extends { readonly error: string }, R>(effect: Effect.Effect<A, E, R>) =>
     effect.pipe(
       Effect.tapError(({ error }) => count(error)),
@@ -56,22 +62,27 @@ const gauges = {
   watches: Metric.gauge("kv_watches", { description: "Open watches on this node" })
 }
 
-/** Reads the gauges of the store from the view, and returns the effect that records them. */
-const recordStore = (node: string, view: KvState): Effect.Effect<void> =>
-  Effect.forEach(
-    Object.entries({ keys: view.size, ...view.usage() }),
+/** Reads the values from the state at once, and returns an effect that writes them to the gauges. */
+const sampleGauges = (nodeId: string, state: KvState): Effect.Effect<void> => {
+  const values: Record<keyof typeof gauges, number> = { keys: state.size, ...state.usage() }
+  return Effect.forEach(
+    Object.entries(values),
     ([name, value]) =>
-      Metric.update(Metric.withAttributes(gauges[name as keyof typeof gauges], { node }), value),
+      Metric.update(Metric.withAttributes(gauges[name as keyof typeof gauges], { node: nodeId }), value),
     { discard: true }
   )
+}
 
-/** Samples the gauges for each request of `/metrics`. A node that has stopped keeps the last values. */
+/**
+ * Updates the gauges before each request for `/metrics` is answered. If the state cannot be read because the
+ * node has stopped, they keep their last values.
+ */
 export const layerGauges = Layer.effectDiscard(
   Effect.gen(function* () {
     const node = yield* KvMachine.Node
     const server = yield* NodeHttp.Server
     const { nodeId } = yield* RaftNode
-    const sample = node.read((state) => recordStore(nodeId, state), { consistency: "stale" })
+    const sample = node.read((state) => sampleGauges(nodeId, state), { consistency: "stale" })
     yield* server.onScrape(Effect.ignore(Effect.flatten(sample)))
   })
 )

@@ -1,10 +1,19 @@
-/** Parameters that several routes have, in the query or as headers. */
+/**
+ * The query parameters and headers that several routes of the HTTP API share: their Schemas, and the
+ * functions that interpret them. The objects `keys`, `range`, `values` and `consistency` are sets of fields,
+ * to be spread into the query of a route.
+ *
+ * A key can be any bytes, but a URL can contain only UTF-8. So a request may choose another _key encoding_:
+ * with `keys=json`, its keys, prefixes and bounds are JSON strings. In these, a byte that is not UTF-8 is
+ * written as a lone surrogate, from `\udc80` to `\udcff`.
+ */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import { Revision } from "../store/Entry.ts"
 import type { Bounds } from "../store/KeyRange.ts"
 
+/** A positive integer in decimal. The largest safe integer has 16 digits, hence the pattern's limit. */
 export const RevisionFromText = Schema.String.check(
   Schema.isPattern(/^[1-9][0-9]{0,15}$/, { expected: "a revision (a positive whole number)" })
 ).pipe(Schema.decodeTo(Revision, SchemaTransformation.numberFromString))
@@ -20,9 +29,9 @@ export const StateRevisionFromText = naturalFromText("a revision (a whole number
 /** A number of entries or bytes. */
 export const CountFromText = naturalFromText("a whole number, 0 or more")
 
-const text = (description: string) => Schema.optionalKey(Schema.String.annotate({ description }))
+const optionalText = (description: string) => Schema.optionalKey(Schema.String.annotate({ description }))
 
-/** The form of keys in the URL, which itself can only contain UTF-8. */
+/** The parameter that chooses the key encoding. */
 export const keys = {
   keys: Schema.optionalKey(
     Schema.Literal("json").annotate({
@@ -32,54 +41,63 @@ export const keys = {
   )
 }
 
+/** The part of a decoded query that says how its keys are encoded. */
+export type KeyEncoding = { readonly keys?: "json" }
+
 const parseJsonString = Schema.decodeOption(Schema.fromJsonString(Schema.String))
 
-/** Why a text of the URL does not have the form that `keys` asks for; `undefined` if it has. */
-export const validateForm = (text: string | undefined, { keys }: Form): string | undefined =>
+/** Returns why a key, prefix or bound cannot be decoded, or `undefined` if it can or is absent. */
+export const validateKeyEncoding = (text: string | undefined, { keys }: KeyEncoding): string | undefined =>
   keys === "json" && text !== undefined && Option.isNone(parseJsonString(text))
     ? `invalid key ${text}: with keys=json, expected a JSON string in double quotes`
     : undefined
 
-/** Decodes a key or bound from the URL. Call `validateForm` first: this throws for a text that it rejects. */
-export const keyOf = (text: string, { keys }: Form): string =>
+/** Decodes a key, prefix or bound from the URL. Throws for a text that `validateKeyEncoding` rejects. */
+export const decodeKey = (text: string, { keys }: KeyEncoding): string =>
   keys === "json" ? Option.getOrThrow(parseJsonString(text)) : text
 
-export type Form = { readonly keys?: "json" }
-
 /**
- * Bounds as parameters of a URL. The end of a prefix can be bytes that are not UTF-8, even if all keys are
- * text.
+ * Returns the query parameters that ask for the range with these bounds. They use `keys=json` only if a bound
+ * is not UTF-8. That can happen even if all keys are text, because the end of a prefix's range is computed
+ * from the prefix's bytes.
  */
-export const ofBounds = (bounds: { readonly from: string; readonly to?: string }): typeof bounds & Form => {
+export const encodeBounds = (
+  bounds: Bounds
+): KeyEncoding & { readonly from: string; readonly to?: string } => {
   const { from, to } = bounds
-  if (from.isWellFormed() && to?.isWellFormed() !== false) return bounds
-  return { keys: "json", from: JSON.stringify(from), ...(to !== undefined && { to: JSON.stringify(to) }) }
+  const isUtf8 = from.isWellFormed() && (to === null || to.isWellFormed())
+  if (isUtf8) return { from, ...(to !== null && { to }) }
+  return { keys: "json", from: JSON.stringify(from), ...(to !== null && { to: JSON.stringify(to) }) }
 }
 
-/** The range. Without any of them, it has all keys. */
+/** The parameters that select a range: either a prefix or bounds. Without any, the range has all keys. */
 export const range = {
   ...keys,
-  prefix: text("All keys that begin with this text"),
-  from: text("The first key of the range, in byte order"),
-  to: text("The end of the range (exclusive)")
+  prefix: optionalText("All keys that begin with this text"),
+  from: optionalText("The first key of the range, in byte order"),
+  to: optionalText("The end of the range (exclusive)")
 }
 
-type Range = Form & { readonly prefix?: string; readonly from?: string; readonly to?: string }
+type RangeQuery = KeyEncoding & { readonly prefix?: string; readonly from?: string; readonly to?: string }
 
-/** Why these cannot be used together; `undefined` if they can. */
-export const validateRange = ({ from, prefix, to, ...form }: Range): string | undefined =>
-  prefix !== undefined && (from !== undefined || to !== undefined)
-    ? "prefix cannot be used together with from and to"
-    : (validateForm(prefix ?? from, form) ?? validateForm(to, form))
-
-export const rangeOf = (query: Range): { readonly prefix: string } | Bounds => {
-  const [prefix, from, to] = [query.prefix, query.from, query.to].map((text) =>
-    text === undefined ? undefined : keyOf(text, query)
-  )
-  return prefix === undefined ? { from: from ?? "", to: to ?? null } : { prefix }
+/** Returns why these parameters do not describe a range, or `undefined` if they do. */
+export const validateRange = ({ from, prefix, to, ...encoding }: RangeQuery): string | undefined => {
+  if (prefix !== undefined && (from !== undefined || to !== undefined))
+    return "prefix cannot be used together with from and to"
+  return validateKeyEncoding(prefix ?? from, encoding) ?? validateKeyEncoding(to, encoding)
 }
 
-/** The form of values in JSON. */
+/** Decodes parameters that have passed `validateRange`. */
+export const decodeRange = (query: RangeQuery): { readonly prefix: string } | Bounds => {
+  const { from, prefix, to } = query
+  if (prefix !== undefined) return { prefix: decodeKey(prefix, query) }
+  return {
+    from: from === undefined ? "" : decodeKey(from, query),
+    to: to === undefined ? null : decodeKey(to, query)
+  }
+}
+
+/** The parameter that chooses how values are encoded in a JSON response. */
 export const values = {
   values: Schema.optionalKey(
     Schema.Literals(["base64", "text"]).annotate({
@@ -89,7 +107,7 @@ export const values = {
   )
 }
 
-/** How recent the state is that a request reads. */
+/** The parameter that chooses how recent the state of a read must be. */
 export const consistency = {
   consistency: Schema.optionalKey(
     Schema.Literals(["linearizable", "lease", "stale"]).annotate({

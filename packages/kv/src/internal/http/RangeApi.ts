@@ -1,4 +1,8 @@
-/** The routes of ranges, and of the history of a key. */
+/**
+ * Declares the two routes of the HTTP API that return several entries as JSON: `GET /kv` lists a range of
+ * keys, and `GET /history` lists the recent changes of one key. They are part of `KvApi`, and `RangeHandlers`
+ * implements them.
+ */
 import * as Schema from "effect/Schema"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
@@ -12,19 +16,19 @@ const flag = (description: string) =>
   Schema.optionalKey(Schema.Literals(["true", "false"]).annotate({ description }))
 
 export const RangeResult = Schema.Struct({
-  /** The revision of the state. */
+  /** The revision of the state that was read. */
   revision: Schema.Natural,
   entries: Schema.Array(JsonEntry),
-  /** The number of keys in the range. */
+  /** The number of keys in the whole range, including those that are not in `entries`. */
   count: Schema.Natural,
-  /** The rest of the range, if there are more entries: the parameters of the next request. */
+  /** The query parameters that select the rest of the range; `null` if no entries are left. */
   next: Schema.NullOr(
     Schema.Struct({ from: Schema.String, to: Schema.optionalKey(Schema.String), ...Parameters.keys })
   )
 })
 
 export const HistoryResult = Schema.Struct({
-  /** The revision of the state. */
+  /** The revision of the state that was read. Later changes are not included. */
   revision: Schema.Natural,
   /** `entry` is `null` for a deletion. */
   changes: Schema.Array(Schema.Struct({ revision: Schema.Natural, entry: Schema.NullOr(JsonEntry) }))
@@ -67,12 +71,12 @@ const history = HttpApiEndpoint.get("history", "/history", {
     ),
     ...Parameters.keys,
     ...Parameters.values
-  }).check(Schema.makeFilter(({ key, ...form }) => Parameters.validateForm(key, form))),
+  }).check(Schema.makeFilter(({ key, ...encoding }) => Parameters.validateKeyEncoding(key, encoding))),
   success: HistoryResult,
   error: ApiError.Unavailable
 }).annotate(OpenApi.Summary, "The recent changes to a key that this node still has, oldest first")
 
-/** Several entries at once. */
+/** Like the routes for single keys, these refuse unknown query parameters. */
 export class RangeGroup extends HttpApiGroup.make("ranges")
   .add(list, history)
   .middleware(ApiError.RefuseBadRequests)

@@ -1,4 +1,8 @@
-/** The handlers of ranges, and of the history of a key. */
+/**
+ * The handlers of `GET /kv`, which lists a range of keys, and of `GET /history`, which lists the recent
+ * changes of one key. `RangeApi` declares both. Before they encode large values as JSON, they reserve memory
+ * from the node's HTTP server, and answer 503 if it has none left.
+ */
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
 import * as HttpApiBuilder from "effect/http-api/HttpApiBuilder"
@@ -34,34 +38,37 @@ export const layer = HttpApiBuilder.group(
           values = "base64",
           ...range
         } = query
+        // The count does not depend on the limit, so a limit of 0 returns only the count.
+        const maxEntries = countOnly === "true" ? 0 : limit
         const options = {
           keysOnly: keysOnly === "true",
-          ...(countOnly === "true" ? { limit: 0 } : limit === undefined ? {} : { limit }),
+          ...(maxEntries === undefined ? {} : { limit: maxEntries }),
           ...(revision === undefined ? {} : { revision })
         }
-        return kv.range(Parameters.rangeOf(range), options).pipe(
+        return kv.range(Parameters.decodeRange(range), options).pipe(
           Effect.mapError(Failures.ofRange),
           Effect.map(({ entries, ...rest }) => ({
             ...rest,
-            entries: entries.map((entry) => shorten(entry, maxValueBytes))
+            entries: entries.map((entry) => truncateValue(entry, maxValueBytes))
           })),
-          Effect.tap(({ entries }) => reserve(entries)),
+          Effect.tap(({ entries }) => reserveMemory(entries)),
           Effect.map(({ count, entries, next, revision }) => ({
             revision,
             count,
             entries: entries.map((entry) => JsonEntry.of(entry, values)),
-            next: next && Parameters.ofBounds({ from: next.from, ...(next.to !== null && { to: next.to }) })
+            next: next === null ? null : Parameters.encodeBounds(next)
           }))
         )
       })
       .handle(
         "history",
-        Effect.fnUntraced(function* ({ query: { after = 0, key, values = "base64", ...form } }) {
+        Effect.fnUntraced(function* ({ query: { after = 0, key, values = "base64", ...encoding } }) {
           const { changes, revision } = yield* Effect.mapError(
-            readHistory(node, Parameters.keyOf(key, form), after),
+            readHistory(node, Parameters.decodeKey(key, encoding), after),
             (error) => Failures.ofRead(error, "query")
           )
-          yield* reserve(changes.flatMap(({ change }) => (change._tag === "Put" ? [change.entry] : [])))
+          const entries = changes.flatMap(({ change }) => (change._tag === "Put" ? [change.entry] : []))
+          yield* reserveMemory(entries)
           return {
             revision,
             changes: changes.map(({ change, revision }) => ({
@@ -74,17 +81,23 @@ export const layer = HttpApiBuilder.group(
   })
 )
 
-const shorten = (entry: Entry, maxBytes: number): Entry => {
+/**
+ * Cuts the value to at most `maxBytes`, but not in the middle of a character. Otherwise a text would no
+ * longer be valid UTF-8, and would be returned in base64.
+ */
+const truncateValue = (entry: Entry, maxBytes: number): Entry => {
   const { value } = entry
   if (value.byteLength <= maxBytes) return entry
   let end = maxBytes
-  // In UTF-8, every byte of a character but the first one begins with the bits 10.
-  while (end > 0 && (value[end]! & 0b1100_0000) === 0b1000_0000) end -= 1
+  while (end > 0 && isContinuationByte(value[end]!)) end -= 1
   return { ...entry, value: value.subarray(0, end) }
 }
 
-/** Reserves memory for a large answer before it is encoded. */
-const reserve = (entries: ReadonlyArray<Entry>) => {
+/** In UTF-8, every byte of a character except the first begins with the bits 10. */
+const isContinuationByte = (byte: number): boolean => (byte & 0b1100_0000) === 0b1000_0000
+
+/** Reserves memory for a response with these entries, unless their values are small. */
+const reserveMemory = (entries: ReadonlyArray<Entry>) => {
   const bytes = entries.reduce((total, { value }) => total + value.byteLength, 0)
   if (bytes <= largeValueBytes) return Effect.void
   return Effect.flatMap(NodeHttp.ReserveBytes, (reserveBytes) =>
@@ -96,47 +109,56 @@ const noMemory = Effect.fail(
   Failures.noMemory("this node has no memory for the response right now; retry, or use a lower limit")
 )
 
+/** How many changes `GET /history` returns at most. It keeps the newest. */
 const maxChanges = 8
 
 /**
- * Reads the last changes of one key from the node's history. Only they show when a key was deleted, and what
- * it was before.
+ * Returns the last changes of a key after the revision `after`, oldest first, and the revision of the state
+ * that was read. The dashboard uses this to show when a key was deleted and what its value was, of which the
+ * current state has no trace.
  *
- * The changes after the revision `after`, as far as the history reaches, oldest first. `revision` is that of
- * the state.
+ * The changes come from the node's change history, through a watch that is closed when it has caught up. That
+ * history is limited, and changes that it no longer has are left out without an error.
  */
 const readHistory = Effect.fnUntraced(function* (
   node: (typeof KvMachine.Node)["Service"],
   key: string,
   after: number
 ) {
-  const invalid = KvKey.validate(key)
-  if (invalid !== undefined) return yield* Errors.invalidKey(invalid)
-  let hasMore = true
-  const open = (state: KvState) => {
-    const oldest = Math.max(state.watches.journal.oldest, state.compactedRevision - 1)
-    const cursor = LocalWatch.open(
-      state,
-      { range: key, after: Math.max(after, oldest) },
-      () => (hasMore = true)
-    )
+  const problem = KvKey.validate(key)
+  if (problem !== undefined) return yield* Errors.invalidKey(problem)
+  // Whether `cursor.next` must be called again: after each event, and whenever the watch calls `onReady`. The
+  // watch searches a long history in parts, and after a part without a match it returns no event, but calls
+  // `onReady`.
+  let mayHaveMore = true
+  const onReady = () => {
+    mayHaveMore = true
+  }
+  const openWatch = (state: KvState) => {
+    // A watch that began earlier than this could end at once with `Compacted`.
+    const lowestAfter = Math.max(state.watches.journal.oldest, state.compactedRevision - 1)
+    const cursor = LocalWatch.open(state, { range: key, after: Math.max(after, lowestAfter) }, onReady)
     return { cursor, revision: state.revision }
   }
   const { cursor, revision } = yield* Effect.acquireRelease(
-    Authentication.read(node, (state, caller) => Rules.readKey(state, { key }, caller), open),
+    Authentication.read(node, (state, caller) => Rules.readKey(state, { key }, caller), openWatch),
     ({ cursor }) => Effect.sync(cursor.close)
   )
   const changes: Array<{ readonly revision: number; readonly change: Change }> = []
-  while (hasMore) {
-    hasMore = false
+  while (mayHaveMore) {
+    mayHaveMore = false
     const event = cursor.next()
     if (event !== undefined) {
-      // The caller's permission was checked only for the changes up to `revision`.
-      if (event._tag === "Compacted" || event.revision > revision) break
+      // The node's history does not have the next changes.
+      if (event._tag === "Compacted") break
+      // The caller's permission was checked at `revision`, and may have been revoked before a later change.
+      if (event.revision > revision) break
+      // A revision changes a key at most once, so an event adds at most one change.
       for (const change of event.changes) changes.push({ revision: event.revision, change })
       if (changes.length > maxChanges) changes.shift()
-      hasMore = true
+      mayHaveMore = true
     }
+    // Let other fibers run during a long search.
     yield* Effect.yieldNow
   }
   return { revision, changes }

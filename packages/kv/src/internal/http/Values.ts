@@ -1,4 +1,8 @@
-/** Reads a value for a request to this node, with a bound on the memory of all copies. */
+/**
+ * Reads the entry of a key for `GET /kv/{key}`. Each response gets its own copy of the value, so many
+ * requests for a large value could exhaust the node's memory. A large value is therefore copied only after
+ * the HTTP server has reserved memory for it. If the server has none left, the request fails with 503.
+ */
 import type { Consistency } from "@effect-raft/core/StateMachine"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Effect from "effect/Effect"
@@ -12,27 +16,53 @@ import * as Failures from "./Failures.ts"
 
 type Node = (typeof KvMachine.Node)["Service"]
 
-/** Smaller values are copied at once. */
+/** A value of up to this size is copied without reserving memory. */
 export const largeValueBytes = 16 * 1024
 
+/** The result of the first read of a key. It has the entry only if the value is small. */
+type Lookup =
+  | { readonly _tag: "Done"; readonly entry: Option.Option<Entry> }
+  | { readonly _tag: "Large"; readonly valueBytes: number }
+
+/**
+ * Returns a copy of the key's entry, if the request's caller may read it. Memory cannot be reserved during a
+ * read of the state, which is synchronous. So a large value takes two reads: one for its size, and one to
+ * copy it.
+ */
 export const get = (
   node: Node,
   key: string,
   options: { readonly consistency?: Consistency }
 ): Effect.Effect<Option.Option<Entry>, ReturnType<typeof Failures.ofRead>> => {
-  const detail = KvKey.validate(key)
-  if (detail !== undefined) return Effect.fail(Failures.badRequest("path", detail))
-  const small = (state: KvState) => {
+  const problem = KvKey.validate(key)
+  if (problem !== undefined) return Effect.fail(Failures.badRequest("path", problem))
+  const lookUp = (state: KvState): Lookup => {
     const stored = state.get(key)
-    if (stored === undefined) return Option.none()
-    return stored.value.byteLength > largeValueBytes ? stored.value.byteLength : copyOf(stored)
+    if (stored !== undefined && stored.value.byteLength > largeValueBytes)
+      return { _tag: "Large", valueBytes: stored.value.byteLength }
+    return { _tag: "Done", entry: copyOf(stored) }
   }
-  return Effect.flatMap(read(node, key, small, options), (found) =>
-    typeof found === "number" ? getLarge(node, key, found) : Effect.succeed(found)
+  return Effect.flatMap(readIfAllowed(node, key, lookUp, options), (found) =>
+    found._tag === "Large" ? getLarge(node, key, found.valueBytes) : Effect.succeed(found.entry)
   )
 }
 
-const read = <A>(
+/**
+ * Reserves `valueBytes`, and reads the key again. If it was written in the meantime, this returns the newer
+ * entry, whose size may differ from the reservation.
+ */
+const getLarge = Effect.fnUntraced(function* (node: Node, key: string, valueBytes: number) {
+  const reserve = yield* NodeHttp.ReserveBytes
+  const isReserved = yield* reserve(valueBytes)
+  if (!isReserved)
+    return yield* Effect.fail(Failures.noMemory("this node has no memory for the value right now"))
+  // A stale read is enough, because the node's state is at least as recent as in the first read, which had
+  // the requested consistency.
+  return yield* readIfAllowed(node, key, (state) => copyOf(state.get(key)), { consistency: "stale" })
+})
+
+/** Runs `f` on the node's state, if the request's caller may read the key. */
+const readIfAllowed = <A>(
   node: Node,
   key: string,
   f: (state: KvState) => A,
@@ -43,17 +73,5 @@ const read = <A>(
     Failures.ofRead
   )
 
-/**
- * Copies a value of about this size from the current state, which is at least as recent as that of the read
- * before.
- */
-const getLarge = Effect.fnUntraced(function* (node: Node, key: string, bytes: number) {
-  const reserve = yield* NodeHttp.ReserveBytes
-  if (!(yield* reserve(bytes)))
-    return yield* Effect.fail(Failures.noMemory("this node has no memory for the value right now"))
-  const copy = (state: KvState) => Option.flatMap(Option.fromUndefinedOr(state.get(key)), copyOf)
-  return yield* read(node, key, copy, { consistency: "stale" })
-})
-
-const copyOf = (entry: Entry): Option.Option<Entry> =>
-  Option.some({ ...entry, value: new Uint8Array(entry.value) })
+const copyOf = (entry: Entry | undefined): Option.Option<Entry> =>
+  entry === undefined ? Option.none() : Option.some({ ...entry, value: new Uint8Array(entry.value) })

@@ -1,4 +1,11 @@
-/** The commands that write or delete one key, and compaction. */
+/**
+ * The payloads and handlers of the commands `Put`, `Delete` and `Compact` of `KvMachine`.
+ *
+ * The handlers change the store in place, which cannot be undone, so they finish all checks before they
+ * change anything. They return a refusal as an error value, which `KvMachine` turns into the command's
+ * failure. The exception is `QuotaExceeded`, which is not among a command's declared errors, and which the
+ * core expects to be thrown.
+ */
 import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
 import * as KvError from "../../KvError.ts"
@@ -20,30 +27,36 @@ export const Put = Schema.Struct({
   key: Key,
   value: Schema.Uint8Array,
   condition: Schema.optionalKey(Condition),
-  /** The lease that the key belongs to from now on. Default: none. */
+  /** The lease that the key belongs to from now on. If omitted, the key leaves any lease that it has. */
   lease: Schema.optionalKey(LeaseId)
 })
 export type Put = typeof Put.Type
 
 export const Delete = Schema.Struct({ key: Key, condition: Schema.optionalKey(IfMatch) })
 
-/** Returns the revision of the value. */
+/** Stores a value, and returns its revision, which is the command's log `index`. */
 export const put = (store: KvStore, command: Put, index: number) => {
   const { condition, key, lease = null, value } = command
-  const failed = check(store, key, condition)
-  if (failed !== undefined) return failed
-  const problem = lease === null ? undefined : LeaseCommand.checkKeys(store, [{ key, lease }])
-  if (problem !== undefined) return problem
+  const conditionError = checkCondition(store, key, condition)
+  if (conditionError !== undefined) return conditionError
+  const leaseError = lease === null ? undefined : LeaseCommand.checkKeys(store, [{ key, lease }])
+  if (leaseError !== undefined) return leaseError
   if (!store.hasCapacityFor([command])) throw new QuotaExceeded({ resource: "store" })
   store.put(key, value, index, lease)
   return index
 }
 
-/** Returns whether the key existed. */
+/** Deletes a key, and returns whether it existed. */
 export const remove = (store: KvStore, { condition, key }: typeof Delete.Type, index: number) =>
-  check(store, key, condition) ?? store.delete(key, index)
+  checkCondition(store, key, condition) ?? store.delete(key, index)
 
-/** The reply depends only on replicated state, and so not on how much history this node has. */
+/**
+ * Makes the states before `revision` unreadable. This frees no memory. It only raises a replicated limit,
+ * because etcd's clients expect every node to answer `Compacted` afterwards.
+ *
+ * The checks ignore how much change history this node actually has. That differs between nodes, and the reply
+ * to a command must be the same on all of them.
+ */
 export const compact = (store: KvStore, revision: number) => {
   const { compactedRevision: oldest, current } = store
   if (revision > current.revision) return new KvError.FutureRevision({ revision, current: current.revision })
@@ -52,8 +65,8 @@ export const compact = (store: KvStore, revision: number) => {
   return undefined
 }
 
-const check = (store: KvStore, key: string, condition: Condition | undefined) => {
-  // Only a conditional write needs the lookup.
+/** Returns the error if the condition does not hold. A key that does not exist has the revision `null`. */
+const checkCondition = (store: KvStore, key: string, condition: Condition | undefined) => {
   if (condition === undefined) return undefined
   const revision = store.current.revisionOf(key) ?? null
   const expected = condition._tag === "IfAbsent" ? null : condition.revision

@@ -1,6 +1,10 @@
 /**
- * The records as they would be after the writes of a transaction so far. The store is not changed before
- * `commit`.
+ * A view of the store's records with the writes of a running transaction laid over them. `TxnApply` collects
+ * the writes here, so that later operations of the transaction can read them. The store itself is not changed
+ * before `commit`, so a transaction that is refused halfway has no effect.
+ *
+ * The code relies on two guarantees from its user: a transaction writes each key at most once, and a deletion
+ * is recorded only for a key that exists in the store.
  */
 import type { Entry } from "../store/Entry.ts"
 import * as KeyRange from "../store/KeyRange.ts"
@@ -9,73 +13,105 @@ import type { KvStore } from "../store/KvStore.ts"
 import type { ReadableRecords } from "../store/Records.ts"
 import * as KeyCodecs from "./KeyCodecs.ts"
 
+/** What a put stores under its key. */
+type Put = Pick<Entry, "value" | "lease">
+
 export class PendingRecords implements ReadableRecords {
   readonly keys: ReadableRecords["keys"] = {
-    within: (range) => this.merge(range, this.store.current.keys.within(range), 1),
-    withinReversed: (range) => this.merge(range, this.store.current.keys.withinReversed(range), -1),
+    within: (range) => this.mergeKeys(range, this.store.current.keys.within(range), "ascending"),
+    withinReversed: (range) =>
+      this.mergeKeys(range, this.store.current.keys.withinReversed(range), "descending"),
     count: (range) => this.count(range)
   }
-  /** In the order of the writes; `undefined` is a deletion. */
-  readonly writes = new Map<string, Pick<Entry, "value" | "lease"> | undefined>()
-  /** The records of puts, which are encoded when they are first read. */
-  private readonly encoded = new Map<string, Uint8Array>()
+  /** The writes by key, in the order in which `TxnApply` has added them. `undefined` is a deletion. */
+  readonly writes = new Map<string, Put | undefined>()
+  /** The records of the puts, each of which is encoded when `bytesOf` first needs it. */
+  private readonly encodedPuts = new Map<string, Uint8Array>()
   private readonly store: KvStore
-  private readonly index: number
+  /** The revision of all writes of the transaction, which is its log index. */
+  private readonly writeRevision: number
 
-  /** `index` is the revision of the writes. */
-  constructor(store: KvStore, index: number) {
+  constructor(store: KvStore, writeRevision: number) {
     this.store = store
-    this.index = index
+    this.writeRevision = writeRevision
   }
 
+  /** The revision that the store would have after the writes so far. */
   get revision(): number {
-    return this.writes.size === 0 ? this.store.current.revision : this.index
+    return this.writes.size === 0 ? this.store.current.revision : this.writeRevision
   }
 
+  /** Applies the writes to the store. */
   commit(): void {
     for (const [key, write] of this.writes) {
-      if (write === undefined) this.store.delete(key, this.index)
-      else this.store.put(key, write.value, this.index, write.lease)
+      if (write === undefined) this.store.delete(key, this.writeRevision)
+      else this.store.put(key, write.value, this.writeRevision, write.lease)
     }
   }
 
   get(key: string): Entry | undefined {
-    const current = this.store.current.get(key)
-    if (!this.writes.has(key)) return current
-    const write = this.writes.get(key)
-    const { createRevision = this.index, version = 0 } = current ?? {}
-    return write && { key, ...write, revision: this.index, createRevision, version: version + 1 }
+    const stored = this.store.current.get(key)
+    if (!this.writes.has(key)) return stored
+    const put = this.writes.get(key)
+    if (put === undefined) return undefined
+    return {
+      key,
+      ...put,
+      revision: this.writeRevision,
+      createRevision: stored?.createRevision ?? this.writeRevision,
+      version: (stored?.version ?? 0) + 1
+    }
   }
 
+  /** The entry of a key as a record (see `RecordFormat`); `undefined` if the key does not exist. */
   bytesOf(key: string): Uint8Array | undefined {
     if (!this.writes.has(key)) return this.store.current.bytesOf(key)
-    if (this.writes.get(key) !== undefined && !this.encoded.has(key))
-      this.encoded.set(key, KeyCodecs.entry.encode(this.get(key)!))
-    return this.encoded.get(key)
+    if (this.isPut(key) && !this.encodedPuts.has(key))
+      this.encodedPuts.set(key, KeyCodecs.entry.encode(this.get(key)!))
+    return this.encodedPuts.get(key)
   }
 
-  private writtenIn(range: KeyRange.Bounds): ReadonlyArray<string> {
+  private isPut(key: string): boolean {
+    return this.writes.get(key) !== undefined
+  }
+
+  /** The keys in the range that the transaction has put or deleted. */
+  private writtenKeysIn(range: KeyRange.Bounds): ReadonlyArray<string> {
     return Array.from(this.writes.keys()).filter((key) => KeyRange.contains(range, key))
   }
 
-  /** Merges the keys of puts with the current keys that are not written, which are in the order of `sign`. */
-  private *merge(range: KeyRange.Bounds, current: Iterable<string>, sign: 1 | -1): Generator<string> {
-    const puts = this.writtenIn(range)
-      .filter((key) => this.writes.get(key) !== undefined)
-      .toSorted((one, other) => sign * KeyText.compare(one, other))
-    let at = 0
-    for (const key of current) {
-      while (at < puts.length && sign * KeyText.compare(puts[at]!, key) < 0) yield puts[at++]!
+  /**
+   * Yields the keys that the range has after the writes. `storedKeys` are those that it has in the store, and
+   * must already be in the given order.
+   */
+  private *mergeKeys(
+    range: KeyRange.Bounds,
+    storedKeys: Iterable<string>,
+    order: "ascending" | "descending"
+  ): Generator<string> {
+    const sign = order === "ascending" ? 1 : -1
+    const compare = (one: string, other: string) => sign * KeyText.compare(one, other)
+    const putKeys = this.writtenKeysIn(range)
+      .filter((key) => this.isPut(key))
+      .toSorted(compare)
+    let nextPut = 0
+    for (const key of storedKeys) {
+      while (nextPut < putKeys.length && compare(putKeys[nextPut]!, key) < 0) {
+        yield putKeys[nextPut]!
+        nextPut += 1
+      }
+      // A stored key that was written is either deleted, or is yielded from `putKeys`.
       if (!this.writes.has(key)) yield key
     }
-    yield* puts.slice(at)
+    yield* putKeys.slice(nextPut)
   }
 
+  /** The number of keys that the range has in the store, minus the deleted ones, plus the new ones. */
   private count(range: KeyRange.Bounds): number {
     const { current } = this.store
     let count = current.keys.count(range)
-    for (const key of this.writtenIn(range)) {
-      if (this.writes.get(key) === undefined) count -= 1
+    for (const key of this.writtenKeysIn(range)) {
+      if (!this.isPut(key)) count -= 1
       else if (current.bytesOf(key) === undefined) count += 1
     }
     return count
