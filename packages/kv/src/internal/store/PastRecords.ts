@@ -1,6 +1,11 @@
 /**
- * The records of a range at an older revision, for reads before the next write. They are the current ones,
- * except for keys that have changed since: the journal has their previous records.
+ * The records of a range as they were at an older revision, for range reads and for watches that list
+ * entries.
+ *
+ * A key that has not changed since that revision still has its record in the current state. For the other
+ * keys, the _journal_, which is the node's limited history of recent changes, has the records that were
+ * replaced. An instance refers to both without copying them, so it is valid only until the next write. It is
+ * correct only for keys in the range for which it was made.
  */
 import type { Entry } from "./Entry.ts"
 import type { Journal } from "./Journal.ts"
@@ -11,83 +16,103 @@ import * as KeyText from "./KeyText.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 import type { ReadableRecords, Records } from "./Records.ts"
 
-/** The most changes of the range that a read undoes. More would block the event loop for too long. */
-const maxUndone = 16_384
+/** The most changes in its range that one read undoes. More would block the event loop for too long. */
+const maxUndoneChanges = 16_384
 
 export class PastRecords implements ReadableRecords {
   readonly revision: number
   readonly keys: ReadableRecords["keys"] = {
-    within: (range) => this.merge(range, this.current.keys.within(range), this.missing, 1),
+    within: (range) => this.merge(range, this.current.keys.within(range), this.deletedKeys, 1),
     withinReversed: (range) =>
-      this.merge(range, this.current.keys.withinReversed(range), this.missing.toReversed(), -1),
+      this.merge(range, this.current.keys.withinReversed(range), this.deletedKeys.toReversed(), -1),
     count: (range) => this.count(range)
   }
   private readonly current: Records
-  /** The record of each key that has changed since; `undefined` if the key did not exist. */
-  private readonly previous = new Map<string, Uint8Array | undefined>()
-  /** The keys that existed, but do not exist now, in order. */
-  private readonly missing: ReadonlyArray<string>
+  /**
+   * For each key that has changed since `revision`, the record that it had then, or `undefined` if it did not
+   * exist. A key that is not in this map is unchanged.
+   */
+  private readonly oldRecords = new Map<string, Uint8Array | undefined>()
+  /** The keys that existed at `revision` but do not exist now, in ascending order. */
+  private readonly deletedKeys: ReadonlyArray<string>
 
   /**
-   * The records at `revision`, which must not be before `journal.oldestState`. If the range has had too many
-   * changes since, it returns the first revision that can be read instead.
+   * Returns the records of the range at `revision`, which must not be before `journal.oldestState`. If the
+   * range has changed too often since then, it returns a number instead: the oldest revision at which the
+   * range can be read.
    */
   static at(current: Records, journal: Journal, range: Bounds, revision: number): PastRecords | number {
-    const changes = journal.findAll(new ByteRange(range), revision)
-    return changes.length > maxUndone
-      ? journal.revisionAt(changes.at(-maxUndone - 1)!)
-      : new PastRecords(current, journal, changes, revision)
+    const changeNumbers = journal.findAll(new ByteRange(range), revision)
+    if (changeNumbers.length <= maxUndoneChanges)
+      return new PastRecords(current, journal, changeNumbers, revision)
+    const newestBeyondLimit = changeNumbers.at(-maxUndoneChanges - 1)!
+    return journal.revisionAt(newestBeyondLimit)
   }
 
-  private constructor(current: Records, journal: Journal, changes: ReadonlyArray<number>, revision: number) {
+  private constructor(
+    current: Records,
+    journal: Journal,
+    changeNumbers: ReadonlyArray<number>,
+    revision: number
+  ) {
     this.current = current
     this.revision = revision
-    for (const at of changes) {
-      const key = journal.keyAt(at)
-      // The first change of a key has the record that it had at `revision`.
-      if (!this.previous.has(key)) this.previous.set(key, journal.changeAt(at).previous)
+    for (const number of changeNumbers) {
+      const key = journal.keyAt(number)
+      // The changes are oldest first, so the first one of a key replaced the record that it had at
+      // `revision`.
+      if (!this.oldRecords.has(key)) this.oldRecords.set(key, journal.changeAt(number).previous)
     }
-    this.missing = Array.from(this.previous.keys())
+    this.deletedKeys = Array.from(this.oldRecords.keys())
       .filter((key) => this.existed(key) && current.bytesOf(key) === undefined)
       .toSorted(KeyText.compare)
   }
 
   get(key: string): Entry | undefined {
-    const bytes = this.previous.get(key)
-    if (bytes === undefined) return this.previous.has(key) ? undefined : this.current.get(key)
-    // A copy, because the caller may keep the value.
+    if (!this.oldRecords.has(key)) return this.current.get(key)
+    const bytes = this.oldRecords.get(key)
+    if (bytes === undefined) return undefined
+    // Copy the record, because the caller may keep the value, and the journal reuses its memory.
     return RecordFormat.entryIn(bytes.slice())
   }
 
   bytesOf(key: string): Uint8Array | undefined {
-    return this.previous.has(key) ? this.previous.get(key) : this.current.bytesOf(key)
+    return this.oldRecords.has(key) ? this.oldRecords.get(key) : this.current.bytesOf(key)
   }
 
+  /** Whether a key existed at `revision`. The key must either exist now or have changed since. */
   private existed(key: string): boolean {
-    return !this.previous.has(key) || this.previous.get(key) !== undefined
+    return !this.oldRecords.has(key) || this.oldRecords.get(key) !== undefined
   }
 
   /**
-   * Merges the current keys that existed with those that are missing now. Both are in the order of `sign`.
+   * Yields the keys that the range had at `revision`: the current keys that existed then, merged with the
+   * deleted ones. Both inputs and the result are ascending if `direction` is 1, and descending if it is -1.
    */
   private *merge(
     range: Bounds,
-    current: Iterable<string>,
-    missing: ReadonlyArray<string>,
-    sign: 1 | -1
+    currentKeys: Iterable<string>,
+    deletedKeys: ReadonlyArray<string>,
+    direction: 1 | -1
   ): Generator<string> {
-    const rest = missing.filter((key) => KeyRange.contains(range, key))
-    let at = 0
-    for (const key of current) {
-      while (at < rest.length && sign * KeyText.compare(rest[at]!, key) < 0) yield rest[at++]!
+    const deleted = deletedKeys.filter((key) => KeyRange.contains(range, key))
+    let next = 0
+    for (const key of currentKeys) {
+      while (next < deleted.length && direction * KeyText.compare(deleted[next]!, key) < 0) {
+        yield deleted[next]!
+        next += 1
+      }
       if (this.existed(key)) yield key
     }
-    yield* rest.slice(at)
+    yield* deleted.slice(next)
   }
 
+  /**
+   * Counts the keys that the range had at `revision`, by correcting the current count for each changed key.
+   */
   private count(range: Bounds): number {
     let count = this.current.keys.count(range)
-    for (const key of this.previous.keys()) {
+    for (const key of this.oldRecords.keys()) {
       if (!KeyRange.contains(range, key)) continue
       if (this.current.bytesOf(key) !== undefined) count -= 1
       if (this.existed(key)) count += 1

@@ -1,35 +1,27 @@
-/** The format of records, and float64 numbers at any offset. */
+/**
+ * Reads and writes _records_. A record is an `Entry` in the form of bytes, and it is the same in memory, in
+ * snapshots and in the items of a watch. All numbers are little-endian:
+ *
+ * | offset | bytes | what                              |
+ * | ------ | ----- | --------------------------------- |
+ * | 0      | 2     | length of the key                 |
+ * | 2      | 4     | length of the value               |
+ * | 6      | 8     | revision (float64)                |
+ * | 14     | 8     | createRevision (float64)          |
+ * | 22     | 8     | version (float64)                 |
+ * | 30     | 8     | lease (int64); 0 if there is none |
+ * | 38     | …     | the key, then the value           |
+ *
+ * Most functions take a `view` of a buffer with many records, and the offset `start` of one of them. Those
+ * without `start` take an array that begins with the record.
+ *
+ * The file ends with `read` and `write` for a float64 at any offset, which the codecs of commands and watches
+ * use too.
+ */
 import type { Entry } from "./Entry.ts"
 import * as KvKey from "./KvKey.ts"
 
-// These eight bytes are reused, because creating a `DataView` for a small message takes longer than reading
-// it.
-const scratch = new Uint8Array(8)
-const scratchView = new DataView(scratch.buffer)
-
-export const read = (bytes: Uint8Array, at: number): number => {
-  for (let i = 0; i < 8; i++) scratch[i] = bytes[at + i]!
-  return scratchView.getFloat64(0, true)
-}
-
-export const write = (bytes: Uint8Array, at: number, value: number): void => {
-  scratchView.setFloat64(0, value, true)
-  for (let i = 0; i < 8; i++) bytes[at + i] = scratch[i]!
-}
-
-// A record is an `Entry` as bytes, which are the same in memory and in a snapshot. Little-endian; numbers of
-// 8 bytes are float64:
-//
-// | offset | bytes | what |
-// | --- | --- | --- |
-// | 0 | 2 | length of the key |
-// | 2 | 4 | length of the value |
-// | 6 | 8 | revision |
-// | 14 | 8 | createRevision |
-// | 22 | 8 | version |
-// | 30 | 8 | lease (int64); 0 if there is none |
-// | 38 | … | the key, then the value |
-
+/** The size of the fields before the key. */
 export const headerBytes = 38
 
 const valueLengthAt = 2
@@ -46,18 +38,21 @@ export const revisionOf = (view: DataView, start: number): number => view.getFlo
 
 const numbersAt = { revision: revisionAt, createRevision: createRevisionAt, version: versionAt }
 
-/** A number of a record that begins `bytes`. */
+/** Reads a numeric field of the record with which `bytes` begins. */
 export const numberIn = (bytes: Uint8Array, name: keyof typeof numbersAt): number =>
   read(bytes, numbersAt[name])
 
 /** The lease of the record at `start`; `null` if it has none. */
 export const leaseOf = (view: DataView, start: number): bigint | null =>
-  // Most records have no lease, and a bigint is allocated.
+  // Reading a bigint allocates it. Most records have no lease, so first test the two halves for 0.
   (view.getInt32(start + leaseAt, true) | view.getInt32(start + leaseAt + 4, true)) === 0
     ? null
     : view.getBigInt64(start + leaseAt, true)
 
-/** The key of the record at `start`; `view` is of the same bytes. Throws a `SchemaError` if it is invalid. */
+/**
+ * The key of the record at `start`. `view` must cover the same memory as `bytes`. Throws a `SchemaError` if
+ * the key is empty or too long.
+ */
 export const keyOf = (bytes: Uint8Array, view: DataView, start: number): string => {
   const keyStart = start + headerBytes
   return KvKey.fromBytes(bytes, keyStart, keyStart + keyLengthOf(view, start))
@@ -69,7 +64,7 @@ export const valueOf = (bytes: Uint8Array, view: DataView, start: number): Uint8
   return bytes.subarray(valueStart, valueStart + valueLengthOf(view, start))
 }
 
-/** The length of the record at `start`. */
+/** The size of the whole record at `start`, including its header. */
 export const lengthOf = (view: DataView, start: number): number =>
   headerBytes + keyLengthOf(view, start) + valueLengthOf(view, start)
 
@@ -77,7 +72,7 @@ export const lengthOf = (view: DataView, start: number): number =>
 export const isComplete = (view: DataView, start: number): boolean =>
   start + headerBytes <= view.byteLength && start + lengthOf(view, start) <= view.byteLength
 
-/** The numbers of a record. */
+/** The fields of a record that come before its key. */
 export interface Header {
   readonly keyLength: number
   readonly valueLength: number
@@ -96,13 +91,23 @@ export const writeHeader = (view: DataView, start: number, header: Header): void
   view.setBigInt64(start + leaseAt, header.lease ?? 0n, true)
 }
 
-/** Makes the record at `start` the next version of a previous record of the same key. */
-export const succeed = (view: DataView, start: number, previous: DataView, previousStart: number): void => {
-  view.setFloat64(start + createRevisionAt, previous.getFloat64(previousStart + createRevisionAt, true), true)
-  view.setFloat64(start + versionAt, previous.getFloat64(previousStart + versionAt, true) + 1, true)
+/**
+ * Makes the record at `start` the next version of the record that it replaces: it inherits that record's
+ * `createRevision`, and its `version` is one higher.
+ */
+export const makeNextVersion = (
+  view: DataView,
+  start: number,
+  previous: DataView,
+  previousStart: number
+): void => {
+  const createRevision = previous.getFloat64(previousStart + createRevisionAt, true)
+  const previousVersion = previous.getFloat64(previousStart + versionAt, true)
+  view.setFloat64(start + createRevisionAt, createRevision, true)
+  view.setFloat64(start + versionAt, previousVersion + 1, true)
 }
 
-/** The entry of the record at `start`, whose key and value are given. */
+/** The entry of the record at `start`. The caller supplies the key and the value. */
 export const entryOf = (view: DataView, start: number, key: string, value: Uint8Array): Entry => ({
   key,
   value,
@@ -112,7 +117,10 @@ export const entryOf = (view: DataView, start: number, key: string, value: Uint8
   lease: leaseOf(view, start)
 })
 
-/** The record of a deletion: it has version 0 and no value. `previous` is the deleted record. */
+/**
+ * Makes the record that tells watches that the record `previous` was deleted at `revision`. It has the same
+ * key, no value, and version 0, which no existing key has.
+ */
 export const deletionOf = (previous: Uint8Array, revision: number): Uint8Array => {
   const keyLength = previous[0]! + 256 * previous[1]!
   const record = previous.slice(0, headerBytes + keyLength)
@@ -134,6 +142,25 @@ export const entryIn = (bytes: Uint8Array): Entry => {
   return entryOf(view, 0, keyOf(bytes, view, 0), valueOf(bytes, view, 0))
 }
 
-/** A view of a record's header and key. */
-export const headOf = (record: Uint8Array): Uint8Array =>
-  record.subarray(0, headerBytes + record[0]! + 256 * record[1]!)
+/** A view of a record's header and key, without its value. */
+export const headOf = (record: Uint8Array): Uint8Array => {
+  const keyLength = record[0]! + 256 * record[1]!
+  return record.subarray(0, headerBytes + keyLength)
+}
+
+// `read` and `write` copy through these eight bytes, because creating a `DataView` for a small message takes
+// longer than reading the message.
+const scratch = new Uint8Array(8)
+const scratchView = new DataView(scratch.buffer)
+
+/** Reads a little-endian float64 at the offset `at`. */
+export const read = (bytes: Uint8Array, at: number): number => {
+  for (let i = 0; i < 8; i++) scratch[i] = bytes[at + i]!
+  return scratchView.getFloat64(0, true)
+}
+
+/** Writes a little-endian float64 at the offset `at`. */
+export const write = (bytes: Uint8Array, at: number, value: number): void => {
+  scratchView.setFloat64(0, value, true)
+  for (let i = 0; i < 8; i++) bytes[at + i] = scratch[i]!
+}

@@ -1,14 +1,22 @@
 /**
- * The newest record of each key, in shared pages (docs/decisions/key-value-store.md). `HashIndex` finds a
- * key's record.
+ * Stores the newest record of each key for `KvStore`. A _record_ is an entry in the form of bytes
+ * (`RecordFormat`). Many records share one buffer, a `Page`, and `HashIndex` finds the page and offset of a
+ * key's record. docs/decisions/key-value-store.md explains why entries are not objects.
  *
- * It works like a copying garbage collector. New records go to the newest page of the nursery. Many values
- * are overwritten soon, so a page is checked only after a few later ones are full: if less than half of it is
- * used, its records move to another page. The same happens whenever a later page gets less than half used. So
- * pages take at most about twice the size of their records.
+ * A write appends a new record, and leaves the old one behind, dead. The space is reclaimed as in a copying
+ * garbage collector:
  *
- * An empty page is reused, unless a fork for a snapshot, or a caller that has read a value, may still use its
- * bytes. The chunks of a restored snapshot become pages without a copy.
+ * 1. New records go to the _nursery_, which consists of the few newest pages. Many values are overwritten soon,
+ *    so it would be wasteful to move records out of these pages.
+ * 2. A page that leaves the nursery is _sealed_.
+ * 3. As soon as a sealed page is _sparse_, which means less than half live, it is _evacuated_: its live records
+ *    are copied to another page, the _to-space_. So the pages take at most about twice the size of the live
+ *    records.
+ * 4. An evacuated page is reused, unless it is _pinned_, because someone may have kept a view of its bytes. If a
+ *    _fork_ (a copy-on-write view of the heap, as for a snapshot) can still read the page, the reuse must
+ *    wait.
+ *
+ * The chunks of a restored snapshot become pages without being copied.
  */
 import { HashIndex, type Position } from "./HashIndex.ts"
 import { reject } from "./Invalid.ts"
@@ -18,22 +26,26 @@ import * as RecordFormat from "./RecordFormat.ts"
 
 const pageBytes = 64 * 1024
 
-/** A longer record has a page of its own. */
+/** The largest record that is written to a shared page. A larger one gets a page of its own. */
 const maxSmallBytes = pageBytes / 8
 
-/** Whether a record is alone in its buffer. Such a record never changes, so it may be kept without a copy. */
+/**
+ * Whether a record is large and alone in its buffer. Such a buffer is never reused, so the record may be kept
+ * without a copy.
+ */
 export const hasOwnPage = (record: Uint8Array | undefined): boolean =>
   record !== undefined && record.byteLength > maxSmallBytes && record.byteLength === record.buffer.byteLength
 
 /** The number of pages in the nursery. */
 const nurseryPages = 8
 
-/** The number of empty pages that are kept for reuse. */
+/** The most empty pages that each of `freeList` and `retired` keeps for reuse. */
 const maxFreePages = 32
 
 /**
- * Called with each change. `record` is `undefined` if the key was deleted, and `previous` if it is new. They
- * are views, for use during the call, unless {@link hasOwnPage}.
+ * Called for each put and deletion. `record` is `undefined` if the key was deleted, and `previous` is
+ * `undefined` if the key is new. Both are views that are valid only during the call, unless {@link hasOwnPage}
+ * is true for them.
  */
 export type OnChange = (
   key: string,
@@ -49,27 +61,34 @@ export class RecordHeap {
   onChange: OnChange | undefined
   private readonly index = new HashIndex()
   private readonly probe = new KeyProbe()
-  /** The key of a record that moves, which can happen during a lookup with `probe`. */
-  private readonly evacuationProbe = new KeyProbe()
-  /** The oldest page first. New records go to the last one. */
-  private nursery: ReadonlyArray<Page> = []
-  private allocationPage: Page | undefined
-  /** Empty pages that can be reused. */
-  private readonly freeList: Array<Page> = []
-  /** Empty pages. A fork can still contain their old records. */
-  private readonly retired: Array<Page> = []
-  /** The number of forks so far, as in epoch-based reclamation. */
-  private epoch = 0
-  /** The epoch of each fork. Weak, so that it does not keep unused forks in memory. */
-  private readonly epochs = new WeakMap<HashIndex, number>()
-  /** The epochs of forks that have not ended. */
-  private readonly liveEpochs = new Set<number>()
   /**
-   * The largest in `liveEpochs`; 0 if there is none. No fork contains records of pages that were started
-   * after it.
+   * Holds the key of a record that is being moved. `probe` cannot be used for that, because `put` still needs
+   * it after `pageFor`, which may evacuate a page.
    */
-  private newestEpoch = 0
-  /** The page for records that have to move. */
+  private readonly evacuationProbe = new KeyProbe()
+  /** The pages of the nursery, oldest first. */
+  private readonly nursery: Array<Page> = []
+  /** The last page of the nursery, to which new records are appended. */
+  private allocationPage: Page | undefined
+  /** Evacuated pages that can be reused at once. */
+  private readonly freeList: Array<Page> = []
+  /** Evacuated pages that cannot be reused yet, because a fork may still read their old records. */
+  private readonly retired: Array<Page> = []
+  /**
+   * The number of forks taken so far. As in epoch-based reclamation, each page notes the epoch in which it
+   * was put to use, and each fork begins a new epoch. A fork can therefore refer only to pages of earlier
+   * epochs.
+   */
+  private epoch = 0
+  /** The epoch that each fork began. The map is weak, so that it does not keep abandoned forks in memory. */
+  private readonly forkEpochs = new WeakMap<HashIndex, number>()
+  /** The epochs of the forks that have not ended, in ascending order. */
+  private readonly liveEpochs = new Set<number>()
+  /** The last of `liveEpochs`, or 0 if there is none. */
+  private newestLiveEpoch = 0
+  /**
+   * The page to which evacuated records are appended. This field is last, because `emptyPage` uses others.
+   */
   private toSpace = this.emptyPage()
 
   /** The number of keys. */
@@ -77,16 +96,18 @@ export class RecordHeap {
     return this.index.size
   }
 
-  /** Puts a copy of `value` under `key`. Returns whether the key is new. */
+  /** Puts a copy of `value` under `key`. Returns whether the key is new. Throws if the key is invalid. */
   put(key: string, value: Uint8Array, revision: number, lease: bigint | null = null): boolean {
-    const sought = this.probe.ofText(key)
-    if (sought.length === 0) throw new RangeError(`invalid key "${key}"`)
-    const page = this.pageFor(RecordFormat.headerBytes + sought.length + value.byteLength)
-    const start = page.write(sought, value, revision, lease)
-    const previous = this.index.set(sought, page, start)
-    if (previous !== undefined) page.succeed(start, previous.page, previous.start)
+    const encodedKey = this.probe.ofText(key)
+    // A probe loads an invalid key as an empty one.
+    if (encodedKey.length === 0) throw new RangeError(`invalid key "${key}"`)
+    const page = this.pageFor(RecordFormat.headerBytes + encodedKey.length + value.byteLength)
+    const start = page.write(encodedKey, value, revision, lease)
+    const previous = this.index.set(encodedKey, page, start)
+    if (previous !== undefined) page.makeNextVersion(start, previous.page, previous.start)
     this.onChange?.(key, revision, page.record(start), recordAt(previous))
-    this.release(previous?.page)
+    // This comes last, because it can free the page of the previous record, which the steps above read.
+    this.evacuateIfSparse(previous?.page)
     return previous === undefined
   }
 
@@ -95,38 +116,41 @@ export class RecordHeap {
     const previous = this.index.delete(this.probe.ofText(key))
     if (previous === undefined) return false
     this.onChange?.(key, revision, undefined, recordAt(previous))
-    this.release(previous.page)
+    this.evacuateIfSparse(previous.page)
     return true
   }
 
-  /** The current state. The next write changes it. */
+  /** The index of the current records. Every write changes it. */
   current(): HashIndex {
     return this.index
   }
 
-  /** A copy of the current state, which does not change until `endFork`. */
+  /** A copy-on-write view of the current records, which stays unchanged until `endFork`. */
   fork(): HashIndex {
     const fork = this.index.fork()
     this.epoch += 1
-    this.newestEpoch = this.epoch
-    this.epochs.set(fork, this.epoch)
+    this.newestLiveEpoch = this.epoch
+    this.forkEpochs.set(fork, this.epoch)
     this.liveEpochs.add(this.epoch)
     return fork
   }
 
-  /** The fork is no longer used, so its memory can be reused. */
+  /** Allows the pages of a fork to be reused. The fork must not be read afterwards. */
   endFork(fork: HashIndex): void {
-    this.liveEpochs.delete(this.epochs.get(fork) ?? 0)
-    this.newestEpoch = 0
-    // They are in ascending order.
-    for (const number of this.liveEpochs) this.newestEpoch = number
-    // Pages of other forks are left to the garbage collector, because those forks may never end.
-    for (const page of this.retired.splice(0)) if (!this.isInFork(page)) recycle(page, this.freeList)
+    this.liveEpochs.delete(this.forkEpochs.get(fork) ?? 0)
+    this.newestLiveEpoch = 0
+    for (const epoch of this.liveEpochs) this.newestLiveEpoch = epoch
+    // Retired pages that another fork can still read are left to the garbage collector, because that fork may
+    // never end.
+    const retired = this.retired.splice(0)
+    for (const page of retired) if (!this.isInFork(page)) keepForReuse(page, this.freeList)
   }
 
   /**
-   * Adds the complete records from `start`, at most `maxRecords`, without a copy. Returns their end. The
-   * bytes must not change after that. Throws a `SchemaError` if a key is invalid or exists.
+   * Makes a page of the records in a chunk of a snapshot, beginning at the offset `start`. It stops after
+   * `maxRecords`, or at a record that the chunk cuts off, and returns the offset at which it stopped. The
+   * records are not copied, so `bytes` must not change afterwards. Throws a `SchemaError` if a key is empty
+   * or already has a record.
    */
   addChunk(bytes: Uint8Array, start: number, maxRecords: number, onLeased: OnLeased): number {
     const page = Page.borrowed(bytes, start)
@@ -138,37 +162,41 @@ export class RecordHeap {
   }
 
   /**
-   * Finds, checks and indexes the records in one loop. If its callers had loops over the records too, V8
-   * would compile this code into each of them. That cost a node with 100,000 keys about 7 % of the CPU time
-   * of its start.
+   * Checks and indexes the records of a chunk, and returns their end. All work for a record is deliberately
+   * in this one loop. If the callers had loops over the records too, V8 would compile this code into each of
+   * them. We measured that as about 7 % of the CPU time at the start of a node with 100,000 keys.
    */
   private indexRecords(page: Page, start: number, maxRecords: number, onLeased: OnLeased): number {
     const { bytes, view } = page
-    let end = start
-    for (let left = maxRecords; left > 0 && RecordFormat.isComplete(view, end); left--) {
-      const lease = RecordFormat.leaseOf(view, end)
-      if (RecordFormat.keyLengthOf(view, end) === 0) reject("a key must not be empty")
-      if (lease !== null) onLeased(RecordFormat.keyOf(bytes, view, end), lease)
-      if (this.index.set(page.probeAt(end, this.probe), page, end) !== undefined)
-        reject(`the key ${JSON.stringify(RecordFormat.keyOf(bytes, view, end))} has two records`)
-      end += page.lengthOf(end)
+    let at = start
+    for (let left = maxRecords; left > 0 && RecordFormat.isComplete(view, at); left--) {
+      const lease = RecordFormat.leaseOf(view, at)
+      if (RecordFormat.keyLengthOf(view, at) === 0) reject("a key must not be empty")
+      if (lease !== null) onLeased(RecordFormat.keyOf(bytes, view, at), lease)
+      const duplicate = this.index.set(page.probeAt(at, this.probe), page, at)
+      if (duplicate !== undefined)
+        reject(`the key ${JSON.stringify(RecordFormat.keyOf(bytes, view, at))} has two records`)
+      at += page.lengthOf(at)
     }
-    return end
+    return at
   }
 
-  /** A record of this page, if there is one, is no longer used. */
-  private release(page: Page | undefined): void {
+  /** Called with the page of the record that a write has replaced or deleted, if there was such a record. */
+  private evacuateIfSparse(page: Page | undefined): void {
     if (page?.isSealed === true && page.isSparse) this.evacuate(page)
   }
 
+  /** Returns a page with room for a new record of this size. */
   private pageFor(bytes: number): Page {
     if (bytes > maxSmallBytes) return this.largeObjectPage(bytes)
     if (this.allocationPage?.hasCapacityFor(bytes) === true) return this.allocationPage
-    const [oldest, ...others] = this.nursery
-    const isFull = oldest !== undefined && this.nursery.length === nurseryPages
-    if (isFull) this.seal(oldest)
+    if (this.nursery.length === nurseryPages) {
+      // Sealing may free the oldest page, which `emptyPage` can then reuse.
+      const oldest = this.nursery.shift()!
+      this.seal(oldest)
+    }
     const page = this.emptyPage()
-    this.nursery = [...(isFull ? others : this.nursery), page]
+    this.nursery.push(page)
     this.allocationPage = page
     return page
   }
@@ -177,7 +205,10 @@ export class RecordHeap {
     return this.register(this.freeList.pop() ?? new Page(new Uint8Array(pageBytes)))
   }
 
-  /** A page for a single large record. It is pinned because the journal keeps a view of it. */
+  /**
+   * A page for a single large record. It is pinned because the journal of recent changes keeps a view of such
+   * a record instead of a copy.
+   */
   private largeObjectPage(bytes: number): Page {
     const page = this.register(new Page(new Uint8Array(bytes)))
     page.isSealed = true
@@ -190,39 +221,45 @@ export class RecordHeap {
     return page.reset(this.epoch)
   }
 
-  /** A page gets no more records. */
+  /** Marks a page as finished. From now on, it is evacuated as soon as it is sparse. */
   private seal(page: Page): void {
     page.isSealed = true
     if (page.isSparse) this.evacuate(page)
   }
 
+  /** Moves the live records out of a page, and removes it from the heap. */
   private evacuate(page: Page): void {
     if (page.liveBytes > 0) for (const start of page.starts()) this.evacuateRecord(page, start)
     this.index.removePage(page)
-    if (!page.isPinned) recycle(page, this.isInFork(page) ? this.retired : this.freeList)
+    if (!page.isPinned) keepForReuse(page, this.isInFork(page) ? this.retired : this.freeList)
   }
 
   /** Whether a fork that has not ended can contain a record of this page. */
   private isInFork(page: Page): boolean {
-    return page.epoch < this.newestEpoch
+    return page.epoch < this.newestLiveEpoch
   }
 
-  /** Moves a record to another page, if it is used. */
+  /** Moves a record to the to-space if it is live, that is, if the index still points to it. */
   private evacuateRecord(page: Page, start: number): void {
     const isLive = this.index.find(
       page.probeAt(start, this.evacuationProbe),
-      (itsPage, itsStart) => itsPage === page && itsStart === start
+      (indexedPage, indexedStart) => indexedPage === page && indexedStart === start
     )
     if (isLive !== true) return
     const record = page.record(start)
-    // This may move other records, so the key is looked up again afterwards.
+    // This can evacuate another page, which overwrites `evacuationProbe`. So the key is loaded again
+    // afterwards.
     const toSpace = this.toSpaceFor(record.byteLength)
-    this.index.set(page.probeAt(start, this.evacuationProbe), toSpace, toSpace.append(record))
+    const key = page.probeAt(start, this.evacuationProbe)
+    const newStart = toSpace.append(record)
+    this.index.set(key, toSpace, newStart)
   }
 
+  /** Returns a page with room for an evacuated record of this size. */
   private toSpaceFor(bytes: number): Page {
     if (bytes > maxSmallBytes) return this.largeObjectPage(bytes)
     if (!this.toSpace.hasCapacityFor(bytes)) {
+      // Replace the to-space before sealing it, because sealing may move its own records to the new one.
       const full = this.toSpace
       this.toSpace = this.emptyPage()
       this.seal(full)
@@ -234,6 +271,6 @@ export class RecordHeap {
 const recordAt = (position: Position | undefined): Uint8Array | undefined =>
   position?.page.record(position.start)
 
-const recycle = (page: Page, pages: Array<Page>): void => {
+const keepForReuse = (page: Page, pages: Array<Page>): void => {
   if (pages.length < maxFreePages) pages.push(page)
 }

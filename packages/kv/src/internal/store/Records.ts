@@ -1,16 +1,22 @@
-/** All records at one time, for reads: the current ones of a `KvStore`, or those of a fork. */
+/**
+ * Read access to all records of the key-value store at one revision. A _record_ is an entry in the form of
+ * bytes (`RecordFormat`). An instance shows either the current state of a `KvStore`, which changes with each
+ * write, or a fork of it, which does not.
+ */
 import type { Entry } from "./Entry.ts"
 import type { HashIndex } from "./HashIndex.ts"
 import type { KeyOrder } from "./KeyOrder.ts"
 import { KeyProbe } from "./KvKey.ts"
 
-/** Records that can be read, current or past ones. */
+/** What a range read needs. `PastRecords` implements it too, for an older revision. */
 export interface ReadableRecords extends Pick<Records, "revision" | "get" | "bytesOf"> {
   readonly keys: Pick<KeyOrder, "within" | "withinReversed" | "count">
 }
 
 export class Records {
+  /** Finds the record of a key. */
   readonly index: HashIndex
+  /** The keys in sorted order, for ranges. */
   readonly keys: KeyOrder
   /** The revision of the last write or deletion; 0 if there was none. */
   revision: number
@@ -27,7 +33,10 @@ export class Records {
     return this.index.size
   }
 
-  /** The entry of a key. Its value may be kept, but not changed. */
+  /**
+   * The entry of a key. The caller may keep its value, but must not change it. The value is a view, so this
+   * pins its page, which is then never reused.
+   */
   get(key: string): Entry | undefined {
     return this.index.find(this.probe.ofText(key), (page, start) => page.pin(start, key))
   }
@@ -37,7 +46,10 @@ export class Records {
     return this.index.find(this.probe.ofText(key), (page, start) => page.revisionOf(start))
   }
 
-  /** The record of a key as bytes. They are a view, for use before the next write. */
+  /**
+   * A view of a key's record. Unlike `get`, this pins no page, so the view is valid only until the next
+   * write.
+   */
   bytesOf(key: string): Uint8Array | undefined {
     return this.index.find(this.probe.ofText(key), (page, start) => page.record(start))
   }

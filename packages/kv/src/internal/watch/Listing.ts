@@ -1,8 +1,12 @@
 /**
- * The entries of a range at one revision, in items of limited size.
+ * Lists the entries that a range has at one revision, for a `Watch` that begins with them. They are sent as
+ * items of limited size, and writes can happen between two items.
  *
- * Most ranges need one item, which is read from the current records. A larger range takes a fork of them, as
- * a snapshot does. Without a fork, the records come from the journal while it has them.
+ * Most ranges fit into one item, which is read from the current records. For a larger range, the listing
+ * takes a _fork_ of the records: a copy-on-write view that later writes do not change. A listing that has no
+ * fork, for example because it was asked for an older revision, reconstructs the records from the _journal_,
+ * the node's limited history of recent changes. If the journal no longer reaches the revision, the listing
+ * cannot be completed.
  */
 import { Overloaded } from "@effect-raft/core/RaftError"
 import type { Bounds } from "../store/KeyRange.ts"
@@ -10,18 +14,28 @@ import type { KvStore } from "../store/KvStore.ts"
 import type { ReadableRecords, Records } from "../store/Records.ts"
 import * as WatchCodec from "./WatchCodec.ts"
 
+/** An item is full once its records have reached this size. */
 const maxItemBytes = 64 * 1024
 
-/** How many quarters of the history may be written before the next item is read. */
-const maxUnread = 8
+/**
+ * A listing loses its fork if its client reads no item while more than this many quarters of the journal's
+ * capacity are written.
+ */
+const maxIdleQuarters = 8
 
-/** The most forks of a node: each can keep all records that were replaced since. */
+/**
+ * The most listings of one node that may have a fork at once. Each fork can keep all records in memory that
+ * have been replaced since it was taken.
+ */
 export const maxForks = 64
 
-/** The state of a node. */
+/** What a listing needs from its node. */
 export interface ListedNode {
   readonly store: KvStore
-  /** The records of a range at a revision; a number if the node does not have them. */
+  /**
+   * The records of a range at a revision. If the node cannot read that revision, it returns the oldest one
+   * that it can read instead.
+   */
   readonly recordsAt: (range: Bounds, revision: number) => ReadableRecords | number
   /** The number of listings that have a fork. */
   forks: number
@@ -29,43 +43,47 @@ export interface ListedNode {
 
 export class Listing {
   readonly revision: number
+  /** Whether `next` has returned the last item. */
   isDone = false
   private readonly node: ListedNode
-  /** What is left of the range. */
-  private range: Bounds
+  /** The part of the range that has not been listed yet. */
+  private remaining: Bounds
   private fork: Records | undefined
+  /** Releases `fork`. It remembers the store that was forked, because a restore replaces `node.store`. */
   private endFork: (() => void) | undefined
   /** The number of calls of `onQuarter` since the last item. */
-  private unread = 0
+  private idleQuarters = 0
 
   constructor(node: ListedNode, range: Bounds, revision: number) {
     this.node = node
-    this.range = range
+    this.remaining = range
     this.revision = revision
   }
 
   /**
-   * The next item; `undefined` if the node does not have the records any more. Throws `Overloaded` if there
-   * are too many forks.
+   * Returns the next encoded item, or `undefined` if the node no longer has the records of the revision.
+   * Throws `Overloaded` if the listing needs a fork and the node already has `maxForks`.
    */
   next(): Uint8Array | undefined {
-    const records = this.fork ?? this.node.recordsAt(this.range, this.revision)
+    const records = this.fork ?? this.node.recordsAt(this.remaining, this.revision)
     if (typeof records === "number") return undefined
-    this.unread = 0
+    this.idleQuarters = 0
     const found: Array<Uint8Array> = []
     let bytes = 0
-    let last = ""
-    for (const key of records.keys.within(this.range)) {
+    let lastKey = ""
+    for (const key of records.keys.within(this.remaining)) {
       if (bytes >= maxItemBytes) {
-        this.range = { from: `${last}\0`, to: this.range.to }
+        // The next item continues with the first key after `lastKey`.
+        this.remaining = { from: `${lastKey}\0`, to: this.remaining.to }
         const item = WatchCodec.encodeEntries(this.revision, found, false)
+        // The current records may have changed by the time of the next item.
         if (records === this.node.store.current) this.takeFork()
         return item
       }
       const record = records.bytesOf(key)!
       found.push(record)
       bytes += record.byteLength
-      last = key
+      lastKey = key
     }
     this.close()
     this.isDone = true
@@ -87,14 +105,15 @@ export class Listing {
   }
 
   /**
-   * Another quarter of the history was written. A fork takes more and more memory, so it ends if it is not
-   * read.
+   * Called each time a quarter of the journal's capacity has been written. The memory that only the fork
+   * still needs grows with the writes, so a client that has stopped reading must not keep its fork forever.
    */
   onQuarter(): void {
-    this.unread += 1
-    if (this.unread > maxUnread) this.close()
+    this.idleQuarters += 1
+    if (this.idleQuarters > maxIdleQuarters) this.close()
   }
 
+  /** Releases the fork, if there is one. A later `next` must then get the records from the node again. */
   close(): void {
     this.endFork?.()
     this.endFork = undefined

@@ -1,14 +1,17 @@
 /**
- * The request of a watch, and the binary form of the items that a node sends.
+ * The request with which a client opens a watch, and the binary form of the _items_ that the node sends back.
+ * `Watch` produces the items, and `WatchStreams` and `LocalWatch` decode them.
  *
- * An item has one byte for its kind, a revision (float64) and records (`RecordFormat`):
+ * An item consists of one byte for its kind, a revision (float64), and records. A _record_ is an entry in the
+ * form of bytes (`RecordFormat`). The kinds are:
  *
- * - 0, changes: their revision. For each change, the new record, a byte that is 1 if the previous record
- *   follows, and that record.
- * - 1, entries: the state's revision, and records in key order. More items with entries follow.
+ * - 0, changes: the changes of that revision. Each consists of the new record, a byte that is 1 if the previous
+ *   record follows, and then that record. A deletion is a record with version 0.
+ * - 1, entries: some of the records that the range has at that revision, in key order. More entries follow.
  * - 2, last entries: like 1, but no more entries follow.
- * - 3, compacted: the first revision after which the node has all changes, and no records.
- * - 4, part of the changes: like 0, but more items with changes of this revision follow.
+ * - 3, compacted: the node does not have what the client needs next. The revision is the lowest `after` that it
+ *   could have served, and there are no records.
+ * - 4, part of the changes: like 0, but more changes of the same revision follow. The last part has kind 0.
  */
 import { ByteSlab } from "@effect-raft/core/unstable"
 import * as Schema from "effect/Schema"
@@ -20,12 +23,12 @@ import * as RecordFormat from "../store/RecordFormat.ts"
 import type { Change, Changes } from "../Changes.ts"
 
 /**
- * The entries before the changes:
+ * Whether the node sends all entries of the range before it sends changes:
  *
- * - "None": there are none. If the node does not have all changes after `after`, the watch ends.
- * - "IfCompacted": all entries, if the node does not have all changes after `after`.
- * - "First": all entries at a revision from `after` on.
- * - "Exact": all entries at the revision `after`. If the node does not have them, the watch ends.
+ * - "None": never. If the node does not have all changes since the revision `after`, the watch ends.
+ * - "IfCompacted": only if the node does not have all changes since `after`.
+ * - "First": always, at a revision that is `after` or later.
+ * - "Exact": always, at exactly the revision `after`. If the node does not have that state, the watch ends.
  */
 const EntriesBefore = Schema.Literals(["None", "IfCompacted", "First", "Exact"])
 
@@ -34,12 +37,12 @@ export const WatchRequest = Schema.Struct({
   range: Range,
   after: Schema.Natural,
   entries: EntriesBefore,
-  /** Whether changes have the previous records. */
+  /** Whether each change also carries the record that it replaced. */
   previous: Schema.Boolean
 })
 export type WatchRequest = typeof WatchRequest.Type
 
-/** What a node sends. */
+/** A decoded item. */
 export type Item =
   | Changes
   | {
@@ -50,34 +53,43 @@ export type Item =
     }
   | { readonly _tag: "Compacted"; readonly oldest: number }
 
+/** The kind is at offset 0, and the revision takes the rest of the header. */
+const revisionOffset = 1
 const headerBytes = 9
 const kinds = { changes: 0, entries: 1, lastEntries: 2, compacted: 3, part: 4 }
 const hasPrevious = new Uint8Array([1])
 const hasNoPrevious = new Uint8Array([0])
 
-/** Small, because a value that a watcher in this process keeps is a view of it. */
+/**
+ * Items are cut from shared buffers of this size. The buffers are small, because a watcher in this process
+ * gets its values as views of them, and each value that it keeps holds a whole buffer in memory.
+ */
 const slab = new ByteSlab(8 * 1024)
 
-const itemOf = (kind: number, revision: number, parts: ReadonlyArray<Uint8Array>): Uint8Array => {
-  const bytes = slab.take(parts.reduce((total, part) => total + part.byteLength, headerBytes))
+const encodeItem = (kind: number, revision: number, pieces: ReadonlyArray<Uint8Array>): Uint8Array => {
+  const size = pieces.reduce((total, piece) => total + piece.byteLength, headerBytes)
+  const bytes = slab.take(size)
   bytes[0] = kind
-  RecordFormat.write(bytes, 1, revision)
+  RecordFormat.write(bytes, revisionOffset, revision)
   let filled = headerBytes
-  for (const part of parts) {
-    bytes.set(part, filled)
-    filled += part.byteLength
+  for (const piece of pieces) {
+    bytes.set(piece, filled)
+    filled += piece.byteLength
   }
   return bytes
 }
 
-/** Encodes changes. Without changes, it says that there are none up to `revision`. */
+/**
+ * Encodes the changes of a revision, or a part of them if `hasMore` is set. An empty list makes a _progress
+ * notice_, which says that the range has not changed up to `revision`.
+ */
 export const encodeChanges = (
   revision: number,
   changes: ReadonlyArray<RawChange>,
   withPrevious: boolean,
   hasMore = false
 ): Uint8Array =>
-  itemOf(
+  encodeItem(
     hasMore ? kinds.part : kinds.changes,
     revision,
     changes.flatMap(({ previous, record }) =>
@@ -89,35 +101,42 @@ export const encodeEntries = (
   revision: number,
   records: ReadonlyArray<Uint8Array>,
   isLast: boolean
-): Uint8Array => itemOf(isLast ? kinds.lastEntries : kinds.entries, revision, records)
+): Uint8Array => encodeItem(isLast ? kinds.lastEntries : kinds.entries, revision, records)
 
-export const encodeCompacted = (oldest: number): Uint8Array => itemOf(kinds.compacted, oldest, [])
+export const encodeCompacted = (oldest: number): Uint8Array => encodeItem(kinds.compacted, oldest, [])
 
 /** Whether an item says that the node lacks the requested history. */
 export const isCompacted = (bytes: Uint8Array): boolean => bytes[0] === kinds.compacted
 
 /**
- * A decoder for the items of one subscription. It joins the parts of a revision, and returns `undefined`
- * until it has all.
+ * Returns a decoder for the items of one subscription. If the changes of a revision come in parts, it returns
+ * `undefined` for each part but the last, and then all changes together.
  */
 export const decoder = (): ((bytes: Uint8Array) => Item | undefined) => {
-  let parts: Array<ReadonlyArray<Change>> = []
+  /** The changes of the parts that have arrived so far, until their revision is complete. */
+  let pendingParts: Array<ReadonlyArray<Change>> = []
   return (bytes) => {
-    if (bytes[0] === kinds.part) return void parts.push(changesIn(new Reader(bytes)))
+    if (bytes[0] === kinds.part) {
+      pendingParts.push(changesIn(new Reader(bytes)))
+      return undefined
+    }
     const item = decode(bytes)
-    if (parts.length === 0) return item
-    const before = parts
-    parts = []
-    // Anything else means that the rest was compacted.
-    return item._tag === "Changes"
-      ? { _tag: "Changes", revision: item.revision, changes: [...before, item.changes].flat() }
-      : item
+    if (pendingParts.length === 0) return item
+    const earlierParts = pendingParts
+    pendingParts = []
+    // Any other item means that the node has lost the rest of the revision, and ends the watch or starts over
+    // with the entries. The incomplete revision is dropped.
+    if (item._tag !== "Changes") return item
+    return { _tag: "Changes", revision: item.revision, changes: [...earlierParts, item.changes].flat() }
   }
 }
 
-/** Decodes an item that is not a part. Values are views of its bytes. */
+/**
+ * Decodes one item. The values in the result are views of `bytes`. Throws a `SchemaError` for an unknown
+ * kind, and for a part of a revision, which only `decoder` handles.
+ */
 export const decode = (bytes: Uint8Array): Item => {
-  const revision = RecordFormat.read(bytes, 1)
+  const revision = RecordFormat.read(bytes, revisionOffset)
   switch (bytes[0]) {
     case kinds.changes:
       return { _tag: "Changes", revision, changes: changesIn(new Reader(bytes)) }
@@ -136,7 +155,7 @@ export const decode = (bytes: Uint8Array): Item => {
   }
 }
 
-/** Reads the records of an item. */
+/** Reads the contents of an item from front to back, beginning after its header. */
 class Reader {
   private readonly bytes: Uint8Array
   private readonly view: DataView
@@ -152,7 +171,9 @@ class Reader {
   }
 
   byte(): number {
-    return this.bytes[this.at++]!
+    const byte = this.bytes[this.at]!
+    this.at += 1
+    return byte
   }
 
   entry(): Entry {
@@ -177,11 +198,13 @@ const changesIn = (reader: Reader): ReadonlyArray<Change> => {
   const changes: Array<Change> = []
   while (reader.hasMore) {
     const entry = reader.entry()
-    const previous = reader.byte() === 1 ? { previous: reader.entry() } : undefined
+    const isFollowedByPrevious = reader.byte() === 1
+    const previousField = isFollowedByPrevious ? { previous: reader.entry() } : undefined
+    const isDeletion = entry.version === 0
     changes.push(
-      entry.version === 0
-        ? { _tag: "Delete", key: entry.key, ...previous }
-        : { _tag: "Put", entry, ...previous }
+      isDeletion
+        ? { _tag: "Delete", key: entry.key, ...previousField }
+        : { _tag: "Put", entry, ...previousField }
     )
   }
   return changes
