@@ -1,6 +1,16 @@
 /**
- * How a transaction is applied: first its path is found, then its limits are checked and its results
- * computed, and only then is anything written.
+ * Applies a transaction (see `TxnCommand`) to the key-value store, for the `Txn` command and the `ReadTxn`
+ * query.
+ *
+ * The store cannot undo a write, so everything that can fail comes before the first change:
+ *
+ * 1. `PathFinder` decides the comparisons. That gives the _path_: the operations that will run.
+ * 2. `checkWrites` checks the path's puts and deletions against the current state.
+ * 3. `DryRun` computes the result of each operation, and collects the writes in `PendingRecords`.
+ * 4. The pending writes are committed to the store.
+ *
+ * A transaction that fails has changed nothing. Its error is returned, except for `QuotaExceeded`, which is
+ * thrown, because that is how any handler reports that its state machine is full.
  */
 import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import * as Schema from "effect/Schema"
@@ -16,7 +26,9 @@ import * as RangeRead from "./RangeRead.ts"
 import * as RangeRequest from "./RangeRequest.ts"
 import * as TxnCommand from "./TxnCommand.ts"
 
-/** Why a transaction changed nothing. */
+/**
+ * Why a transaction was refused. A comparison that does not hold is no error: it selects the `else` branch.
+ */
 export const TxnError = Schema.Union([
   KvError.KeyNotFound,
   KvError.RangeTooLarge,
@@ -25,42 +37,50 @@ export const TxnError = Schema.Union([
   KvError.LeaseFull
 ])
 
-/** The operations that a transaction carries out. */
+/** The branch that a transaction takes. */
 interface Path {
+  /** Whether all comparisons held, so that the steps are those of `then`. */
   readonly succeeded: boolean
   readonly steps: ReadonlyArray<Step>
 }
 
-type Write = Extract<TxnCommand.Operation, { readonly _tag: "Put" | "Delete" }>
+/** An operation on a path. A nested transaction is replaced by its own path. */
 type Step =
   | Exclude<TxnCommand.Operation, TxnCommand.TxnOperation>
   | { readonly _tag: "Path"; readonly path: Path }
 
+type Write = Extract<TxnCommand.Operation, { readonly _tag: "Put" | "Delete" }>
+
+/** Applies `txn`, which must have passed `TxnCommand.validate`. All its writes get `revision`. */
 export const apply = (
   store: KvStore,
   txn: TxnCommand.Txn,
   revision: number
 ): TxnCommand.TxnDone | typeof TxnError.Type => {
-  const decisions = new Decisions(store.current)
-  const path = decisions.pathOf(txn)
-  const { compared } = decisions
-  if (compared > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: compared })
-  const writes = writesOf(path)
-  const problem = checkWrites(store, writes)
+  const finder = new PathFinder(store.current)
+  const path = finder.pathOf(txn)
+  const { comparedKeys } = finder
+  if (comparedKeys > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: comparedKeys })
+
+  const problem = checkWrites(store, writesOf(path))
   if (problem !== undefined) return problem
+
   const pending = new PendingRecords(store, revision)
-  const results = new Evaluation(store.current, pending).results(path)
+  const results = new DryRun(store.current, pending).resultsOf(path)
   if (results instanceof Error) return results
+
   pending.commit()
   return { revision: store.current.revision, succeeded: path.succeeded, results }
 }
 
-class Decisions {
+/** Decides the comparisons of one transaction, and of the nested ones on its path. */
+class PathFinder {
   /**
-   * The number of keys that were compared. With too many, which would delay all other commands, the decisions
-   * are not used.
+   * The number of keys that were compared so far, where a long key counts as several (`KvKey.weigh`).
+   * Comparing too many would delay all other commands, so beyond `maxRemovedKeys` the comparisons give up.
+   * The path is then meaningless, and the caller must refuse the transaction.
    */
-  compared = 0
+  comparedKeys = 0
   private readonly records: Records
 
   constructor(records: Records) {
@@ -69,37 +89,45 @@ class Decisions {
 
   pathOf(txn: TxnCommand.Txn): Path {
     const succeeded = txn.if.every((comparison) => this.holds(comparison))
-    return {
-      succeeded,
-      steps: (succeeded ? txn.then : txn.else).map((operation): Step =>
-        operation._tag === "Txn" ? { _tag: "Path", path: this.pathOf(operation) } : operation
-      )
-    }
+    const branch = succeeded ? txn.then : txn.else
+    const steps = branch.map((operation): Step =>
+      operation._tag === "Txn" ? { _tag: "Path", path: this.pathOf(operation) } : operation
+    )
+    return { succeeded, steps }
   }
 
+  /** Whether the comparison is true for every key in its range. */
   private holds(comparison: TxnCommand.Comparison): boolean {
-    let isEmpty = true
+    let isRangeEmpty = true
     for (const key of RangeRead.keysOf(this.records, comparison.range)) {
-      isEmpty = false
-      this.compared += weigh(key)
-      if (this.compared > TxnCommand.maxRemovedKeys) return false
-      if (!holdsFor(this.records.get(key)!, comparison)) return false
+      isRangeEmpty = false
+      this.comparedKeys += weigh(key)
+      if (this.comparedKeys > TxnCommand.maxRemovedKeys) return false
+      const order = compareField(this.records.get(key)!, comparison)
+      if (!satisfies(order, comparison.relation)) return false
     }
-    return !isEmpty || (comparison.field !== "value" && relates(-Number(comparison.to), comparison.relation))
+    return isRangeEmpty ? holdsForMissingKey(comparison) : true
   }
 }
 
-const holdsFor = (entry: Entry, comparison: TxnCommand.Comparison): boolean =>
-  relates(
-    comparison.field === "value"
-      ? RangeRead.compareBytes(entry.value, comparison.to)
-      : comparison.field === "lease"
-        ? Number((entry.lease ?? 0n) - comparison.to)
-        : entry[comparison.field] - comparison.to,
-    comparison.relation
-  )
+/**
+ * Compares the entry's field with `comparison.to`. The result is negative if the field is smaller, and 0 if
+ * they are equal.
+ */
+const compareField = (entry: Entry, comparison: TxnCommand.Comparison): number => {
+  if (comparison.field === "value") return RangeRead.compareBytes(entry.value, comparison.to)
+  if (comparison.field === "lease") return Number((entry.lease ?? 0n) - comparison.to)
+  return entry[comparison.field] - comparison.to
+}
 
-const relates = (order: number, relation: TxnCommand.Comparison["relation"]): boolean => {
+/** As in etcd, a missing key has 0 in every numeric field, and any comparison of its value fails. */
+const holdsForMissingKey = (comparison: TxnCommand.Comparison): boolean => {
+  if (comparison.field === "value") return false
+  const order = 0 - Number(comparison.to)
+  return satisfies(order, comparison.relation)
+}
+
+const satisfies = (order: number, relation: TxnCommand.Comparison["relation"]): boolean => {
   switch (relation) {
     case "=":
       return order === 0
@@ -112,56 +140,79 @@ const relates = (order: number, relation: TxnCommand.Comparison["relation"]): bo
   }
 }
 
+/** The puts and deletions on a path, including those of nested transactions. */
 const writesOf = ({ steps }: Path): ReadonlyArray<Write> =>
   steps.flatMap((step) => {
     if (step._tag === "Path") return writesOf(step.path)
     return step._tag === "Range" ? [] : [step]
   })
 
-/** Why these writes cannot be carried out. */
+/**
+ * Returns the reason why these writes cannot be carried out, or `undefined` if they can. Throws
+ * `QuotaExceeded` if the puts do not fit into the store's quota.
+ */
 const checkWrites = (store: KvStore, writes: ReadonlyArray<Write>): typeof TxnError.Type | undefined => {
   const { current } = store
-  let removed = 0
+  // This count visits no keys, so it refuses a huge deletion cheaply. `DryRun` counts again, with the weights
+  // of long keys.
+  let keysToDelete = 0
   for (const write of writes) {
-    if (write._tag === "Delete") removed += current.keys.count(write.range)
-    else if ((write.value === null || write.lease === "keep") && current.bytesOf(write.key) === undefined)
+    if (write._tag === "Delete") keysToDelete += current.keys.count(write.range)
+    else if (keepsValueOrLease(write) && current.bytesOf(write.key) === undefined)
       return new KvError.KeyNotFound({ key: write.key })
   }
-  if (removed > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: removed })
+  if (keysToDelete > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: keysToDelete })
+
+  // Only the puts count, so a deletion frees no space for its own transaction.
   const puts = writes.filter((write) => write._tag === "Put")
   if (!store.hasCapacityFor(puts)) throw new QuotaExceeded({ resource: "store" })
-  return LeaseCommand.checkKeys(
-    store,
-    puts.flatMap(({ key, lease }) => (lease === "keep" ? [] : [{ key, lease }]))
-  )
+
+  const newLeases = puts.flatMap(({ key, lease }) => (lease === "keep" ? [] : [{ key, lease }]))
+  return LeaseCommand.checkKeys(store, newLeases)
 }
 
-class Evaluation {
+const keepsValueOrLease = ({ lease, value }: typeof TxnCommand.PutOperation.Type): boolean =>
+  value === null || lease === "keep"
+
+/**
+ * Runs the operations of a path without changing the store. It adds their writes to `pending`, and returns
+ * their results, or the refusal of the first one that exceeds a limit.
+ *
+ * Ranges are read from `pending`, so that they see the writes before them. Puts and deletions can read
+ * `current`, because `TxnCommand.validate` ensures that no other operation on the path writes a key that is
+ * put.
+ */
+class DryRun {
+  /** The state before the transaction. */
   private readonly current: Records
+  /** The state after the operations that have run so far. */
   private readonly pending: PendingRecords
   private readonly usage = new RangeRead.Usage()
-  /** The weight of the keys in the ranges to delete. */
-  private removed = 0
+  /**
+   * The number of keys in the ranges of the deletions so far. A long key counts as several, and a key counts
+   * again for each range that contains it.
+   */
+  private keysToDelete = 0
 
   constructor(current: Records, pending: PendingRecords) {
     this.current = current
     this.pending = pending
   }
 
-  results({ steps }: Path): ReadonlyArray<TxnCommand.Result> | RangeRead.Refusal {
+  resultsOf({ steps }: Path): ReadonlyArray<TxnCommand.Result> | RangeRead.Refusal {
     const results: Array<TxnCommand.Result> = []
     for (const step of steps) {
-      const result = this.result(step)
+      const result = this.run(step)
       if (result instanceof Error) return result
       results.push(result)
     }
     return results
   }
 
-  private result(step: Step): TxnCommand.Result | RangeRead.Refusal {
+  private run(step: Step): TxnCommand.Result | RangeRead.Refusal {
     switch (step._tag) {
       case "Path": {
-        const results = this.results(step.path)
+        const results = this.resultsOf(step.path)
         return results instanceof Error ? results : { _tag: "Txn", succeeded: step.path.succeeded, results }
       }
       case "Put":
@@ -170,46 +221,55 @@ class Evaluation {
         return this.delete(step)
       case "Range": {
         const { pending, usage } = this
-        // A range is merged with all writes before it.
-        const merged = KeyRange.isOneKey(step.range) ? 0 : pending.writes.size
-        const result = usage.scan(merged) ?? RangeRead.read(pending, step, usage)
+        // To list a range, `PendingRecords` goes through all pending writes, so they count as scanned keys. A
+        // single key is looked up directly.
+        const scannedWrites = KeyRange.isOneKey(step.range) ? 0 : pending.writes.size
+        const result = usage.addScanned(scannedWrites) ?? RangeRead.read(pending, step, usage)
         return result instanceof Error ? result : { _tag: "Range", ...result }
       }
     }
   }
 
-  private put({ key, lease, previous: hasPrevious, value }: typeof TxnCommand.PutOperation.Type) {
-    const previous = hasPrevious ? this.recordsOf([key]) : nothing
+  private put(operation: typeof TxnCommand.PutOperation.Type) {
+    const { key, lease, previous: wantsPrevious, value } = operation
+    const previous = wantsPrevious ? this.previousRecordsOf([key]) : noRecords
     if (previous instanceof Error) return previous
-    const kept = value === null || lease === "keep" ? this.current.get(key) : undefined
+    // If the put keeps anything, `checkWrites` has made sure that the key exists.
+    const existing = keepsValueOrLease(operation) ? this.current.get(key) : undefined
     this.pending.writes.set(key, {
-      value: value ?? kept!.value,
-      lease: lease === "keep" ? kept!.lease : lease
+      value: value ?? existing!.value,
+      lease: lease === "keep" ? existing!.lease : lease
     })
     return { _tag: "Put", revision: this.pending.revision, previous } as const
   }
 
-  private delete({ previous: hasPrevious, range }: typeof TxnCommand.DeleteOperation.Type) {
+  private delete({ previous: wantsPrevious, range }: typeof TxnCommand.DeleteOperation.Type) {
     const { writes } = this.pending
-    // No put of the transaction is in this range, but deletions may overlap.
     const keys: Array<string> = []
     for (const key of RangeRead.keysOf(this.current, range)) {
-      this.removed += weigh(key)
-      if (this.removed > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: this.removed })
+      this.keysToDelete += weigh(key)
+      if (this.keysToDelete > TxnCommand.maxRemovedKeys)
+        return new KvError.RangeTooLarge({ count: this.keysToDelete })
+      // No put on the path is in this range, so a pending write of the key is an earlier deletion, whose
+      // result already includes the key.
       if (!writes.has(key)) keys.push(key)
     }
-    const previous = hasPrevious ? this.recordsOf(keys) : nothing
+    const previous = wantsPrevious ? this.previousRecordsOf(keys) : noRecords
     if (previous instanceof Error) return previous
+    // A pending write of `undefined` is a deletion.
     for (const key of keys) writes.set(key, undefined)
     return { _tag: "Deleted", revision: this.pending.revision, count: keys.length, previous } as const
   }
 
-  /** A copy of the current records of those keys that exist. */
-  private recordsOf(keys: ReadonlyArray<string>): Uint8Array | RangeRead.Refusal {
+  /**
+   * Copies the records that these keys had before the transaction, and counts them as part of the answer.
+   * Keys that did not exist are skipped.
+   */
+  private previousRecordsOf(keys: ReadonlyArray<string>): Uint8Array | RangeRead.Refusal {
     const records = keys.flatMap((key) => this.current.bytesOf(key) ?? [])
     const bytes = records.reduce((total, { byteLength }) => total + byteLength, 0)
-    return this.usage.answer(records.length, bytes) ?? RangeRequest.joined(records)
+    return this.usage.addReturned(records.length, bytes) ?? RangeRequest.joined(records)
   }
 }
 
-const nothing = new Uint8Array(0)
+const noRecords = new Uint8Array(0)

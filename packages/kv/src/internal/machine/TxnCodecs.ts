@@ -1,7 +1,14 @@
 /**
- * Codecs for transactions and ranges: every write of Kubernetes is a transaction, and every read of an etcd
- * client a range. Those derived from the Schemas take many times as long. The order of each list of names is
- * part of the format.
+ * Hand-written binary codecs for transactions, range queries and their replies. `KvMachine` uses them instead
+ * of the codecs that it would derive from the Schemas, which take many times as long. Speed matters here,
+ * because every write of Kubernetes is a transaction, and every read of an etcd client is a range.
+ *
+ * Each `writeX` has a `readX` that reads the same fields in the same order (see `Wire`). Many of them read
+ * inside an object literal, so the order of its properties matters. A name is encoded as its index in a list,
+ * so the order of each such list is part of the format too.
+ *
+ * The Schemas' checks do not run, so the codecs of requests validate what they encode and decode. They throw
+ * a `SchemaError` if a request or its bytes are invalid.
  */
 import { isStateRevision } from "../store/Entry.ts"
 import { reject } from "../store/Invalid.ts"
@@ -10,10 +17,21 @@ import * as RangeRequest from "./RangeRequest.ts"
 import * as TxnCommand from "./TxnCommand.ts"
 import { codec, type Reader, type Writer } from "./Wire.ts"
 
+// Ranges
+
+/**
+ * The forms of a range: a single key, all keys from a bound on, or the keys between two bounds. Only the last
+ * form needs a second bound.
+ */
 const rangeKinds = ["key", "from", "between"] as const
 
+const kindOf = (range: KeyRange.Bounds): (typeof rangeKinds)[number] => {
+  if (KeyRange.isOneKey(range)) return "key"
+  return range.to === null ? "from" : "between"
+}
+
 const writeBounds = (out: Writer, range: KeyRange.Bounds): void => {
-  const kind = KeyRange.isOneKey(range) ? "key" : range.to === null ? "from" : "between"
+  const kind = kindOf(range)
   out.name(rangeKinds, kind)
   out.key(range.from)
   if (kind === "between") out.key(range.to!)
@@ -22,26 +40,35 @@ const writeBounds = (out: Writer, range: KeyRange.Bounds): void => {
 const readBounds = (input: Reader): KeyRange.Bounds => {
   const kind = input.name(rangeKinds)
   const from = input.key()
-  return kind === "key" ? KeyRange.from(from) : { from, to: kind === "from" ? null : input.key() }
+  switch (kind) {
+    case "key":
+      return KeyRange.from(from)
+    case "from":
+      return { from, to: null }
+    case "between":
+      return { from, to: input.key() }
+  }
 }
 
+/** The numeric options of a range request, in the order in which they are encoded. */
 const optionalNumbers = ["limit", ...RangeRequest.filterNames] as const
 
-const writeRequest = (out: Writer, request: RangeRequest.RangeRequest): void => {
+const writeRangeRequest = (out: Writer, request: RangeRequest.RangeRequest): void => {
   writeBounds(out, request.range)
   out.name(RangeRequest.sortFields, request.sortBy ?? "key")
   out.flag(request.isReversed === true)
   out.flag(request.keysOnly === true)
   out.flag(request.complete === true)
-  for (const name of optionalNumbers) writeOptional(out, request[name])
+  for (const name of optionalNumbers) writeOptionalNumber(out, request[name])
 }
 
-const writeOptional = (out: Writer, number: number | undefined): void => {
+/** Writes a flag that says whether a number follows, and then the number. */
+const writeOptionalNumber = (out: Writer, number: number | undefined): void => {
   out.flag(number !== undefined)
   if (number !== undefined) out.number(number)
 }
 
-const readRequest = (input: Reader): RangeRequest.RangeRequest => {
+const readRangeRequest = (input: Reader): RangeRequest.RangeRequest => {
   const request: { -readonly [Name in keyof RangeRequest.RangeRequest]: RangeRequest.RangeRequest[Name] } = {
     range: readBounds(input),
     sortBy: input.name(RangeRequest.sortFields),
@@ -65,7 +92,10 @@ const writeRangeResult = (
   if (next !== null) writeBounds(out, next)
 }
 
-/** A copy, because the caller may keep and change the values. */
+/**
+ * Reads the entries of a reply (`RecordFormat`). It copies them out of the message, because the caller may
+ * keep and change their values.
+ */
 const readRecords = (input: Reader): Uint8Array => new Uint8Array(input.bytes())
 
 const readRangeResult = (input: Reader): RangeRequest.RangeResult => ({
@@ -76,6 +106,7 @@ const readRangeResult = (input: Reader): RangeRequest.RangeResult => ({
   next: input.flag() ? readBounds(input) : null
 })
 
+/** Returns the query if it is valid, and throws otherwise. */
 const checkQuery = (query: RangeRequest.RangeQuery): RangeRequest.RangeQuery => {
   const problem = RangeRequest.validate(query)
   if (problem !== undefined) return reject(problem.message)
@@ -84,12 +115,13 @@ const checkQuery = (query: RangeRequest.RangeQuery): RangeRequest.RangeQuery => 
 
 export const rangeQuery = codec<RangeRequest.RangeQuery>(
   (out, query) => {
-    writeRequest(out, checkQuery(query))
-    writeOptional(out, query.revision)
+    writeRangeRequest(out, checkQuery(query))
+    writeOptionalNumber(out, query.revision)
   },
   (input) => {
-    const request = readRequest(input)
-    return checkQuery(input.flag() ? { ...request, revision: input.number() } : request)
+    const request = readRangeRequest(input)
+    const hasRevision = input.flag()
+    return checkQuery(hasRevision ? { ...request, revision: input.number() } : request)
   }
 )
 
@@ -100,11 +132,15 @@ export const rangeAnswer = codec<RangeRequest.RangeAnswer>(
     out.number(answer.oldest)
     out.number(answer.revision)
   },
-  (input) =>
-    input.flag()
+  (input) => {
+    const hasEntries = input.flag()
+    return hasEntries
       ? { _tag: "Entries", ...readRangeResult(input) }
       : { _tag: "NoHistory", oldest: input.number(), revision: input.number() }
+  }
 )
+
+// Transactions
 
 const comparedFields = ["revision", "createRevision", "version", "lease", "value"] as const
 
@@ -122,9 +158,8 @@ const readComparison = (input: Reader): TxnCommand.Comparison => {
   const field = input.name(comparedFields)
   const relation = input.name(TxnCommand.relations)
   if (field === "value") return { range, field, relation, to: input.bytes() }
-  return field === "lease"
-    ? { range, field, relation, to: input.int64() }
-    : { range, field, relation, to: input.number() }
+  if (field === "lease") return { range, field, relation, to: input.int64() }
+  return { range, field, relation, to: input.number() }
 }
 
 const operationTags = ["Put", "Delete", "Range", "Txn"] as const
@@ -137,20 +172,20 @@ const writeOperation = (out: Writer, operation: TxnCommand.Operation): void => {
       out.key(key)
       out.flag(value !== null)
       if (value !== null) out.bytes(value)
-      out.flag(lease !== "keep")
-      if (lease !== "keep") out.int64(lease ?? 0n)
+      writeLease(out, lease)
       return out.flag(previous)
     }
     case "Delete":
       writeBounds(out, operation.range)
       return out.flag(operation.previous)
     case "Range":
-      return writeRequest(out, operation)
+      return writeRangeRequest(out, operation)
     case "Txn":
       return writeTxn(out, operation)
   }
 }
 
+/** `depth` is that of the transaction to which the operation belongs. */
 const readOperation = (input: Reader, depth: number): TxnCommand.Operation => {
   switch (input.name(operationTags)) {
     case "Put":
@@ -158,16 +193,34 @@ const readOperation = (input: Reader, depth: number): TxnCommand.Operation => {
         _tag: "Put",
         key: input.key(),
         value: input.flag() ? input.bytes() : null,
-        lease: input.flag() ? input.int64() || null : "keep",
+        lease: readLease(input),
         previous: input.flag()
       }
     case "Delete":
       return { _tag: "Delete", range: readBounds(input), previous: input.flag() }
     case "Range":
-      return { _tag: "Range", ...readRequest(input) }
+      return { _tag: "Range", ...readRangeRequest(input) }
     case "Txn":
       return { _tag: "Txn", ...readTxn(input, depth + 1) }
   }
+}
+
+type PutLease = (typeof TxnCommand.PutOperation.Type)["lease"]
+
+/**
+ * Writes a flag that says whether the put sets a lease, and then its id. 0 is no valid id, and stands for
+ * none.
+ */
+const writeLease = (out: Writer, lease: PutLease): void => {
+  out.flag(lease !== "keep")
+  if (lease !== "keep") out.int64(lease ?? 0n)
+}
+
+const readLease = (input: Reader): PutLease => {
+  const setsLease = input.flag()
+  if (!setsLease) return "keep"
+  const id = input.int64()
+  return id === 0n ? null : id
 }
 
 const writeTxn = (out: Writer, txn: TxnCommand.Txn): void => {
@@ -177,12 +230,14 @@ const writeTxn = (out: Writer, txn: TxnCommand.Txn): void => {
 }
 
 const readTxn = (input: Reader, depth: number): TxnCommand.Txn => {
+  // `TxnCommand.validate` checks the depth too, but only after decoding. By then, a message with thousands of
+  // levels would have overflowed the stack.
   if (depth > TxnCommand.maxDepth) return reject("the transaction is nested too deeply")
   const operation = () => readOperation(input, depth)
   return { if: input.list(readComparison), then: input.list(operation), else: input.list(operation) }
 }
 
-const txnCodec = (isQuery: boolean) => {
+const txnCodec = ({ isQuery }: { readonly isQuery: boolean }) => {
   const check = (txn: TxnCommand.Txn): TxnCommand.Txn => {
     const problem = TxnCommand.validate(txn)
     if (problem !== undefined) return reject(problem.message)
@@ -194,21 +249,35 @@ const txnCodec = (isQuery: boolean) => {
   )
 }
 
-/** Decoded values are views of the bytes. */
-export const txn = txnCodec(false)
+/**
+ * The payload of the `Txn` command. The values in a decoded transaction are views of the message, not copies.
+ */
+export const txn = txnCodec({ isQuery: false })
 
-/** As `txn`, and refuses writes. */
-export const readOnlyTxn = txnCodec(true)
+/**
+ * The payload of the `ReadTxn` query. It has the format of `txn`, but refuses a transaction that could write.
+ */
+export const readOnlyTxn = txnCodec({ isQuery: true })
+
+// The results of transactions
 
 const resultTags = ["Put", "Deleted", "Range", "Txn"] as const
 
 const writeResult = (out: Writer, result: TxnCommand.Result): void => {
   out.name(resultTags, result._tag)
-  if (result._tag === "Range") return writeRangeResult(out, result)
-  if (result._tag === "Txn") return writeOutcome(out, result)
-  out.number(result.revision)
-  if (result._tag === "Deleted") out.number(result.count)
-  out.bytes(result.previous)
+  switch (result._tag) {
+    case "Put":
+      out.number(result.revision)
+      return out.bytes(result.previous)
+    case "Deleted":
+      out.number(result.revision)
+      out.number(result.count)
+      return out.bytes(result.previous)
+    case "Range":
+      return writeRangeResult(out, result)
+    case "Txn":
+      return writeOutcome(out, result)
+  }
 }
 
 const readResult = (input: Reader): TxnCommand.Result => {
@@ -229,6 +298,7 @@ const readResult = (input: Reader): TxnCommand.Result => {
   }
 }
 
+/** What the reply to a transaction and the result of a nested one have in common. */
 type Outcome = Omit<TxnCommand.TxnDone, "revision">
 
 const writeOutcome = (out: Writer, { results, succeeded }: Outcome): void => {

@@ -1,9 +1,17 @@
 /**
- * Transactions: comparisons, and operations for both results. The rules are those of etcd.
+ * The types and Schemas of a transaction and its result, and the checks that need no state. `TxnCodecs`
+ * encodes a transaction, and `TxnApply` applies it. The rules are those of etcd.
  *
- * All comparisons, also those of nested transactions, are decided on the state before the first operation. So
- * a transaction takes one path through its operations, which is known before anything is changed. No key is
- * written twice on a path.
+ * A transaction has comparisons (`if`) and two branches of operations: `then` runs if all comparisons hold,
+ * and `else` otherwise. An operation can itself be a transaction.
+ *
+ * All comparisons, including those of nested transactions, are decided on the state before the first
+ * operation. So the operations that will run, the transaction's _path_, are known before anything is changed.
+ * If a path puts a key, no other operation on that path may put or delete it. Deletions may overlap each
+ * other.
+ *
+ * The limits decide what a log entry does, so they must be the same on all nodes.
+ * `tests/release/formats/ReplicatedRules.ts` pins them.
  */
 import * as Schema from "effect/Schema"
 import { Key } from "../store/Entry.ts"
@@ -21,26 +29,32 @@ import {
 import * as LeaseId from "../store/LeaseId.ts"
 
 /**
- * The most comparisons, and the most operations of a branch. As in etcd, a nested transaction has what its
- * parent leaves.
+ * The most comparisons of a transaction, and the most operations in each of its branches. As in etcd, the
+ * limit of a nested transaction is that of its parent, minus the length of the longest of the parent's three
+ * lists.
  */
 const maxOperations = 128
 /**
- * The most comparisons and operations of a transaction with all nested ones. etcd's rule alone allows
- * hundreds of thousands.
+ * The most comparisons and operations in total, including those of all nested transactions. etcd has no such
+ * limit, and `maxOperations` alone would allow hundreds of thousands.
  */
 const maxTotal = 1024
-/** How deep transactions can be nested. */
+/** How deep transactions can be nested. The outermost one has depth 1. */
 export const maxDepth = 8
-/** The most keys that one command removes, and that all its comparisons look at. */
+/**
+ * The most keys that the deletions of one transaction may cover. Separately, it is also the most keys that
+ * its comparisons may look at. Both depend on the state, so `TxnApply` checks them.
+ */
 export const maxRemovedKeys = 20_000
 
+/** `TxnCodecs` encodes a relation as its index, so the order must not change. */
 export const relations = ["=", "!=", "<", ">"] as const
 const Relation = Schema.Literals(relations)
 
 /**
- * Holds if it holds for each key of the range. A missing key has 0 in all numbers; a comparison of its value
- * fails.
+ * The condition `field relation to`, such as `version > 0`. It holds if it is true for every key in the
+ * range. A range without keys is treated like one missing key, whose numbers and lease are 0, and for which
+ * any comparison of the value fails.
  */
 export const Comparison = Schema.Union([
   Schema.Struct({
@@ -62,21 +76,21 @@ export type Comparison = typeof Comparison.Type
 /** Writes a key. */
 export const PutOperation = Schema.TaggedStruct("Put", {
   key: Key,
-  /** `null` keeps the value; then the key must exist. */
+  /** `null` keeps the current value, in which case the key must exist. */
   value: Schema.NullOr(Schema.Uint8Array),
   /**
-   * The lease that the key belongs to from now on; `null` for none. "keep" does not change it; then the key
-   * must exist.
+   * The lease that the key belongs to from now on, or `null` for none. "keep" keeps the current lease, in
+   * which case the key must exist.
    */
   lease: Schema.Union([Schema.NullOr(Schema.BigInt), Schema.Literal("keep")]),
-  /** Whether the result has the previous entry. */
+  /** Whether the result includes the entry that the put replaces. */
   previous: Schema.Boolean
 })
 
-/** Removes the keys of a range. */
+/** Removes the keys of a range. With `previous`, the result includes the removed entries. */
 export const DeleteOperation = Schema.TaggedStruct("Delete", { range: Range, previous: Schema.Boolean })
 
-/** Reads a range, with the writes of the operations before it. */
+/** Reads a range. It sees the writes of the operations before it. */
 export const RangeOperation = Schema.TaggedStruct("Range", RangeRequest.fields)
 
 export interface Txn {
@@ -85,6 +99,7 @@ export interface Txn {
   readonly else: ReadonlyArray<Operation>
 }
 
+/** A transaction that is nested in a branch of another. */
 export interface TxnOperation extends Txn {
   readonly _tag: "Txn"
 }
@@ -106,7 +121,10 @@ const Operation: Schema.Codec<Operation, unknown> = Schema.Union([
   })
 ])
 
-/** `TxnCodecs` refuses what `validate` finds. */
+/**
+ * The payload of the `Txn` command and of the `ReadTxn` query. The Schema does not check the rules of
+ * `validate`. The codecs in `TxnCodecs` do, both when they encode and when they decode.
+ */
 export const TxnCommand = Schema.Struct({
   if: Schema.Array(Comparison),
   then: Schema.Array(Operation),
@@ -114,8 +132,9 @@ export const TxnCommand = Schema.Struct({
 })
 
 /**
- * What the operations of a transaction returned, in their order. `revision` is that of the state after one.
- * Entries are records.
+ * What one operation returned. `revision` is that of the state after the operation. `previous` holds the
+ * replaced or removed entries as consecutive records (`RecordFormat`), and is empty unless the operation
+ * asked for them.
  */
 export type Result =
   | { readonly _tag: "Put"; readonly revision: number; readonly previous: Uint8Array }
@@ -142,7 +161,11 @@ const Result: Schema.Codec<Result, unknown> = Schema.Union([
   })
 ])
 
-/** The transaction was applied. `revision` is that of the state after it. */
+/**
+ * The reply to a transaction that was applied. `revision` is that of the state after it, `succeeded` says
+ * whether its comparisons held, and `results` has a result for each operation of the branch that ran, in
+ * order.
+ */
 export const TxnDone = Schema.Struct({
   revision: Schema.Natural,
   succeeded: Schema.Boolean,
@@ -157,7 +180,9 @@ export type TxnProblem =
   | { readonly _tag: "TooManyOperations"; readonly message: string }
   | { readonly _tag: "DuplicateKey"; readonly key: string; readonly message: string }
 
+/** Returns the first problem of a transaction, or `undefined` if it is valid. It checks both branches. */
 export const validate = (txn: Txn): TxnProblem | undefined => {
+  // This comes first because it limits the depth, which the recursive checks below do not.
   const problem = validateNested(txn, maxOperations, 1)
   if (problem !== undefined) return problem
   if (totalOf(txn) > maxTotal)
@@ -170,10 +195,14 @@ export const validate = (txn: Txn): TxnProblem | undefined => {
     : { _tag: "DuplicateKey", key, message: `a transaction can write ${JSON.stringify(key)} only once` }
 }
 
+/**
+ * Checks the depth, the lengths of the lists, and each comparison and operation, here and in all nested
+ * transactions. `allowed` is what the enclosing transactions have left of `maxOperations`.
+ */
 const validateNested = (txn: Txn, allowed: number, depth: number): TxnProblem | undefined => {
   if (depth > maxDepth) return tooMany(`transactions can be nested at most ${maxDepth} levels deep`)
-  const left = allowed - Math.max(txn.if.length, txn.then.length, txn.else.length)
-  if (left < 0)
+  const allowedInNested = allowed - Math.max(txn.if.length, txn.then.length, txn.else.length)
+  if (allowedInNested < 0)
     return tooMany(
       `a transaction can have ${maxOperations} comparisons and ${maxOperations} operations in each branch; a nested transaction gets what its parent leaves unused`
     )
@@ -182,22 +211,27 @@ const validateNested = (txn: Txn, allowed: number, depth: number): TxnProblem | 
   for (const branch of [txn.then, txn.else])
     for (const operation of branch)
       problem ??=
-        operation._tag === "Txn" ? validateNested(operation, left, depth + 1) : operationProblem(operation)
+        operation._tag === "Txn"
+          ? validateNested(operation, allowedInNested, depth + 1)
+          : operationProblem(operation)
   return problem
 }
 
 const comparisonProblem = ({ field, range, to }: Comparison): TxnProblem | undefined => {
   const problem = keyProblem(KeyRange.validateBounds(range))
-  if (problem !== undefined || field === "value") return problem
-  if (field !== "lease") return integerProblem(to)
-  return LeaseId.isInt64(to) ? undefined : invalidLease(to)
+  if (problem !== undefined) return problem
+  if (field === "value") return undefined
+  // Unlike a put, a comparison can name the lease 0, which stands for no lease.
+  if (field === "lease") return LeaseId.isInt64(to) ? undefined : invalidLease(to)
+  return integerProblem(to)
 }
 
 const operationProblem = (operation: Exclude<Operation, TxnOperation>): TxnProblem | undefined => {
+  // A deletion is checked like a read without options.
   if (operation._tag !== "Put") return validateRange(operation)
   const { key, lease } = operation
-  const isValid = lease === null || lease === "keep" || LeaseId.isValid(lease)
-  return keyProblem(KvKey.validate(key)) ?? (isValid ? undefined : invalidLease(lease))
+  const isLeaseValid = lease === null || lease === "keep" || LeaseId.isValid(lease)
+  return keyProblem(KvKey.validate(key)) ?? (isLeaseValid ? undefined : invalidLease(lease))
 }
 
 const invalidLease = (id: bigint): TxnProblem => ({
@@ -208,41 +242,45 @@ const invalidLease = (id: bigint): TxnProblem => ({
 
 const tooMany = (message: string): TxnProblem => ({ _tag: "TooManyOperations", message })
 
+/** The number of comparisons and operations in both branches, including those of nested transactions. */
 const totalOf = (txn: Txn): number =>
   [...txn.then, ...txn.else].reduce(
     (total, operation) => total + 1 + (operation._tag === "Txn" ? totalOf(operation) : 0),
     txn.if.length
   )
 
-/** Whether no path has a write. */
+/** Whether the transaction writes nothing, whichever path it takes. It can then run as a query. */
 export const isReadOnly = (txn: Txn): boolean => txn.then.every(isRead) && txn.else.every(isRead)
 
 const isRead = (operation: Operation): boolean =>
   operation._tag === "Range" || (operation._tag === "Txn" && isReadOnly(operation))
 
-const duplicateIn = (branch: ReadonlyArray<Operation>): string | undefined =>
-  branch.length <= 1 && branch[0]?._tag !== "Txn" ? undefined : writtenTwice(branch, noWrites())
+/** Returns a key that some path through `branch` puts twice, or both puts and deletes. */
+const duplicateIn = (branch: ReadonlyArray<Operation>): string | undefined => {
+  // A single operation cannot conflict with itself, unless it is a transaction.
+  if (branch.length <= 1 && branch[0]?._tag !== "Txn") return undefined
+  return addAllWrites(branch, { puts: new Set(), deletions: new Set() })
+}
 
-/** What operations write: the keys of puts, and the ranges of deletions. */
+/** What the operations so far may have written: the keys of their puts, and the ranges of their deletions. */
 interface Writes {
   readonly puts: Set<string>
   readonly deletions: Set<KeyRange.Bounds>
 }
 
-const noWrites = (): Writes => ({ puts: new Set(), deletions: new Set() })
-
-/**
- * A key that a path through `operations` writes twice. Adds all writes to `writes`, which has those of the
- * operations before.
- */
-const writtenTwice = (operations: ReadonlyArray<Operation>, writes: Writes): string | undefined => {
+/** Calls `addWrites` for each operation, and stops at the first conflict. */
+const addAllWrites = (operations: ReadonlyArray<Operation>, writes: Writes): string | undefined => {
   for (const operation of operations) {
-    const key = addWrites(operation, writes)
-    if (key !== undefined) return key
+    const duplicate = addWrites(operation, writes)
+    if (duplicate !== undefined) return duplicate
   }
   return undefined
 }
 
+/**
+ * Adds the writes of `operation` to `writes`, which holds those of the operations before it. If they
+ * conflict, it returns the key that would be written twice.
+ */
 const addWrites = (operation: Operation, writes: Writes): string | undefined => {
   const { deletions, puts } = writes
   switch (operation._tag) {
@@ -258,14 +296,17 @@ const addWrites = (operation: Operation, writes: Writes): string | undefined => 
     case "Range":
       return undefined
     case "Txn": {
-      // Only one branch is taken, so they may write the same keys.
-      const [then, otherwise] = [copyOf(writes), copyOf(writes)]
-      const key = writtenTwice(operation.then, then) ?? writtenTwice(operation.else, otherwise)
-      for (const written of [then, otherwise]) {
-        written.puts.forEach((key) => puts.add(key))
-        written.deletions.forEach((range) => deletions.add(range))
+      // Only one of the branches runs, so they may write the same keys, and each is checked against its own
+      // copy of the earlier writes.
+      const afterThen = copyOf(writes)
+      const afterElse = copyOf(writes)
+      const duplicate = addAllWrites(operation.then, afterThen) ?? addAllWrites(operation.else, afterElse)
+      // A later operation can follow either branch, so it must not conflict with the writes of either.
+      for (const afterBranch of [afterThen, afterElse]) {
+        afterBranch.puts.forEach((key) => puts.add(key))
+        afterBranch.deletions.forEach((range) => deletions.add(range))
       }
-      return key
+      return duplicate
     }
   }
 }

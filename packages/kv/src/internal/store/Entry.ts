@@ -1,4 +1,7 @@
-/** A key with its value, as every part of the store returns it. */
+/**
+ * The Schemas of keys and revisions, and of an _entry_: a key with its value, as every part of the key-value
+ * store returns it.
+ */
 import * as Schema from "effect/Schema"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import * as KeyText from "./KeyText.ts"
@@ -9,10 +12,10 @@ import { LeaseId } from "./LeaseId.ts"
 export const Revision = Schema.Natural.check(Schema.isGreaterThan(0))
 export type Revision = typeof Revision.Type
 
-/** Whether a number can be a revision. */
+/** Whether a number can be the revision of a write. */
 export const isRevision = (number: number): boolean => Number.isSafeInteger(number) && number > 0
 
-/** Whether a number can be the revision of a state, which is 0 before the first write. */
+/** Whether a number can be the revision of a state: that of its last write, or 0 before the first write. */
 export const isStateRevision = (number: number): boolean => number === 0 || isRevision(number)
 
 const asBytes = SchemaTransformation.transform({ decode: KeyText.fromBytes, encode: KeyText.toBytes })
@@ -20,12 +23,16 @@ const asBytes = SchemaTransformation.transform({ decode: KeyText.fromBytes, enco
 const ValidKey = Schema.String.check(Schema.makeFilter((key: string) => KvKey.validate(key)))
 
 /**
- * A key in a command, a query or a reply. It is encoded as bytes, because the encoding of strings replaces
- * escapes.
+ * A key in a command, a query or a reply. A key can be any bytes, and in its string, a byte that is not valid
+ * UTF-8 is escaped as a lone surrogate (`KeyText`). Encoding that string as UTF-8 would replace the lone
+ * surrogates, and so change the key. That is why a key is encoded as bytes.
  */
 export const Key = Schema.Uint8Array.pipe(Schema.decodeTo(ValidKey, asBytes))
 
-/** As `Key`, for the bound of a range. */
+/**
+ * The bound of a range. It is encoded like a `Key`, but need not be a valid key: it can be empty, for
+ * example.
+ */
 export const Bound = Schema.Uint8Array.pipe(Schema.decodeTo(Schema.String, asBytes))
 
 /**

@@ -1,12 +1,21 @@
 /**
- * Consecutive changes of the journal as bytes: the records, each followed by the previous one. A large change
- * shares its records with the store instead, and only its header and key are copied, for searches.
+ * A page of the `Journal`, the node's change history: one buffer with consecutive changes of keys.
+ *
+ * A change is stored as the key's new _record_ (an entry as bytes, see `RecordFormat`), followed by its
+ * previous record if there is one. A change with a large record is _shared_ instead: the page keeps
+ * references to its records, and copies only the header and the key of the new one. So every change starts
+ * with a header and a key in the buffer, and searches treat both kinds alike.
+ *
+ * Within a page, a change is identified by its index, `at`. Its number in the journal is `first + at`.
  */
 import type { Bounds } from "./KeyRange.ts"
 import * as KeyText from "./KeyText.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 
-/** The first index below `length` from which on `holds` is true; `length` if there is none. */
+/**
+ * A binary search for the first index below `length` at which `holds` is true. Returns `length` if there is
+ * none. Once `holds` is true, it must be true for all later indexes.
+ */
 export const bisect = (length: number, holds: (at: number) => boolean): number => {
   let low = 0
   let high = length
@@ -18,51 +27,64 @@ export const bisect = (length: number, holds: (at: number) => boolean): number =
   return low
 }
 
+/** The most changes in a page, however small they are. */
 const maxChanges = 1024
 
-/** A change as bytes. They are views, for use before the next write. */
+/**
+ * The records of a change. They may be views of a page, which the journal reuses, so they are valid only
+ * until the next write to the store.
+ */
 export interface Change {
-  /** The new record. That of a deletion has version 0 and no value. */
+  /** The new record. For a deletion, it has version 0 and no value. */
   readonly record: Uint8Array
-  /** The record before the change; `undefined` if there was none, or if it took too much space. */
+  /**
+   * The record before the change. It is `undefined` if the key was new, or if the journal left it out to save
+   * space.
+   */
   readonly previous: Uint8Array | undefined
 }
 
 export class JournalPage {
   readonly bytes: Uint8Array
-  /** The number of its first change. */
+  /** The journal's number for the first change of this page. */
   first = 0
+  /** The number of changes. */
   size = 0
   /** The size of the records in `shared`. */
   sharedBytes = 0
-  /** The large changes, by their places. */
+  /** The shared changes, by their indexes. */
   private readonly shared = new Map<number, Change>()
   private readonly view: DataView
-  /** The offset of each change, and the end of the last one. */
+  /**
+   * The offset of each change in `bytes`. `starts[size]` is the end of the last change, where the next one
+   * will go.
+   */
   private readonly starts: Uint32Array
-  /** The places of the changes in the order of their keys, of a complete page that was searched. */
+  /** The indexes of the changes, in the order of their keys. The first call of `findSorted` computes them. */
   private sorted: Uint16Array | undefined
 
   constructor(bytes: number) {
     this.bytes = new Uint8Array(bytes)
-    this.starts = new Uint32Array(Math.min(maxChanges, Math.floor(bytes / RecordFormat.headerBytes)) + 1)
+    // Every change takes at least a header.
+    const capacity = Math.min(maxChanges, Math.floor(bytes / RecordFormat.headerBytes))
+    this.starts = new Uint32Array(capacity + 1)
     this.view = new DataView(this.bytes.buffer)
   }
 
-  /** Removes all changes. The next one has the number `first`. */
-  begin(first: number): this {
+  /** Empties the page. Its next change will have the number `first`. */
+  reset(first: number): void {
     this.first = first
     this.size = 0
     this.sorted = undefined
     this.sharedBytes = 0
     this.shared.clear()
-    return this
   }
 
   hasCapacityFor(bytes: number): boolean {
     return this.size < maxChanges && this.starts[this.size]! + bytes <= this.bytes.byteLength
   }
 
+  /** Adds a change by copying its records. The caller must have checked `hasCapacityFor`. */
   add(record: Uint8Array, previous: Uint8Array | undefined): void {
     const start = this.starts[this.size]!
     const previousStart = start + record.byteLength
@@ -72,7 +94,10 @@ export class JournalPage {
     this.starts[this.size] = previousStart + (previous?.byteLength ?? 0)
   }
 
-  /** Adds a change whose records never change. It needs capacity only for the head of `record`. */
+  /**
+   * Adds a change by keeping references to its records, which must never be modified. The page needs capacity
+   * only for the header and the key of `record`.
+   */
   share(record: Uint8Array, previous: Uint8Array | undefined): void {
     this.shared.set(this.size, { record, previous })
     this.sharedBytes += record.byteLength + (previous?.byteLength ?? 0)
@@ -92,6 +117,7 @@ export class JournalPage {
     if (shared !== undefined) return shared
     const start = this.starts[at]!
     const end = this.starts[at + 1]!
+    // Whatever follows the new record is the previous one.
     const previousStart = start + RecordFormat.lengthOf(this.view, start)
     return {
       record: this.bytes.subarray(start, previousStart),
@@ -99,41 +125,55 @@ export class JournalPage {
     }
   }
 
-  /** The first change of a key in the range, from `from` to before `to`; `to` if there is none. */
+  /**
+   * Searches the changes with the indexes from `from` up to but excluding `to`. Returns the index of the
+   * first one whose key is in `range`, or `to` if there is none.
+   */
   find(range: ByteRange, from: number, to: number): number {
     for (let at = from; at < to; at++) if (this.isWithin(range, at)) return at
     return to
   }
 
   /**
-   * As `find`, for a complete page, which is sorted once. After the loss of a node, many watches search the
-   * same pages.
+   * Like `find`, but visits only the changes whose keys are in `range`. The page must get no more changes,
+   * because it is sorted only once. Sorting pays off when many watches search the same pages, as they do when
+   * they resume here after the loss of another node.
    */
-  findSorted({ from: start, to: end }: ByteRange, from: number, to: number): number {
-    const sorted = (this.sorted ??= this.sort())
-    let found = to
-    const first = bisect(sorted.length, (place) => this.compareKey(sorted[place]!, start) >= 0)
-    for (let place = first; place < sorted.length; place++) {
-      const at = sorted[place]!
-      if (end !== undefined && this.compareKey(at, end) >= 0) break
-      if (at >= from && at < found) found = at
+  findSorted(range: ByteRange, from: number, to: number): number {
+    this.sorted ??= this.sortByKey()
+    const { sorted } = this
+    // A _rank_ is an index into `sorted`. The changes in the range have adjacent ranks, but are not in the
+    // order in which they happened, so all of them must be visited to find the earliest.
+    const firstRank = bisect(sorted.length, (rank) => this.compareKey(sorted[rank]!, range.from) >= 0)
+    let earliest = to
+    for (let rank = firstRank; rank < sorted.length; rank++) {
+      const at = sorted[rank]!
+      if (range.to !== undefined && this.compareKey(at, range.to) >= 0) break
+      if (at >= from && at < earliest) earliest = at
     }
-    return found
+    return earliest
   }
 
+  /** Whether the key of a change is in the range. */
   isWithin({ from, to }: ByteRange, at: number): boolean {
     return this.compareKey(at, from) >= 0 && (to === undefined || this.compareKey(at, to) < 0)
   }
 
-  private sort(): Uint16Array {
+  /** Returns the indexes of all changes, in the order of their keys. */
+  private sortByKey(): Uint16Array {
     const keys = Array.from({ length: this.size }, (_, at) => {
-      const start = this.starts[at]! + RecordFormat.headerBytes
-      return this.bytes.subarray(start, start + RecordFormat.keyLengthOf(this.view, this.starts[at]!))
+      const keyStart = this.starts[at]! + RecordFormat.headerBytes
+      return this.bytes.subarray(keyStart, keyStart + RecordFormat.keyLengthOf(this.view, this.starts[at]!))
     })
-    return Uint16Array.from(keys.keys()).sort((one, other) => this.compareKey(one, keys[other]!))
+    const indexes = Uint16Array.from(keys.keys())
+    indexes.sort((one, other) => this.compareKey(one, keys[other]!))
+    return indexes
   }
 
-  /** Compares the key of a change with `other`: negative if it is first, 0 if they are equal. */
+  /**
+   * Compares the key of a change with `other`. The result is negative if the change's key sorts first, and 0
+   * if they are equal.
+   */
   private compareKey(at: number, other: Uint8Array): number {
     const start = this.starts[at]! + RecordFormat.headerBytes
     const length = RecordFormat.keyLengthOf(this.view, this.starts[at]!)
@@ -146,7 +186,10 @@ export class JournalPage {
   }
 }
 
-/** The bounds of a range as bytes. */
+/**
+ * A range of keys whose bounds are converted to bytes once, so that a search can compare them with stored
+ * keys without decoding those. `to` is exclusive, and `undefined` if the range has no end.
+ */
 export class ByteRange {
   readonly from: Uint8Array
   readonly to: Uint8Array | undefined

@@ -1,34 +1,45 @@
 /**
- * A leaf of the `KeyOrder`. It is a slotted page: the bytes of its keys, and their offsets in the order of
- * the keys. So there is no object for a key.
+ * A leaf of `KeyOrder`, the sorted index of the store's keys. It holds a run of adjacent keys.
+ *
+ * A leaf is a slotted page, so there is no object for each key. New keys are appended to one buffer, and a
+ * separate array lists their offsets in sorted order. A parameter `at` is an index into that order. Removing
+ * a key removes only its offset. Its bytes stay in the buffer until the leaf is copied.
+ *
+ * The buffer holds _packed_ keys: the length in bytes (uint16, little-endian), followed by the bytes.
+ * Snapshots list the keys in the same form, so `KvSnapshot` also uses the functions at the end of this file.
  */
 import * as KeyText from "./KeyText.ts"
 import type { KeyProbe } from "./KvKey.ts"
 
-/** The length of a key, before its bytes. */
+/** The size of the length with which a packed key starts. */
 export const lengthBytes = 2
-/** Capacity for at least three keys. */
+/** The size of a leaf's buffer. It has space for three keys of the maximum length, `KvKey.maxKeyBytes`. */
 const maxBytes = 16 * 1024
 const maxKeys = 1024
 
 export class KeyLeaf {
-  /** The only order that may write to this leaf; others copy it first. */
+  /** The leaf may be changed only by the `KeyOrder` whose current `owner` is this token. */
   readonly owner: object
-  /** No key is before it. As `KeyText.toLatin1` returns it. */
-  readonly from: string
+  /**
+   * No key of this leaf sorts before this bound, and all keys of earlier leaves do. It has one character for
+   * each byte (`KeyText.toLatin1`), so that `<` compares bytes.
+   */
+  readonly lowerBound: string
+  /** The number of keys. */
   size = 0
+  /** How much of `bytes` has been written, including keys that were removed since. */
   private filledBytes = 0
-  /** The size of its keys, without those that were removed. */
+  /** The packed size of the keys that have not been removed. */
   private liveBytes = 0
   private readonly offsets = new Uint16Array(maxKeys)
   private readonly bytes = new Uint8Array(maxBytes)
 
-  constructor(owner: object, from: string) {
+  constructor(owner: object, lowerBound: string) {
     this.owner = owner
-    this.from = from
+    this.lowerBound = lowerBound
   }
 
-  /** An empty leaf for the key that is at `start` in `bytes`, after its length, and for later ones. */
+  /** Creates an empty leaf whose lower bound is the packed key at `start` in `bytes`. */
   static beginningWith(owner: object, bytes: Uint8Array, start: number): KeyLeaf {
     return new KeyLeaf(owner, KeyText.toLatin1(textAt(bytes, start)))
   }
@@ -37,26 +48,33 @@ export class KeyLeaf {
     return this.size < maxKeys && this.filledBytes + lengthBytes + keyBytes <= maxBytes
   }
 
-  /** Whether it is filled to at most this part, without the keys that were removed. */
-  isFilledTo(part: number): boolean {
-    return this.liveBytes <= part * maxBytes && this.size <= part * maxKeys
+  /**
+   * Whether the keys take at most this fraction of the capacity, both in bytes and in number. Removed keys do
+   * not count.
+   */
+  isFilledAtMost(fraction: number): boolean {
+    return this.liveBytes <= fraction * maxBytes && this.size <= fraction * maxKeys
   }
 
-  /** The place of the first key that is not before `key`. */
+  /** The index of the first key that does not sort before `key`, or `size` if there is none. */
   find(key: KeyProbe): number {
     let low = 0
     let high = this.size
     while (low < high) {
       const middle = (low + high) >>> 1
       const offset = this.offsets[middle]!
-      if (key.compareTo(this.bytes, offset + lengthBytes, lengthAt(this.bytes, offset)) > 0) low = middle + 1
+      const order = key.compareTo(this.bytes, offset + lengthBytes, lengthAt(this.bytes, offset))
+      if (order > 0) low = middle + 1
       else high = middle
     }
     return low
   }
 
+  /**
+   * Inserts a key at the index that `find` returned for it. The caller must have checked `hasCapacityFor`.
+   */
   insert(at: number, key: KeyProbe): void {
-    const offset = this.take(at, key.length)
+    const offset = this.allocate(at, key.length)
     this.bytes[offset] = key.length & 0xff
     this.bytes[offset + 1] = key.length >>> 8
     key.copyTo(this.bytes, offset + lengthBytes)
@@ -72,48 +90,64 @@ export class KeyLeaf {
     return textAt(this.bytes, this.offsets[at]!)
   }
 
-  /** Adds a key after all others. It is at `start` in `bytes`, after its length. */
+  /** Adds the packed key at `start` in `bytes`, which must fit, and must sort after all keys of the leaf. */
   push(bytes: Uint8Array, start: number): void {
     const length = lengthAt(bytes, start)
-    const offset = this.take(this.size, length)
+    const offset = this.allocate(this.size, length)
     for (let i = 0; i < lengthBytes + length; i++) this.bytes[offset + i] = bytes[start + i]!
   }
 
-  /** As `push`, for as many complete keys from `start` as fit. Returns their end. */
+  /**
+   * Like `push`, for all the packed keys from `start` on, until one is truncated or does not fit. Returns the
+   * offset in `bytes` after the last key that it added.
+   */
   fill(bytes: Uint8Array, start: number): number {
     const offset = this.filledBytes
     let end = start
     while (isComplete(bytes, end) && this.hasCapacityFor(lengthAt(bytes, end))) {
       const length = lengthAt(bytes, end)
-      this.take(this.size, length)
+      this.allocate(this.size, length)
       end += lengthBytes + length
     }
+    // The keys are adjacent both in `bytes` and in the leaf, so one call copies them all.
     this.bytes.set(bytes.subarray(start, end), offset)
     return end
   }
 
-  /** A copy of the keys from one place to another. */
+  /**
+   * Returns a new leaf with the keys from the index `from` up to but excluding `to`. Its buffer is compact:
+   * it has the keys in sorted order, and no removed ones.
+   */
   copy(owner: object, from = 0, to = this.size): KeyLeaf {
     const copy =
       from === 0
-        ? new KeyLeaf(owner, this.from)
+        ? new KeyLeaf(owner, this.lowerBound)
         : KeyLeaf.beginningWith(owner, this.bytes, this.offsets[from]!)
     return copy.append(this, from, to)
   }
 
-  /** Adds keys of a leaf whose keys are after those of this one. */
+  /**
+   * Adds the keys of `other` from the index `from` up to but excluding `to`. They must fit, and must sort
+   * after all keys of this leaf.
+   */
   append(other: KeyLeaf, from = 0, to = other.size): this {
     for (let at = from; at < to; at++) this.push(other.bytes, other.offsets[at]!)
     return this
   }
 
-  /** The keys that were pushed, each after its length. */
-  get pushed(): Uint8Array {
+  /**
+   * The written part of the buffer. Use it only on a fresh `copy`: after an `insert` or a `remove`, it can be
+   * out of order, or contain removed keys.
+   */
+  get packedKeys(): Uint8Array {
     return this.bytes.subarray(0, this.filledBytes)
   }
 
-  /** Reserves space for a key, and returns its offset. */
-  private take(at: number, keyBytes: number): number {
+  /**
+   * Reserves space for a packed key at the end of the buffer, and inserts its offset at the index `at`.
+   * Returns that offset, at which the caller must write the key.
+   */
+  private allocate(at: number, keyBytes: number): number {
     const offset = this.filledBytes
     if (at < this.size) this.offsets.copyWithin(at + 1, at, this.size)
     this.offsets[at] = offset
@@ -124,13 +158,16 @@ export class KeyLeaf {
   }
 }
 
-/** The length of the key that is at `start`. */
+/** The length of the packed key at `start`, without its `lengthBytes`. */
 export const lengthAt = (bytes: Uint8Array, start: number): number => bytes[start]! + 256 * bytes[start + 1]!
 
-/** Whether all of the key at `start` is in `bytes`. */
+/**
+ * Whether all of the packed key at `start` is in `bytes`. A chunk of a snapshot can end in the middle of a
+ * key.
+ */
 export const isComplete = (bytes: Uint8Array, start: number): boolean =>
   start + lengthBytes <= bytes.length && start + lengthBytes + lengthAt(bytes, start) <= bytes.length
 
-/** The key that is at `start`, after its length. */
+/** Decodes the packed key at `start`. */
 export const textAt = (bytes: Uint8Array, start: number): string =>
   KeyText.fromBytes(bytes.subarray(start + lengthBytes, start + lengthBytes + lengthAt(bytes, start)))

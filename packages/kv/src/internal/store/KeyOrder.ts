@@ -1,8 +1,13 @@
 /**
- * All keys in the order of their bytes, for ranges. It changes only when a key is created or deleted.
+ * The sorted index of the key-value store: all keys in the order of their bytes, for listing and counting
+ * ranges. It holds no values (`HashIndex` finds those), so it changes only when a key is created or deleted.
  *
- * The keys are in leaves, as in a B+ tree. `fork` shares them, and the next change of a shared leaf copies
- * it.
+ * It resembles a B+ tree with one level above the leaves: a sorted array of leaves (`KeyLeaf`), each with a
+ * run of adjacent keys. There is always at least one leaf, and the first one has the lower bound "", so every
+ * key belongs in some leaf.
+ *
+ * Leaves are copy-on-write, so a snapshot can take a _fork_, a read-only copy of the index, without copying
+ * them.
  */
 import { reject } from "./Invalid.ts"
 import { isComplete, KeyLeaf, lengthAt } from "./KeyLeaf.ts"
@@ -10,89 +15,107 @@ import type { Bounds } from "./KeyRange.ts"
 import * as KeyText from "./KeyText.ts"
 import { KeyProbe, tooLong } from "./KvKey.ts"
 
-/** The place of a key, or the end of a range. */
-interface Place {
-  readonly leaf: number
+/**
+ * A point in the order: a leaf, and the index of a key in it. `at` is the leaf's size for the point after its
+ * last key.
+ */
+interface Cursor {
+  readonly leafIndex: number
   readonly at: number
 }
 
 export class KeyOrder {
   /** The number of keys. */
   size = 0
+  /** Holds the bytes of the key that is being added or deleted. It is reused to save allocations. */
   private readonly probe = new KeyProbe()
+  /**
+   * The token that marks the leaves that this index may change in place. `fork` replaces it. A leaf with any
+   * other token may be shared with a fork, and is copied before it is changed.
+   */
   private owner: object = {}
   private leaves: Array<KeyLeaf> = [new KeyLeaf(this.owner, "")]
 
-  /** A copy for reading, which later changes of this order do not change. */
+  /** Returns a copy for reading, which later changes to this index do not affect. It shares all leaves. */
   fork(): KeyOrder {
     const fork = new KeyOrder()
     fork.size = this.size
     fork.leaves = this.leaves.slice()
-    // From now on all leaves are shared.
+    // No leaf has the new token, so the next change to each one copies it.
     this.owner = {}
     return fork
   }
 
-  /** Adds a key that is missing. */
+  /** Adds a key, which must be valid and must not be in the index yet. */
   add(text: string): void {
     const key = this.probe.ofText(text)
-    const searchKey = KeyText.toLatin1(text)
-    let at = this.leafOf(searchKey)
-    while (!this.leaves[at]!.hasCapacityFor(key.length)) {
-      this.reserve(at, searchKey, key)
-      at = this.leafOf(searchKey)
+    const latin1Key = KeyText.toLatin1(text)
+    let leafIndex = this.leafIndexOf(latin1Key)
+    // One split may not be enough, because it halves the number of keys, and not their bytes.
+    while (!this.leaves[leafIndex]!.hasCapacityFor(key.length)) {
+      this.makeSpace(leafIndex, latin1Key, key)
+      leafIndex = this.leafIndexOf(latin1Key)
     }
-    const leaf = this.writable(at)
+    const leaf = this.writableLeaf(leafIndex)
     leaf.insert(leaf.find(key), key)
     this.size += 1
   }
 
-  /** Removes a key that exists. */
+  /** Removes a key, which must be in the index. */
   delete(text: string): void {
     const key = this.probe.ofText(text)
-    const at = this.leafOf(KeyText.toLatin1(text))
-    const leaf = this.writable(at)
+    const leafIndex = this.leafIndexOf(KeyText.toLatin1(text))
+    const leaf = this.writableLeaf(leafIndex)
     leaf.remove(leaf.find(key))
     this.size -= 1
-    this.merge(at)
-    this.merge(at - 1)
+    // The leaf may now be small enough to merge with the next one, or with the previous one.
+    this.mergeWithNextIfSparse(leafIndex)
+    this.mergeWithNextIfSparse(leafIndex - 1)
   }
 
-  /** The keys of a range. No key must be created or deleted meanwhile. */
+  /** The keys of a range, in ascending order. No key may be added or deleted during the iteration. */
   *within(range: Bounds): Generator<string> {
     const [start, end] = this.endsOf(range)
-    for (let leaf = start.leaf; leaf <= end.leaf; leaf++) {
-      const last = leaf === end.leaf ? end.at : this.leaves[leaf]!.size
-      for (let at = leaf === start.leaf ? start.at : 0; at < last; at++) yield this.leaves[leaf]!.textAt(at)
+    for (let leafIndex = start.leafIndex; leafIndex <= end.leafIndex; leafIndex++) {
+      const from = leafIndex === start.leafIndex ? start.at : 0
+      const to = leafIndex === end.leafIndex ? end.at : this.leaves[leafIndex]!.size
+      for (let at = from; at < to; at++) yield this.leaves[leafIndex]!.textAt(at)
     }
   }
 
-  /** The keys of a range, the last one first. No key must be created or deleted meanwhile. */
+  /** Like `within`, in descending order. */
   *withinReversed(range: Bounds): Generator<string> {
     const [start, end] = this.endsOf(range)
-    for (let leaf = end.leaf; leaf >= start.leaf; leaf--) {
-      const first = leaf === start.leaf ? start.at : 0
-      for (let at = leaf === end.leaf ? end.at : this.leaves[leaf]!.size; at > first; at--)
-        yield this.leaves[leaf]!.textAt(at - 1)
+    for (let leafIndex = end.leafIndex; leafIndex >= start.leafIndex; leafIndex--) {
+      const from = leafIndex === start.leafIndex ? start.at : 0
+      const to = leafIndex === end.leafIndex ? end.at : this.leaves[leafIndex]!.size
+      for (let at = to - 1; at >= from; at--) yield this.leaves[leafIndex]!.textAt(at)
     }
   }
 
-  /** The number of keys in a range. */
+  /** The number of keys in a range. It adds up the sizes of leaves, and does not visit each key. */
   count(range: Bounds): number {
     const [start, end] = this.endsOf(range)
-    let count = end.at - start.at
-    for (let leaf = start.leaf; leaf < end.leaf; leaf++) count += this.leaves[leaf]!.size
-    return count
-  }
-
-  /** All keys in order, each after its length, in chunks of a few kilobytes. */
-  *packed(): Generator<Uint8Array> {
-    for (const leaf of this.leaves) yield leaf.copy(this.owner).pushed
+    // Count from the beginning of the first leaf to `end`, and subtract the keys before `start`.
+    let count = end.at
+    for (let leafIndex = start.leafIndex; leafIndex < end.leafIndex; leafIndex++)
+      count += this.leaves[leafIndex]!.size
+    return count - start.at
   }
 
   /**
-   * Adds the complete keys of `packed` from `start`, which must be after all others, and returns their end.
-   * Throws a `SchemaError` if a key is larger than a leaf.
+   * All keys in order, for a snapshot, in one chunk for each leaf. They are _packed_: each key follows its
+   * length (see `KeyLeaf`).
+   */
+  *packed(): Generator<Uint8Array> {
+    // Copying a leaf puts its bytes in sorted order, and leaves out the removed keys.
+    for (const leaf of this.leaves) yield leaf.copy(this.owner).packedKeys
+  }
+
+  /**
+   * Adds the packed keys of a snapshot, from `start` up to the last one that is completely in `bytes`, and
+   * returns the offset after that one. They must be in order, and must sort after all keys in the index. That
+   * is for the caller to check. Throws a `SchemaError` if a key is larger than a leaf.
    */
   addPacked(bytes: Uint8Array, start: number): number {
     let end = start
@@ -101,60 +124,85 @@ export class KeyOrder {
       if (!this.leaves.at(-1)!.hasCapacityFor(length))
         this.leaves.push(KeyLeaf.beginningWith(this.owner, bytes, end))
       const leaf = this.leaves.at(-1)!
-      const { size } = leaf
+      const sizeBefore = leaf.size
       end = leaf.fill(bytes, end)
-      if (leaf.size === size) return reject(tooLong(length))
-      this.size += leaf.size - size
+      const addedKeys = leaf.size - sizeBefore
+      // The next key does not fit even into an empty leaf.
+      if (addedKeys === 0) return reject(tooLong(length))
+      this.size += addedKeys
     }
     return end
   }
 
-  private endsOf({ from, to }: Bounds): readonly [Place, Place] {
-    const start = this.placeOf(from)
+  /** The start of a range, and its exclusive end. A range whose `to` is before its `from` is empty. */
+  private endsOf({ from, to }: Bounds): readonly [Cursor, Cursor] {
+    const start = this.seek(from)
     const end =
-      to === null ? { leaf: this.leaves.length - 1, at: this.leaves.at(-1)!.size } : this.placeOf(to)
-    const isEmpty = end.leaf < start.leaf || (end.leaf === start.leaf && end.at < start.at)
-    return [start, isEmpty ? start : end]
+      to === null ? { leafIndex: this.leaves.length - 1, at: this.leaves.at(-1)!.size } : this.seek(to)
+    const isInverted =
+      end.leafIndex < start.leafIndex || (end.leafIndex === start.leafIndex && end.at < start.at)
+    return [start, isInverted ? start : end]
   }
 
-  /** The place of the first key that is not before `bound`. */
-  private placeOf(bound: string): Place {
+  /** The point that separates the keys that sort before `bound` from the others. */
+  private seek(bound: string): Cursor {
+    // A bound need not be a valid key, so it cannot be loaded with `KeyProbe.ofText`.
     const bytes = KeyText.toBytes(bound)
-    const leaf = this.leafOf(KeyText.toLatin1(bound))
-    return { leaf, at: this.leaves[leaf]!.find(new KeyProbe().in(bytes, 0, bytes.byteLength)) }
+    const probe = new KeyProbe().in(bytes, 0, bytes.byteLength)
+    const leafIndex = this.leafIndexOf(KeyText.toLatin1(bound))
+    return { leafIndex, at: this.leaves[leafIndex]!.find(probe) }
   }
 
-  /** The leaf where a key is, or belongs. */
-  private leafOf(searchKey: string): number {
+  /**
+   * The index of the leaf in which a key is, or belongs: the last one whose lower bound is not after the key.
+   * The key must have been converted with `KeyText.toLatin1`, like the bounds.
+   */
+  private leafIndexOf(latin1Key: string): number {
+    // Search for the first leaf whose bound is after the key. That cannot be leaf 0, whose bound is "".
     let low = 1
     let high = this.leaves.length
     while (low < high) {
       const middle = (low + high) >>> 1
-      if (searchKey < this.leaves[middle]!.from) high = middle
+      if (latin1Key < this.leaves[middle]!.lowerBound) high = middle
       else low = middle + 1
     }
     return low - 1
   }
 
-  private writable(at: number): KeyLeaf {
-    const leaf = this.leaves[at]!
-    return leaf.owner === this.owner ? leaf : (this.leaves[at] = leaf.copy(this.owner))
+  /** Returns the leaf, after replacing it by a copy if a fork may share it. */
+  private writableLeaf(leafIndex: number): KeyLeaf {
+    const leaf = this.leaves[leafIndex]!
+    if (leaf.owner === this.owner) return leaf
+    const copy = leaf.copy(this.owner)
+    this.leaves[leafIndex] = copy
+    return copy
   }
 
-  private reserve(at: number, searchKey: string, key: KeyProbe): void {
-    const leaf = this.leaves[at]!
-    const isAfterAll = at === this.leaves.length - 1 && leaf.find(key) === leaf.size
-    const middle = leaf.size >> 1
-    if (leaf.isFilledTo(1 / 2)) this.leaves[at] = leaf.copy(this.owner)
-    // Keys that are created in order fill each leaf.
-    else if (isAfterAll) this.leaves.push(new KeyLeaf(this.owner, searchKey))
-    else this.leaves.splice(at, 1, leaf.copy(this.owner, 0, middle), leaf.copy(this.owner, middle))
+  /** Compacts or splits a leaf that has no space for `key`, or starts a new leaf after it. */
+  private makeSpace(leafIndex: number, latin1Key: string, key: KeyProbe): void {
+    const leaf = this.leaves[leafIndex]!
+    const isAfterAllKeys = leafIndex === this.leaves.length - 1 && leaf.find(key) === leaf.size
+    if (leaf.isFilledAtMost(1 / 2)) {
+      // Removed keys take up the space, and a copy leaves them out.
+      this.leaves[leafIndex] = leaf.copy(this.owner)
+    } else if (isAfterAllKeys) {
+      // If keys are created in ascending order, splitting would leave every leaf half empty.
+      this.leaves.push(new KeyLeaf(this.owner, latin1Key))
+    } else {
+      const middle = leaf.size >> 1
+      this.leaves.splice(leafIndex, 1, leaf.copy(this.owner, 0, middle), leaf.copy(this.owner, middle))
+    }
   }
 
-  /** Makes one leaf of two neighbours if it is at most half full. */
-  private merge(at: number): void {
-    const [one, other] = [this.leaves[at], this.leaves[at + 1]]
-    if (one?.isFilledTo(1 / 4) !== true || other?.isFilledTo(1 / 4) !== true) return
-    this.leaves.splice(at, 2, one.copy(this.owner).append(other))
+  /**
+   * Merges a leaf with the next one if both exist, and each is at most a quarter full. The merged leaf is
+   * then at most half full.
+   */
+  private mergeWithNextIfSparse(leafIndex: number): void {
+    const leaf = this.leaves[leafIndex]
+    const next = this.leaves[leafIndex + 1]
+    if (leaf === undefined || next === undefined) return
+    if (leaf.isFilledAtMost(1 / 4) && next.isFilledAtMost(1 / 4))
+      this.leaves.splice(leafIndex, 2, leaf.copy(this.owner).append(next))
   }
 }
