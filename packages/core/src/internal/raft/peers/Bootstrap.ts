@@ -10,8 +10,8 @@
  * 2. It has an id, computed from their stores, while the node waits until all have reported the same id.
  * 3. It `isCreated`, and the node may take part in Raft.
  *
- * A node that is accepted by a member of an existing cluster, or a sole bootstrap member, goes straight to
- * step 3. There is no timeout: a node that cannot go on keeps waiting, and logs why.
+ * A node goes straight to step 3 if it is the only bootstrap member, or if it joins an existing cluster.
+ * There is no timeout: a node that cannot go on keeps waiting, and logs why.
  */
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
