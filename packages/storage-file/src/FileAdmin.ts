@@ -34,15 +34,19 @@ const restoreSchema = OptionSchema.struct<Restore.RestoreOptions<unknown, unknow
   owner: Schema.ObjectKeyword,
   meta: Schema.ObjectKeyword,
   contents: Schema.ObjectKeyword,
-  // `ContinueAfterInvalid` gives its range, which depends on the backup.
+  // The valid range depends on the clock and on the backup, so `Restore` checks it, and fails with
+  // `ContinueAfterInvalid`.
   continueAfter: Schema.optional(Schema.Number),
   isImport: Schema.optional(Schema.Boolean)
 })
 
 /**
  * Reports the contents of a node's store, and whether a node can start on it. It changes nothing, and also
- * works on a damaged directory and while the node is running. Fails with `IoFailed` if it cannot read, and
- * with `NotAStore` if the directory contains other files.
+ * works on a damaged directory and while the node is running.
+ *
+ * Damage is reported in the `verdict`, and is not a failure. The call fails with `IoFailed` if it cannot read
+ * the directory, and with `NotAStore` if the directory contains an unfinished restore, or other files and no
+ * log.
  *
  * **Example**
  *
@@ -74,7 +78,8 @@ export const inspect = (
 
 /**
  * Durably makes the stopped node in this directory the only member of a new cluster. Use it only when a
- * majority of the voters is permanently lost: acknowledged writes that are not in this log are lost.
+ * majority of the voters is permanently lost, because the new cluster lacks all acknowledged writes that had
+ * not reached this node.
  *
  * @since 0.1.0
  * @category functions
@@ -88,7 +93,10 @@ export const recover = (
 
 /**
  * Creates the store for a node in a new cluster from a snapshot, such as the contents of `Backup.open`.
- * Returns the index after which its log continues.
+ * Returns the index after which the node's log continues.
+ *
+ * The directory must be empty or new. If the restore is interrupted, no node starts on the partly written
+ * store.
  *
  * @since 0.1.0
  * @category functions

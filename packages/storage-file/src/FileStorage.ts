@@ -1,8 +1,8 @@
 /**
  * A file-based `RaftStorage`: a directory for each node, with a write-ahead log and snapshots.
  *
- * The directory is locked while a store in it is open. It always belongs to the same node and must not
- * contain other files.
+ * The directory is locked while its store is open, and always belongs to the same node. Give each node a
+ * directory of its own, because no store is created in one that contains other files.
  *
  * @since 0.1.0
  */

@@ -1,11 +1,15 @@
 /**
- * The write-ahead log for the simulator: the real `FileStorage` of each node on in-memory files, with power
+ * The write-ahead log for the simulator. Each node runs the real `FileStorage` on in-memory files, with power
  * failures, torn writes, and fsyncs that are slow, hang or fail.
  *
- * Segments and chunks are small, so that a short run uses many of them. A crash with the fate "Lost" is a
- * power failure, after which a random part of the unsynced bytes and names survives. With the fate "Kept"
- * only the process exits, and a later power failure can still lose unsynced data. At each start the contents
- * are compared with what was acknowledged.
+ * The _fate_ of a crash decides what happens to data that was not yet fsynced:
+ *
+ * - "Lost" is a power failure. A random part of the unsynced bytes and file names survives.
+ * - "Kept" means that only the process exits. Everything survives, but a later power failure can still lose the
+ *   unsynced data.
+ *
+ * Each time a node opens its store, the contents are compared with the writes that the store has
+ * acknowledged. A difference is a defect.
  *
  * This module needs `@effect-raft/testing`, which is an optional peer dependency.
  *
@@ -23,16 +27,19 @@ import * as MemoryLogFileSystem from "./internal/testing/MemoryLogFileSystem.ts"
 import type { RestartOptions } from "./internal/testing/MemoryLogFileSystem.ts"
 import * as SegmentHeader from "./internal/log/SegmentHeader.ts"
 
-/** The machine of a node. */
-interface Machine {
+/** The simulated computer of one node. It outlives the node's crashes and restarts. */
+interface Host {
   readonly rng: Rng
   readonly onEvent: (event: Faults.DiskEvent) => void
+  /** `wipe` replaces it with an empty one. */
   disk: MemoryLogFileSystem.MemoryLogFileSystem
-  gate: Latch.Latch
+  /** Fsyncs wait for this latch, which is closed while the disk hangs. Each crash replaces it. */
+  fsyncLatch: Latch.Latch
+  /** True from `hang` until `release` or `repair`, even if the node crashes in between. */
   isHanging: boolean
-  /** The usual duration of an fsync. */
-  readonly fsyncMillis: number
-  /** The current duration of an fsync, if it is longer. */
+  /** How long an fsync takes on this host without a fault. */
+  readonly usualFsyncMillis: number
+  /** Set by `setWriteLatency`. An fsync takes this long, if that is longer than usual. */
   latencyMillis: number
 }
 
@@ -43,87 +50,92 @@ interface Machine {
  * @category constructors
  */
 export const make: Faults.MakeDisk = ({ onEvent, seed }) => {
-  const machines = new Map<string, Machine>()
+  const hosts = new Map<string, Host>()
   const options = drawOptions(seed)
 
-  const machineOf = ({ clusterName, groupId, nodeId }: StoreOwner): Machine => {
+  const hostOf = ({ clusterName, groupId, nodeId }: StoreOwner): Host => {
     const name = `${clusterName}/${groupId}/${nodeId}`
-    const known = machines.get(name)
+    const known = hosts.get(name)
     if (known !== undefined) return known
-    const machine = newMachine(`${seed}/disk/${name}`, onEvent)
-    machines.set(name, machine)
-    return machine
+    const host = newHost(`${seed}/disk/${name}`, onEvent)
+    hosts.set(name, host)
+    return host
   }
 
-  const change = (owner: StoreOwner, f: (machine: Machine) => void) => Effect.sync(() => f(machineOf(owner)))
+  const onHost = (owner: StoreOwner, change: (host: Host) => void) => Effect.sync(() => change(hostOf(owner)))
 
-  const witness = Faults.makeWitness({
-    open: (owner) =>
-      Effect.suspend(() => {
-        const machine = machineOf(owner)
-        if (machine.disk.isPowerOff()) losePower(machine)
-        return FileStore.make(filesOf(machine), options)
-          .open(owner)
-          .pipe(
-            Effect.tap(({ recovered }) =>
-              Effect.sync(() => recovered.notes.forEach(() => onEvent("tailsCut")))
-            )
-          )
-      })
-  })
+  const openStore = (owner: StoreOwner) =>
+    Effect.suspend(() => {
+      const host = hostOf(owner)
+      // A power failure that `failSoon` has planned only makes operations fail. What it has destroyed is
+      // decided now, when the node starts again.
+      if (host.disk.isPowerOff()) losePower(host)
+      const open = FileStore.make(filesOf(host), options).open(owner)
+      // Each note of the recovery reports one torn write that was removed.
+      return Effect.tap(open, ({ recovered }) =>
+        Effect.sync(() => recovered.notes.forEach(() => onEvent("tailsCut")))
+      )
+    })
+
+  // The witness remembers what each store has acknowledged, and checks a reopened store against that.
+  const witness = Faults.makeWitness({ open: openStore })
 
   return {
     storage: witness.storage,
-    crash: (owner, fate = "Lost") => change(owner, (machine) => crash(machine, fate)),
+    crash: (owner, fate = "Lost") => onHost(owner, (host) => crash(host, fate)),
     wipe: (owner) =>
-      change(owner, (machine) => {
-        crash(machine, "Lost")
-        machine.disk = MemoryLogFileSystem.make()
+      onHost(owner, (host) => {
+        crash(host, "Lost")
+        host.disk = MemoryLogFileSystem.make()
         witness.forget(owner)
       }),
     setWriteLatency: (owner, latency) =>
-      change(owner, (machine) => {
-        machine.latencyMillis = Duration.toMillis(latency)
+      onHost(owner, (host) => {
+        host.latencyMillis = Duration.toMillis(latency)
       }),
     hang: (owner) =>
-      change(owner, (machine) => {
-        machine.isHanging = true
-        machine.gate.closeUnsafe()
+      onHost(owner, (host) => {
+        host.isHanging = true
+        host.fsyncLatch.closeUnsafe()
       }),
-    release: (owner) => change(owner, release),
+    release: (owner) => onHost(owner, endHang),
     repair: (owner) =>
-      change(owner, (machine) => {
-        release(machine)
-        machine.latencyMillis = 0
-        machine.disk.repair()
+      onHost(owner, (host) => {
+        endHang(host)
+        host.latencyMillis = 0
+        host.disk.repair()
       }),
-    failNextWrite: (owner, fate = "Lost") => change(owner, (machine) => failSoon(machine, fate)),
+    failNextWrite: (owner, fate = "Lost") => onHost(owner, (host) => failSoon(host, fate)),
     durable: (owner) =>
       Effect.sync(() => {
         const { base, blocks, committed, hardState } = witness.acknowledged(owner)
         const snapshot = witness.snapshot(owner)
-        const saved = witness.savedIdentity(owner)
-        return { hardState, base, blocks: blocks.slice(), committed, snapshot, identity: saved, notes: [] }
+        const identity = witness.savedIdentity(owner)
+        return { hardState, base, blocks: blocks.slice(), committed, snapshot, identity, notes: [] }
       }),
     peek: witness.acknowledged,
     acknowledgedWrites: (owner) => Effect.sync(() => witness.acknowledgedWrites(owner))
   }
 }
 
-const newMachine = (seed: string, onEvent: Machine["onEvent"]): Machine => {
+const newHost = (seed: string, onEvent: Host["onEvent"]): Host => {
   const rng = makeRng(seed)
   return {
     rng,
     onEvent,
     disk: MemoryLogFileSystem.make(),
-    gate: Latch.makeUnsafe(true),
+    fsyncLatch: Latch.makeUnsafe(true),
     isHanging: false,
-    // Only an fsync that takes time can be interrupted by a power failure.
-    fsyncMillis: rng.oneOf([0, 1, 5]),
+    // On most hosts an fsync takes time, because only then can a crash happen while it is under way.
+    usualFsyncMillis: rng.oneOf([0, 1, 5]),
     latencyMillis: 0
   }
 }
 
+/**
+ * The options of all stores in a run. Log segments and snapshot chunks are small, so that even a short run
+ * uses many of them. The hosts can use the same path, because each has its own disk.
+ */
 const drawOptions = (seed: string): FileStore.Options => {
   const rng = makeRng(`${seed}/files`)
   return {
@@ -133,105 +145,134 @@ const drawOptions = (seed: string): FileStore.Options => {
   }
 }
 
-const crash = (machine: Machine, fate: Faults.Fate): void => {
-  if (fate === "Kept") machine.disk.kill()
-  else losePower(machine)
-  // Pending fsyncs continue and then fail.
-  const waiting = machine.gate
-  machine.gate = Latch.makeUnsafe(!machine.isHanging)
-  waiting.openUnsafe()
+const crash = (host: Host, fate: Faults.Fate): void => {
+  if (fate === "Kept") host.disk.kill()
+  else losePower(host)
+  // Wake the fsyncs that were hanging. They then fail, because their files belong to the process that has
+  // crashed. The next process gets a new latch, which is closed if the disk still hangs.
+  const oldLatch = host.fsyncLatch
+  host.fsyncLatch = Latch.makeUnsafe(!host.isHanging)
+  oldLatch.openUnsafe()
 }
 
-const losePower = ({ rng, disk, onEvent }: Machine): void => {
+/** Cuts the power and restores it. A random part of the unsynced data survives. */
+const losePower = ({ rng, disk, onEvent }: Host): void => {
   const unsyncedBytes = disk.unsyncedBytes()
-  const bytes = drawLeftBytes(rng, unsyncedBytes)
+  const bytes = drawSurvivingBytes(rng, unsyncedBytes)
   const isTorn = "sectors" in bytes || (bytes.firstBytes > 0 && bytes.firstBytes < unsyncedBytes)
   if (unsyncedBytes > 0 && isTorn) onEvent("tornWrites")
-  disk.restart({ bytes, names: drawLeftNames(rng) })
+  disk.restart({ bytes, names: drawSurvivingNames(rng) })
 }
 
-/** The unsynced bytes that are left: none, the first ones, or a random set of sectors. */
-const drawLeftBytes = (rng: Rng, unsyncedBytes: number): RestartOptions["bytes"] => {
+/**
+ * Chooses the unsynced bytes that survive a power failure: none, a prefix, or a random set of sectors. A
+ * prefix is twice as likely as each of the others.
+ */
+const drawSurvivingBytes = (rng: Rng, unsyncedBytes: number): RestartOptions["bytes"] => {
   const salt = rng.next()
-  const firstBytes = rng.within([0, rng.oneOf([100, 700, unsyncedBytes])])
-  const torn = { firstBytes: Math.min(firstBytes, unsyncedBytes) }
+  // The prefix is shorter than a sector of 512 bytes, or up to a little longer than one, or of any length.
+  const maxPrefixBytes = rng.oneOf([100, 700, unsyncedBytes])
+  const prefixBytes = rng.within([0, maxPrefixBytes])
+  const prefix = { firstBytes: Math.min(prefixBytes, unsyncedBytes) }
   return rng.oneOf([
     { firstBytes: 0 },
-    torn,
-    torn,
-    { sectors: (sector) => isSpared(salt, `sector ${sector}`) }
+    prefix,
+    prefix,
+    { sectors: (sector) => survives(salt, `sector ${sector}`) }
   ])
 }
 
-const drawLeftNames = (rng: Rng): RestartOptions["names"] => {
+/** Chooses the unsynced changes of file names that survive a power failure: none, all, or a random set. */
+const drawSurvivingNames = (rng: Rng): RestartOptions["names"] => {
   const salt = rng.next()
-  return rng.oneOf(["Lost", "Kept", (name: string) => isSpared(salt, name)])
+  return rng.oneOf(["Lost", "Kept", (name: string) => survives(salt, name)])
 }
-
-const isSpared = (salt: number, what: string): boolean => makeRng(`${salt}/${what}`).happens(0.5)
-
-const release = (machine: Machine): void => {
-  machine.isHanging = false
-  machine.gate.openUnsafe()
-}
-
-/** The number of operations before a failure, so that each kind of operation fails sometimes. */
-const operationsAhead = [0, 6] as const
 
 /**
- * Makes one of the next operations fail with a disk error, or with a power failure, after which nothing works
- * until the node is restarted.
+ * Tosses a coin for a sector or a file name. The result depends only on the arguments, so the disk gets the
+ * same answer if it asks twice, for example about both halves of a rename.
  */
-const failSoon = ({ rng, disk, onEvent }: Machine, fate: Faults.Fate): void => {
-  const operations = rng.within(operationsAhead)
+const survives = (salt: number, sectorOrName: string): boolean =>
+  makeRng(`${salt}/${sectorOrName}`).happens(0.5)
+
+const endHang = (host: Host): void => {
+  host.isHanging = false
+  host.fsyncLatch.openUnsafe()
+}
+
+/**
+ * The range from which `failSoon` draws how many file operations still succeed. The number varies, so that
+ * the failure hits a different kind of operation from time to time.
+ */
+const operationsBeforeFailure = [0, 6] as const
+
+/**
+ * Makes one of the next file operations fail. With the fate "Kept", the disk reports an error. With "Lost",
+ * the power fails, and nothing works until the node is restarted.
+ */
+const failSoon = ({ rng, disk, onEvent }: Host, fate: Faults.Fate): void => {
+  const operations = rng.within(operationsBeforeFailure)
   if (fate === "Lost") return disk.powerOffAfter(operations)
   disk.failAfter(operations, rng.oneOf(["EIO", "ENOSPC"]), (operation) =>
     onEvent(operation === "fsync" ? "failedFsyncs" : "failedWrites")
   )
 }
 
-const filesOf = (machine: Machine): LogFileSystem["Service"] => ({
-  ...machine.disk.files,
+/** The host's files as its store sees them: fsyncs are delayed, and changes of segments are reported. */
+const filesOf = (host: Host): LogFileSystem["Service"] => ({
+  ...host.disk.files,
   openDirectory: (path) =>
-    Effect.map(machine.disk.files.openDirectory(path), (directory) => toSlowDirectory(machine, directory))
+    Effect.map(host.disk.files.openDirectory(path), (directory) => wrapDirectory(host, directory))
 })
 
-const toSlowDirectory = (machine: Machine, directory: LogDirectory): LogDirectory => ({
+const wrapDirectory = (host: Host, directory: LogDirectory): LogDirectory => ({
   ...directory,
-  create: (name, bytes) => Effect.map(directory.create(name, bytes), (file) => toSlowFile(machine, file)),
-  open: (name) => Effect.map(directory.open(name), (file) => toSlowFile(machine, file)),
+  create: (name, bytes) => Effect.map(directory.create(name, bytes), (file) => wrapFile(host, file)),
+  open: (name) => Effect.map(directory.open(name), (file) => wrapFile(host, file)),
   rename: (from, to) =>
-    Effect.tap(directory.rename(from, to), () =>
-      Effect.sync(() => {
-        if ((SegmentHeader.numberOf(to) ?? 1) > 1) machine.onEvent("segmentsRolled")
-        if (SegmentHeader.numberOf(from) !== undefined) machine.onEvent("segmentsRemoved")
-        if (from.endsWith(SegmentHeader.retiredSuffix)) machine.onEvent("segmentsReused")
-      })
-    ),
+    Effect.tap(directory.rename(from, to), () => Effect.sync(() => reportRename(host, from, to))),
   remove: (name) =>
     Effect.tap(directory.remove(name), () =>
       Effect.sync(() => {
-        if (SegmentHeader.numberOf(name) !== undefined) machine.onEvent("segmentsRemoved")
+        if (isSegmentName(name)) host.onEvent("segmentsRemoved")
       })
     ),
-  sync: slowly(machine, directory.sync)
+  sync: delayFsync(host, directory.sync)
 })
 
-const toSlowFile = (machine: Machine, file: LogFile): LogFile => ({
+/**
+ * Infers from a rename what the log has done with a segment. A new segment is renamed to its final name. An
+ * old one is renamed if its file is kept for peers or _retired_ (kept for reuse), and again when it is
+ * reused.
+ */
+const reportRename = (host: Host, from: string, to: string): void => {
+  const newNumber = SegmentHeader.numberOf(to)
+  // Segment 1 begins the log, so it is not the successor of a full one.
+  if (newNumber !== undefined && newNumber > 1) host.onEvent("segmentsRolled")
+  if (isSegmentName(from)) host.onEvent("segmentsRemoved")
+  if (from.endsWith(SegmentHeader.retiredSuffix)) host.onEvent("segmentsReused")
+}
+
+const isSegmentName = (name: string): boolean => SegmentHeader.numberOf(name) !== undefined
+
+const wrapFile = (host: Host, file: LogFile): LogFile => ({
   ...file,
-  sync: slowly(machine, file.sync)
+  sync: delayFsync(host, file.sync)
 })
 
-/** Delays an fsync. Until it completes, a power failure can lose its data. */
-const slowly = (machine: Machine, fsync: Effect.Effect<void, StorageError>) =>
-  Effect.suspend(() =>
-    machine.isHanging || fsyncMillisOf(machine) > 0
-      ? machine.gate.await.pipe(
-          Effect.andThen(Effect.suspend(() => Effect.sleep(fsyncMillisOf(machine)))),
-          Effect.andThen(fsync)
-        )
-      : fsync
-  )
+/**
+ * Makes an fsync wait while the disk hangs, and then for its duration. The data becomes durable only at the
+ * end, so a power failure during the wait can lose it.
+ */
+const delayFsync = (host: Host, fsync: Effect.Effect<void, StorageError>) =>
+  Effect.suspend(() => {
+    if (!host.isHanging && fsyncMillisOf(host) <= 0) return fsync
+    return host.fsyncLatch.await.pipe(
+      // The duration is read after the hang, during which the latency may have changed.
+      Effect.andThen(Effect.suspend(() => Effect.sleep(fsyncMillisOf(host)))),
+      Effect.andThen(fsync)
+    )
+  })
 
-const fsyncMillisOf = ({ fsyncMillis, latencyMillis }: Machine): number =>
-  Math.max(fsyncMillis, latencyMillis)
+const fsyncMillisOf = ({ usualFsyncMillis, latencyMillis }: Host): number =>
+  Math.max(usualFsyncMillis, latencyMillis)

@@ -1,6 +1,6 @@
 /**
- * The internals that the archive, the development node and the command need to prepare a data directory, and
- * to describe a file error.
+ * The internals that the archive, the development node and the CLI need to prepare a data directory, and to
+ * describe a file error.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *

@@ -1,4 +1,11 @@
-/** Opens the stores of a node on a `LogFileSystem`: real files, or those of a test. */
+/**
+ * Opens a node's store, which is a directory with a write-ahead log, snapshots and an identity file. The
+ * identity file holds the ids of the store and of its cluster.
+ *
+ * All files are accessed through a `LogFileSystem`. `FileStorage` passes the real one, and `SimulatedFiles`
+ * one in memory. Opening fails with a `StorageError` if the directory is locked or damaged, belongs to
+ * another node, or is not a store.
+ */
 import {
   type LogStore,
   RaftStorage,
@@ -13,12 +20,16 @@ import * as StoreDirectory from "./fs/StoreDirectory.ts"
 import * as WriteAheadLog from "./log/WriteAheadLog.ts"
 import * as Snapshots from "./snapshots/Snapshots.ts"
 
-/** `FileStorage.Options` as numbers. */
+/** `FileStorage.Options` with sizes as numbers, and with some settings that are not public. */
 export interface Options {
   readonly directory: string | ((owner: StoreOwner) => string)
   readonly segmentBytes?: number | undefined
+  /** A snapshot is written in chunks of this size, each with its own checksum. */
   readonly snapshotChunkBytes?: number | undefined
-  /** Whether a database can open the directory. It does not use `LogFileSystem`. */
+  /**
+   * Whether the directory exists on the real file system. Only then is its path offered to a database, which
+   * opens its files itself and not through `LogFileSystem`.
+   */
   readonly hasRealFiles?: boolean
 }
 
@@ -43,22 +54,29 @@ const open = Effect.fnUntraced(function* (
 ) {
   const path = typeof options.directory === "string" ? options.directory : options.directory(owner)
   const directory = yield* files.openDirectory(path)
-  // Before the lock, so that not even a lock file is created in a directory with other files.
-  yield* refuse(StoreDirectory.unknownFilesIn(directory.path, yield* directory.list))
+
+  // Check for unknown files before taking the lock, so that not even a lock file is left in a directory that
+  // belongs to something else.
+  yield* failIfProblem(StoreDirectory.unknownFilesIn(directory.path, yield* directory.list))
   yield* directory.lock
-  yield* refuseUnusable(directory)
+  yield* expectUsable(directory)
+
+  // Opening the log changes it, for example by clearing a torn write. So the snapshot and the identity are
+  // read first, and the log stays as it was if one of them is damaged.
   const { segmentBytes = defaultSegmentBytes, snapshotChunkBytes = defaultSnapshotChunkBytes } = options
+  // The snapshots and the log refer to each other. `makeRoom` runs only while a snapshot is written, and by
+  // then `log` exists.
   const makeRoom: Effect.Effect<void> = Effect.suspend(() => log.makeRoom)
   const snapshots = yield* Snapshots.open(directory, { owner, chunkBytes: snapshotChunkBytes, makeRoom })
-  const { newest } = snapshots
-  // Before the log, which is changed when it is opened.
-  const saved = yield* StoreDirectory.read(directory)
-  const log = yield* WriteAheadLog.open(directory, { owner, segmentBytes, newestSnapshot: newest })
+  const identity = yield* StoreDirectory.read(directory)
+  const log = yield* WriteAheadLog.open(directory, { owner, segmentBytes, newestSnapshot: snapshots.newest })
+
+  // Opening the log has fsynced the directory, so the newest snapshot is durable, and older ones can go.
   yield* snapshots.tidy
-  // Only now, because a store that is refused must not be changed.
+  // Record the owner last, because a store that is refused must not be changed.
   yield* directory.sign(StoreDirectory.describe(owner))
   return {
-    recovered: { ...log.recovered, snapshot: newest(), identity: saved },
+    recovered: { ...log.recovered, snapshot: snapshots.newest(), identity },
     directory: options.hasRealFiles === true ? directory.path : undefined,
     write: log.write,
     entries: log.entries,
@@ -67,29 +85,30 @@ const open = Effect.fnUntraced(function* (
   } satisfies LogStore
 })
 
-const refuseUnusable = Effect.fnUntraced(function* ({ list, path }: ReadableDirectory) {
+/** Fails if the file names show that the directory is not a store, is half restored, or has lost its log. */
+const expectUsable = Effect.fnUntraced(function* ({ list, path }: ReadableDirectory) {
   const names = yield* list
-  yield* refuse(StoreDirectory.unknownFilesIn(path, names))
-  yield* refuse(StoreDirectory.unfinishedRestoreIn(path, names))
-  yield* refuse(StoreDirectory.lostLogIn(path, names))
+  yield* failIfProblem(StoreDirectory.unknownFilesIn(path, names))
+  yield* failIfProblem(StoreDirectory.unfinishedRestoreIn(path, names))
+  yield* failIfProblem(StoreDirectory.lostLogIn(path, names))
 })
 
-/** Reads what a node would find in this store now. Changes and locks nothing. */
+/**
+ * Reads what a node would recover from this store now, for the dry run of `Recover`. It changes nothing and
+ * takes no lock. The store must have a log.
+ */
 export const openReadOnly = Effect.fnUntraced(function* (
   files: LogFileSystem["Service"],
   path: string,
   owner: StoreOwner
 ) {
   const directory = yield* files.openReadOnly(path)
-  yield* refuseUnusable(directory)
+  yield* expectUsable(directory)
   const snapshot = (yield* Snapshots.findNewest(directory, owner))?.snapshot.header.meta
   const { base, blocks, committed, hardState } = yield* WriteAheadLog.openReadOnly(directory, owner, snapshot)
-  const saved = yield* StoreDirectory.read(directory)
-  return { base, blocks, committed, hardState, snapshot, identity: saved } satisfies Omit<
-    RecoveredState,
-    "notes"
-  >
+  const identity = yield* StoreDirectory.read(directory)
+  return { base, blocks, committed, hardState, snapshot, identity } satisfies Omit<RecoveredState, "notes">
 })
 
-const refuse = (reason: StorageError["reason"] | undefined) =>
+const failIfProblem = (reason: StorageError["reason"] | undefined) =>
   reason === undefined ? Effect.void : Effect.fail(new StorageError({ reason }))

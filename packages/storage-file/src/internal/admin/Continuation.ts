@@ -1,34 +1,47 @@
 /**
- * Where a log continues after a restore or a recovery.
+ * Chooses the index and the term with which a log continues after a restore (`Restore`) or a forced recovery
+ * (`Recover`).
  *
- * Indexes and terms are handed out as revisions, lease ids and fencing tokens, so the new cluster must start
- * above all that any earlier one has issued, also an earlier restore of the same backup. Only the clock knows
- * of that one. So the index is derived from the time, and stays ahead of every cluster that averages fewer
- * than 100,000 entries per second.
+ * Applications hand out indexes and terms as revisions, lease ids and fencing tokens. So the new cluster must
+ * start above everything that an earlier cluster has issued. The log cannot tell how far that is: the lost
+ * cluster went on after the backup, and the same backup may have been restored before. A fixed gap would make
+ * both restores issue the same numbers.
  *
- * A faster rate or an earlier epoch would need more digits. Lua clients of etcd, such as APISIX, keep 14, and
- * silently skip changes beyond that. These indexes have at most 14 until 2057.
+ * So the index is derived from the wall clock. It grows by 100,000 per second, and stays ahead of every
+ * cluster that averages fewer entries than that.
  */
 import { LogIndex, Term } from "@effect-raft/core/LogEntry"
 
+// A faster rate or an earlier epoch would make the indexes longer. Lua clients of etcd, such as APISIX, keep
+// only 14 digits of a revision, and silently skip changes if it has more. With these values, an index has at
+// most 14 digits until 2057.
 const epochMillis = Date.UTC(2026, 0, 1)
 const indexesPerMilli = 100
 
-/** The number of indexes that are skipped if the clock is behind the log, or is not used. */
-const gap = 1_000_000_000
+/** Terms are derived from the index, and so grow by 100 per second. */
+const indexesPerTerm = 1000
 
-/** The index after which a log continues without a clock. */
-export const skipFrom = (lastIndex: number): LogIndex => LogIndex.make(lastIndex + gap)
+/** How many indexes are skipped if the clock is not used, or if its index is not above the log's. */
+const fixedGap = 1_000_000_000
+
+/** The index after which a log that ends at `lastIndex` continues, if the clock is not used. */
+export const skipFrom = (lastIndex: number): LogIndex => LogIndex.make(lastIndex + fixedGap)
 
 /**
- * The index after which a log continues. `wallMillis` is the time of the restore or recovery. The log's time
- * does not count: if it is ahead, every restore of one backup would continue at the same index.
+ * The index after which a log that ends at `lastIndex` continues. `wallMillis` is the time of the restore or
+ * recovery.
+ *
+ * The timestamps in the log are ignored, even if they are later than `wallMillis`. They are the same for
+ * every restore of one backup, so those restores would all continue at the same index.
  */
 export const indexAfter = (lastIndex: number, wallMillis: number): LogIndex => {
-  const index = Math.floor(wallMillis - epochMillis) * indexesPerMilli
-  return index > lastIndex ? LogIndex.make(index) : skipFrom(lastIndex)
+  const clockIndex = Math.floor(wallMillis - epochMillis) * indexesPerMilli
+  return clockIndex > lastIndex ? LogIndex.make(clockIndex) : skipFrom(lastIndex)
 }
 
-/** The term of a log that continues after `index`. It is after `currentTerm`, so no other entry has it. */
+/**
+ * The term of a log that continues after `index`. It is always above `currentTerm`, the last term of the old
+ * log, so no entry of that log has it.
+ */
 export const termAt = (index: number, currentTerm: Term): Term =>
-  Term.make(Math.max(Math.floor(index / 1000), currentTerm + 1))
+  Term.make(Math.max(Math.floor(index / indexesPerTerm), currentTerm + 1))

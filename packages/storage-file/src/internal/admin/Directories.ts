@@ -1,4 +1,8 @@
-/** The operations on a stopped node's directory that other packages need, on the real file system. */
+/**
+ * Operations on real directories, which `unstable.ts` exports to other packages. The archive installs a
+ * restored store, the development node moves its data aside, and the archive and the CLI create and fsync
+ * directories.
+ */
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
 import * as FileErrors from "../fs/FileErrors.ts"
@@ -8,19 +12,21 @@ import * as Install from "./Install.ts"
 import * as MoveAside from "./MoveAside.ts"
 
 /**
- * Replaces the store of a stopped node that has no cluster with the store that `FileAdmin.restore` has
- * created in `from`, on the same file system. Returns false, and changes nothing, if the node has a cluster.
- * After a crash, call it again with the same arguments.
+ * Moves the store that `FileAdmin.restore` has created in `from` into the directory of a stopped node, and
+ * deletes the node's previous store. Both directories must be on the same file system.
+ *
+ * Returns false, and changes nothing, if the node already belongs to a cluster. After a crash, call it again
+ * with the same arguments.
  */
 export const install = (directory: string, from: string): Effect.Effect<boolean, StorageError> =>
   Effect.provide(Install.install(directory, from), NodeLogFileSystem.layer)
 
 /**
  * Renames the directory of a stopped node to `DIRECTORY.1`, and returns that path. Earlier copies become `.2`
- * and `.3`, and a fourth is deleted. Fails with `StoreLocked` while a node is running in one of them, and
- * with `NotAStore` if one has other files.
+ * and `.3`, and the previous `.3` is deleted if its name is needed. Fails with `StoreLocked` while a node is
+ * running in one of these directories, and with `NotAStore` if one of them has files that are not a store's.
  *
- * For development: a member of a real cluster must not restart without its votes and its log.
+ * Use it only for development. A member of a real cluster must not restart without its votes and its log.
  */
 export const moveAside = (directory: string): Effect.Effect<string, StorageError> =>
   Effect.provide(MoveAside.moveAside(directory), NodeLogFileSystem.layer)

@@ -1,6 +1,14 @@
 /**
- * Reports the contents of a data directory. It changes nothing, and also works on damaged directories and
- * while the node runs. A write of a running node can look like a torn write.
+ * Reports the contents of a node's data directory, for `FileAdmin.inspect` and `Recover`. The report
+ * describes the log's segments and the snapshots, and ends with a _verdict_: what a node would do if it
+ * started on the directory.
+ *
+ * Nothing is changed or locked, so this also works while the node runs. But a write that is under way can
+ * then look like a _torn write_, one that a crash has left incomplete.
+ *
+ * A _problem_ is a reason for which a node would refuse a file, such as damage. It goes into the report, and
+ * the inspection continues. The inspection itself fails only with `IoFailed`, if it cannot read, and with
+ * `NotAStore`.
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -29,88 +37,115 @@ import * as SegmentReader from "../log/SegmentReader.ts"
 import * as SnapshotFile from "../snapshots/SnapshotFile.ts"
 import * as SnapshotFormat from "../snapshots/SnapshotFormat.ts"
 
-const maxAttempts = 5
+/** A busy node may change its files during every scan, so after this many the last one is reported. */
+const maxScans = 5
 
 /** Fails with `IoFailed` if it cannot read, and with `NotAStore` if the directory is not a store. */
 export const inspect = (path: string): Effect.Effect<InspectionReport, StorageError, LogFileSystem> =>
   Effect.flatMap(LogFileSystem, (files) => Effect.flatMap(files.openReadOnly(path), inspectStore))
 
-/** Adds the damage that `verifyState` finds to the report on an otherwise intact store. */
+/**
+ * Runs `verifyState`, which checks the files of a database, and makes any damage that it finds the verdict.
+ * The check is skipped if the store is empty, or if a node would refuse it anyway.
+ */
 export const addStateVerdict = (
   report: InspectionReport,
   verifyState: Effect.Effect<void, StorageError>
-): Effect.Effect<InspectionReport, StorageError> =>
-  report.verdict._tag === "Sound" || report.verdict._tag === "TornTail"
-    ? Effect.map(orProblem(verifyState), ({ problem }) =>
-        problem === undefined ? report : { ...report, verdict: refusal(problem) }
-      )
-    : Effect.succeed(report)
+): Effect.Effect<InspectionReport, StorageError> => {
+  const isIntact = report.verdict._tag === "Sound" || report.verdict._tag === "TornTail"
+  if (!isIntact) return Effect.succeed(report)
+  return Effect.map(catchProblem(verifyState), ({ problem }) =>
+    problem === undefined ? report : { ...report, verdict: toVerdict(problem) }
+  )
+}
 
+/** Scans the directory, and repeats the scan if a running node may have disturbed it. */
 const inspectStore = Effect.fnUntraced(function* (directory: ReadableDirectory) {
-  for (let attempt = 1; ; attempt++) {
-    const names = (yield* directory.list).toSorted()
-    const report = yield* Effect.result(scanAll(directory, names))
-    // If a running node has created or removed files meanwhile, the parts of the report may not match.
-    const hasChanged = names.join("/") !== (yield* directory.list).toSorted().join("/")
-    // A running node also writes to existing files, so damage is reported only if it is found twice.
-    const isNew = attempt === 1 && Result.isSuccess(report) && report.success.verdict._tag === "Damaged"
-    if ((!hasChanged && !isNew) || attempt === maxAttempts) return yield* Effect.fromResult(report)
+  for (let scanCount = 1; ; scanCount++) {
+    const namesBefore = (yield* directory.list).toSorted()
+    // A failed scan may be repeated too, because the node may have removed a file just before it was opened.
+    const result = yield* Effect.result(scanAll(directory, namesBefore))
+    const namesAfter = (yield* directory.list).toSorted()
+
+    // If the node has created or removed files during the scan, the parts of the report may not fit together.
+    const haveNamesChanged = namesBefore.join("/") !== namesAfter.join("/")
+    // The node also writes to existing files, which can look like damage. So if the first scan finds damage,
+    // a second one has to confirm it.
+    const needsConfirmation =
+      scanCount === 1 && Result.isSuccess(result) && result.success.verdict._tag === "Damaged"
+    const isReliable = !haveNamesChanged && !needsConfirmation
+    if (isReliable || scanCount === maxScans) return yield* Effect.fromResult(result)
   }
 })
 
+/**
+ * Makes the report from one pass over the files. `names` must be sorted, so that the newest snapshot is last.
+ */
 const scanAll = Effect.fnUntraced(function* (directory: ReadableDirectory, names: ReadonlyArray<string>) {
-  const reason =
+  const notAStore =
     StoreDirectory.unknownFilesIn(directory.path, names) ??
     StoreDirectory.unfinishedRestoreIn(directory.path, names)
-  if (reason !== undefined) return yield* new RaftStorage.StorageError({ reason })
-  const numbers = SegmentHeader.numbersOf(names)
-  const segments = yield* Effect.forEach(numbers, (number) => segment(directory, number))
+  if (notAStore !== undefined) return yield* new RaftStorage.StorageError({ reason: notAStore })
+
+  // Each file is first read on its own, so that the report shows the intact ones even if the log as a whole
+  // cannot be read.
+  const segmentNumbers = SegmentHeader.numbersOf(names)
+  const segments = yield* Effect.forEach(segmentNumbers, (number) => scanSegment(directory, number))
   const snapshots = yield* Effect.forEach(names.filter(SnapshotFormat.isSnapshotName), (name) =>
-    snapshot(directory, name)
+    scanSnapshot(directory, name)
   )
   const parts = yield* Effect.forEach(names.filter(SnapshotFormat.isPartName), (name) =>
-    part(directory, name)
+    scanPart(directory, name)
   )
-  const owner = [...segments, ...snapshots].find((look) => look.owner !== null)?.owner ?? null
-  const ids = yield* orProblem(StoreDirectory.read(directory))
-  const log = yield* readLog(directory, owner, numbers, segments[0]?.problem)
+
+  // The header of every segment and snapshot names the store's owner. The first readable one counts.
+  const owner = [...segments, ...snapshots].find((scan) => scan.owner !== null)?.owner ?? null
+  const identity = yield* catchProblem(StoreDirectory.read(directory))
+  const log = yield* readLog(directory, owner, segmentNumbers, segments[0]?.problem)
   const report: InspectionReport = {
     directory: directory.path,
-    lastOpenedBy: yield* ownerOf(directory, names),
+    lastOpenedBy: yield* readLastOpenedBy(directory, names),
     owner,
-    ids: ids.found === undefined ? null : { storeId: ids.found.storeId, cluster: ids.found.cluster },
-    machines: ids.found?.machines?.map(({ name }) => name) ?? [],
+    ids:
+      identity.found === undefined
+        ? null
+        : { storeId: identity.found.storeId, cluster: identity.found.cluster },
+    machines: identity.found?.machines?.map(({ name }) => name) ?? [],
     log: log.found === undefined ? null : summaryOf(log.found.state),
-    segments: segments.map((look) => look.report),
-    snapshots: snapshots.map((look) => look.report),
+    segments: segments.map((scan) => scan.report),
+    snapshots: snapshots.map((scan) => scan.report),
     parts,
     retainedFiles: names.filter(SegmentHeader.isRetained),
     stateFiles: names.filter(isDatabaseFile),
-    verdict: judge(directory, { names, log, ids, newest: snapshots.at(-1) })
+    verdict: judge(directory, { names, log, identity, newestSnapshot: snapshots.at(-1) })
   }
   return report
 })
 
-const ownerOf = (directory: ReadableDirectory, names: ReadonlyArray<string>) =>
+const readLastOpenedBy = (directory: ReadableDirectory, names: ReadonlyArray<string>) =>
   names.includes(ownerFileName)
     ? Effect.map(directory.read(ownerFileName), (bytes) => new TextDecoder().decode(bytes).trim())
     : Effect.succeed(null)
 
-interface LogScan {
-  readonly found: Recovery.RecoveredLog | undefined
+/** What was read, or the problem that prevented it. Both are `undefined` if there was nothing to read. */
+interface Finding<A> {
+  readonly found: A | undefined
   readonly problem: Problem | undefined
 }
 
-/** Reads the log as a node does when it starts. */
+/**
+ * Reads the whole log as a starting node does, which needs the owner. If there are segments but no owner,
+ * none of their headers could be read, and the problem of the first segment is that of the log.
+ */
 const readLog = (
   directory: ReadableDirectory,
   owner: StoreOwner | null,
-  numbers: ReadonlyArray<number>,
-  validateFirst: Problem | undefined
-): Effect.Effect<LogScan, StorageError> =>
-  owner === null || numbers.length === 0
-    ? Effect.succeed({ found: undefined, problem: validateFirst })
-    : orProblem(Recovery.recover(directory, owner, numbers))
+  segmentNumbers: ReadonlyArray<number>,
+  firstSegmentProblem: Problem | undefined
+): Effect.Effect<Finding<Recovery.RecoveredLog>, StorageError> =>
+  owner === null || segmentNumbers.length === 0
+    ? Effect.succeed({ found: undefined, problem: firstSegmentProblem })
+    : catchProblem(Recovery.recover(directory, owner, segmentNumbers))
 
 const summaryOf = (state: RaftStorage.StoredState): NonNullable<InspectionReport["log"]> => ({
   currentTerm: state.hardState.currentTerm,
@@ -122,51 +157,73 @@ const summaryOf = (state: RaftStorage.StoredState): NonNullable<InspectionReport
 
 interface Findings {
   readonly names: ReadonlyArray<string>
-  readonly log: LogScan
-  readonly ids: { readonly found: StoredIdentity | undefined; readonly problem: Problem | undefined }
-  readonly newest: Scan<SnapshotReport> | undefined
+  readonly log: Finding<Recovery.RecoveredLog>
+  readonly identity: Finding<StoredIdentity>
+  readonly newestSnapshot: Scan<SnapshotReport> | undefined
 }
 
-/** The result for a node that starts here, with the first problem that it would find. */
-const judge = (directory: ReadableDirectory, { ids, log, names, newest }: Findings): Verdict => {
-  if (newest?.problem !== undefined) return refusal(newest.problem)
-  if (ids.problem !== undefined) return refusal(ids.problem)
-  if (log.problem !== undefined) return refusal(log.problem)
+/**
+ * Predicts what a node would do if it started on this directory. Of several problems, only the first is
+ * reported. Older snapshots and unfinished ones do not affect the verdict.
+ */
+const judge = (directory: ReadableDirectory, { identity, log, names, newestSnapshot }: Findings): Verdict => {
+  const problem = newestSnapshot?.problem ?? identity.problem ?? log.problem
+  if (problem !== undefined) return toVerdict(problem)
   if (log.found === undefined) {
-    const lost = StoreDirectory.lostLogIn(directory.path, names)
-    return lost === undefined ? { _tag: "Empty" } : refusal(lost)
+    const lostLog = StoreDirectory.lostLogIn(directory.path, names)
+    return lostLog === undefined ? { _tag: "Empty" } : toVerdict(lostLog)
   }
-  const { ahead, position, segment, state, tornBytes } = log.found
-  if (ids.found === undefined && isUsed(state))
+
+  // The log, the identity and the newest snapshot are each readable. The remaining checks are about how they
+  // fit together.
+  const { state } = log.found
+  const snapshotMeta = newestSnapshot?.report.meta ?? undefined
+  if (identity.found === undefined && isUsed(state))
     return damaged(
       join(directory.path, StoreDirectory.identityFileName),
       0,
       "the file is missing, but there is a log"
     )
-  const detail = RaftStorage.validateBase({ base: state.base, blocks: [] }, newest?.report.meta ?? undefined)
-  if (detail !== undefined) return damaged(directory.path, 0, detail)
-  // Without state machines, the state is in an engine of the user's, which may be anywhere.
-  const hasMachines = ids.found?.machines?.length !== 0
-  if (hasMachines && newest?.report.meta?.ownFileBytes !== undefined && !names.some(isDatabaseFile))
+
+  // The snapshot must cover all entries before the beginning of the log.
+  const gapDetail = RaftStorage.validateBase({ base: state.base, blocks: [] }, snapshotMeta)
+  if (gapDetail !== undefined) return damaged(directory.path, 0, gapDetail)
+
+  // A snapshot with `ownFileBytes` is a _mark_, which leaves out the state because that is in files of its
+  // own. With state machines, these are database files in this directory. A node without state machines has
+  // the user's storage engine, whose files may be anywhere.
+  const isMark = snapshotMeta?.ownFileBytes !== undefined
+  const hasMachines = identity.found?.machines?.length !== 0
+  if (isMark && hasMachines && !names.some(isDatabaseFile))
     return damaged(directory.path, 0, "the state is a database, but its files (state.N.db*) are missing")
-  if (newest !== undefined && judgeSnapshot(ids.found, newest.report.meta?.lastIndex) === "Rejected")
+
+  if (newestSnapshot !== undefined && judgeSnapshot(identity.found, snapshotMeta?.lastIndex) === "Rejected")
     return damaged(
-      join(directory.path, newest.report.name),
+      join(directory.path, newestSnapshot.report.name),
       0,
       "the node's start check has rejected this snapshot, because other nodes had a different state"
     )
-  const fileOf = (number: number) => join(directory.path, SegmentHeader.nameOf(number))
-  if (ahead !== undefined && ahead.tornBytes > 0) {
-    const offset = SegmentHeader.headerBytes
-    return { _tag: "TornTail", file: fileOf(ahead.number), offset, bytes: ahead.tornBytes }
-  }
-  const offset = SectorFormat.offsetOf(position)
-  return tornBytes === 0
-    ? { _tag: "Sound" }
-    : { _tag: "TornTail", file: fileOf(segment.number), offset, bytes: tornBytes }
+  return judgeTail(directory, log.found)
 }
 
-const refusal = (problem: Problem): Verdict => {
+/** The verdict on an intact store, which depends on whether its log ends with a torn write. */
+const judgeTail = (
+  directory: ReadableDirectory,
+  { ahead, position, segment, tornBytes }: Recovery.RecoveredLog
+): Verdict => {
+  const pathOf = (number: number) => join(directory.path, SegmentHeader.nameOf(number))
+  // `ahead` is the next segment, if it was created in advance and has no complete record. A torn write in it
+  // begins right after its header.
+  if (ahead !== undefined && ahead.tornBytes > 0) {
+    const offset = SegmentHeader.headerBytes
+    return { _tag: "TornTail", file: pathOf(ahead.number), offset, bytes: ahead.tornBytes }
+  }
+  if (tornBytes === 0) return { _tag: "Sound" }
+  const offset = SectorFormat.offsetOf(position)
+  return { _tag: "TornTail", file: pathOf(segment.number), offset, bytes: tornBytes }
+}
+
+const toVerdict = (problem: Problem): Verdict => {
   const file = problem.location
   if (problem._tag === "UnsupportedFormat")
     return { _tag: "UnsupportedFormat", file, found: problem.found, supported: problem.supported }
@@ -183,18 +240,23 @@ const damaged = (file: string, offset: number, detail: string): Verdict => ({
   advice: damageAdvice
 })
 
-/** The report on a file, with the owner in it and a problem that makes a node refuse it. */
+/** What one segment or snapshot shows when it is read on its own. */
 export interface Scan<Report> {
   readonly report: Report
+  /** The owner that the file's header names, or `null` if the header cannot be read. */
   readonly owner: StoreOwner | null
+  /** Why a node would refuse the file. For a segment, this covers only the header. */
   readonly problem: Problem | undefined
 }
 
 export type Problem = StorageError["reason"]
 
-/** Returns errors as problems, except errors of the disk. */
-const orProblem = <A>(look: Effect.Effect<A, StorageError>) =>
-  Effect.matchEffect(look, {
+/**
+ * Turns a failure into a problem for the report. `IoFailed` stays a failure, because it says nothing about
+ * the contents of the file.
+ */
+const catchProblem = <A>(read: Effect.Effect<A, StorageError>) =>
+  Effect.matchEffect(read, {
     onSuccess: (found) => Effect.succeed({ found, problem: undefined }),
     onFailure: (error) =>
       error.reason._tag === "IoFailed"
@@ -202,19 +264,26 @@ const orProblem = <A>(look: Effect.Effect<A, StorageError>) =>
         : Effect.succeed({ found: undefined, problem: error.reason })
   })
 
-const segment = (directory: ReadableDirectory, number: number) => {
+const scanSegment = (directory: ReadableDirectory, number: number) => {
   const name = SegmentHeader.nameOf(number)
   return useFile(directory, name, (file) =>
     Effect.gen(function* () {
       const location = join(directory.path, name)
-      const { found: header, problem: unread } = yield* orProblem(SegmentReader.readHeader(file, location))
+      const { found: header, problem: headerProblem } = yield* catchProblem(
+        SegmentReader.readHeader(file, location)
+      )
       if (header === undefined) {
-        const report = unreadSegment(name, yield* file.sizeBytes, unread)
-        return { owner: null, problem: unread, report } satisfies Scan<SegmentReport>
+        const report = unreadableSegmentReport(name, yield* file.sizeBytes, headerProblem)
+        return { owner: null, problem: headerProblem, report } satisfies Scan<SegmentReport>
       }
       const { fileBytes } = header
-      const { records, scan } = yield* SegmentReader.readRecords(file, location, header, fileBytes)
-      const { entries, problem } = entriesOf(records, scan)
+      const { records: recordBytes, scan } = yield* SegmentReader.readRecords(
+        file,
+        location,
+        header,
+        fileBytes
+      )
+      const { entries, problem } = entriesOf(recordBytes, scan)
       const report = {
         name,
         fileBytes,
@@ -229,7 +298,7 @@ const segment = (directory: ReadableDirectory, number: number) => {
   )
 }
 
-const unreadSegment = (name: string, fileBytes: number, problem: Problem): SegmentReport => ({
+const unreadableSegmentReport = (name: string, fileBytes: number, problem: Problem): SegmentReport => ({
   name,
   fileBytes,
   usedBytes: 0,
@@ -239,6 +308,7 @@ const unreadSegment = (name: string, fileBytes: number, problem: Problem): Segme
   problem: problem.message
 })
 
+/** Decodes the entries in a segment's records. It stops at the first malformed one, and reports it. */
 const entriesOf = (bytes: Uint8Array, { records }: SegmentReader.SegmentScan) => {
   const blocks: Array<LogEntry.EntryBlock> = []
   for (const { at, header } of records) {
@@ -249,7 +319,10 @@ const entriesOf = (bytes: Uint8Array, { records }: SegmentReader.SegmentScan) =>
   return { entries: rangesOf(blocks), problem: null }
 }
 
-/** The entries of these blocks as ranges of one term each, in the order of their writes. */
+/**
+ * Groups the entries of these blocks into ranges of consecutive indexes with the same term. The ranges are in
+ * the order of the blocks, so they overlap if a later block has replaced entries.
+ */
 const rangesOf = (blocks: ReadonlyArray<LogEntry.EntryBlock>): ReadonlyArray<EntryRange> => {
   const ranges: Array<EntryRange> = []
   for (const block of blocks) {
@@ -266,36 +339,38 @@ const rangesOf = (blocks: ReadonlyArray<LogEntry.EntryBlock>): ReadonlyArray<Ent
   return ranges
 }
 
-const snapshot = (directory: ReadableDirectory, name: string) => {
+const scanSnapshot = (directory: ReadableDirectory, name: string) => {
   const location = join(directory.path, name)
   return useFile(directory, name, (file) =>
     Effect.gen(function* () {
-      const { found: header } = yield* orProblem(SnapshotFile.readHeader(file, location))
-      const { found, problem } = yield* orProblem(SnapshotFile.verify(file, location))
+      // The header is read separately, so that the report has it even if the rest of the file is damaged.
+      const { found: header } = yield* catchProblem(SnapshotFile.readHeader(file, location))
+      const { found: verified, problem } = yield* catchProblem(SnapshotFile.verify(file, location))
       const report: SnapshotReport = {
         name,
         fileBytes: yield* file.sizeBytes,
         meta: header?.meta ?? null,
-        sizeBytes: found?.sizeBytes ?? null,
+        sizeBytes: verified?.sizeBytes ?? null,
         problem: problem?.message ?? null
       }
-      const look: Scan<SnapshotReport> = { owner: header?.owner ?? null, problem, report }
-      return look
+      const scan: Scan<SnapshotReport> = { owner: header?.owner ?? null, problem, report }
+      return scan
     })
   )
 }
 
-const part = (directory: ReadableDirectory, name: string) =>
+/** A _part_ is an unfinished snapshot. Its chunks are counted, and a bad header is not a problem. */
+const scanPart = (directory: ReadableDirectory, name: string) =>
   useFile(directory, name, (file) =>
     Effect.gen(function* () {
-      const { found: header } = yield* orProblem(SnapshotFile.readHeader(file, join(directory.path, name)))
-      const chunks =
+      const { found: header } = yield* catchProblem(SnapshotFile.readHeader(file, join(directory.path, name)))
+      const chunkCount =
         header === undefined ? 0 : yield* SnapshotFile.forEachFullChunk(file, header, () => Effect.void)
       const report: PartReport = {
         name,
         fileBytes: yield* file.sizeBytes,
         meta: header?.meta ?? null,
-        wholeBytes: chunks * (header?.chunkBytes ?? 0)
+        wholeBytes: chunkCount * (header?.chunkBytes ?? 0)
       }
       return report
     })
@@ -315,14 +390,18 @@ type EntryRange = typeof EntryRange.Type
 const SegmentReport = Schema.Struct({
   name: Schema.String,
   fileBytes: Schema.Natural,
-  /** Up to the end of the last complete record; only the header in an empty segment. */
+  /** The offset at which the last complete record ends. In an empty segment, it is the size of the header. */
   usedBytes: Schema.Natural,
-  /** The number of complete records, without opening and seal. */
+  /**
+   * The number of complete records. It leaves out the _opening_, which holds the state of the log at the
+   * start of the segment, and the _seal_.
+   */
   records: Schema.Natural,
-  /** The entries in this file, including truncated ones. */
+  /** The entries in this file, including those that the log has since truncated. */
   entries: Schema.Array(EntryRange),
+  /** Whether the segment ends with a seal, a record that says that the log continues in the next one. */
   isSealed: Schema.Boolean,
-  /** An error in this file. */
+  /** Why the header or a complete record cannot be decoded; otherwise `null`. */
   problem: Schema.NullOr(Schema.String)
 })
 type SegmentReport = typeof SegmentReport.Type
@@ -333,7 +412,7 @@ const SnapshotReport = Schema.Struct({
   fileBytes: Schema.Natural,
   /** `null` if the header cannot be read. */
   meta: Schema.NullOr(SnapshotMeta),
-  /** Bytes of the contents. */
+  /** The size of the snapshot's contents; `null` if the file has a problem. */
   sizeBytes: Schema.NullOr(Schema.Natural),
   /** An error in this file; `null` if all checksums match. */
   problem: Schema.NullOr(Schema.String)
@@ -345,7 +424,7 @@ const PartReport = Schema.Struct({
   name: Schema.String,
   fileBytes: Schema.Natural,
   meta: Schema.NullOr(SnapshotMeta),
-  /** Bytes of the complete chunks. */
+  /** How many bytes of the contents are in complete chunks. */
   wholeBytes: Schema.Natural
 })
 type PartReport = typeof PartReport.Type
@@ -383,6 +462,7 @@ export const InspectionReport = Schema.Struct({
   directory: Schema.String,
   /** The last process that opened it, as text; `null` if unknown. */
   lastOpenedBy: Schema.NullOr(Schema.String),
+  /** The node, group and cluster that the store belongs to; `null` if no readable file names them. */
   owner: Schema.NullOr(StoreOwner),
   /**
    * The ids of the store and of its cluster, and the cluster's bootstrap members; `null` if they cannot be
@@ -407,6 +487,7 @@ export const InspectionReport = Schema.Struct({
   segments: Schema.Array(SegmentReport),
   /** Ordered from oldest to newest. */
   snapshots: Schema.Array(SnapshotReport),
+  /** Unfinished snapshots. */
   parts: Schema.Array(PartReport),
   /**
    * The compacted segments that are kept for peers. They are not checked, because the node does not need
@@ -414,10 +495,11 @@ export const InspectionReport = Schema.Struct({
    */
   retainedFiles: Schema.Array(Schema.String),
   /**
-   * The files of a database. They are not opened, because closing them would release the locks of a node in
-   * this process.
+   * The files of a database. They are only listed. If a node in this process had one of them locked, opening
+   * and closing it here would release that lock.
    */
   stateFiles: Schema.Array(Schema.String),
+  /** What a node does when it starts on the directory. */
   verdict: Verdict
 })
 export type InspectionReport = typeof InspectionReport.Type

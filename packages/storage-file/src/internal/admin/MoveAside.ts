@@ -1,6 +1,7 @@
 /**
- * Renames the directory of a stopped node, so that the node starts empty, and bounds the number of such
- * copies.
+ * Renames the directory of a stopped development node, so that the node starts empty. As with rotated log
+ * files, the last few directories are kept as `PATH.1` (the newest), `PATH.2` and so on.
+ * `Directories.moveAside` is the entry point.
  */
 import * as Fs from "node:fs"
 import { NotAStore, StorageError } from "@effect-raft/core/RaftStorage"
@@ -11,28 +12,48 @@ import * as StoreDirectory from "../fs/StoreDirectory.ts"
 
 const keptCopies = 3
 
+/** Returns the directory's new path. */
 export const moveAside = Effect.fnUntraced(function* (path: string) {
   const files = yield* LogFileSystem
-  const copies = Array.from({ length: keptCopies }, (_, at) => `${path}.${at + 1}`)
-  const existing = [path, ...copies.filter((copy) => Fs.existsSync(copy))]
-  for (const each of existing) {
-    const foreign = StoreDirectory.foreignFiles(yield* (yield* files.openReadOnly(each)).list)
+  const copyPaths = Array.from({ length: keptCopies }, (_, index) => `${path}.${index + 1}`)
+  const existingCopies = copyPaths.filter((copy) => Fs.existsSync(copy))
+
+  // These directories are about to be renamed, and the oldest may be deleted. So check first that each
+  // contains only a store, and that no node is running in it.
+  for (const location of [path, ...existingCopies]) {
+    const readable = yield* files.openReadOnly(location)
+    const foreign = StoreDirectory.foreignFiles(yield* readable.list)
     if (foreign.length > 0)
       return yield* new StorageError({
-        reason: new NotAStore({ location: each, found: StoreDirectory.shorten(foreign) })
+        reason: new NotAStore({ location, found: StoreDirectory.shorten(foreign) })
       })
-    // Windows cannot rename a directory with an open file, so the lock is not kept. A node that takes it
-    // meanwhile stops at its next write, because its lock file is gone.
-    yield* Effect.scoped((yield* files.openDirectory(each)).lock)
+    // The lock is released at once, because Windows cannot rename a directory that has an open file. If a
+    // node takes the lock before the rename, it stops at its next write, because its lock file is gone.
+    const directory = yield* files.openDirectory(location)
+    yield* Effect.scoped(directory.lock)
   }
+
   yield* Effect.try({
-    try: () => {
-      if (existing.length > keptCopies) Fs.rmSync(existing.pop()!, { recursive: true })
-      // Up to the first free name, each directory takes the name of the next older one.
-      const free = copies.findIndex((copy) => !existing.includes(copy))
-      for (let at = free; at >= 0; at--) Fs.renameSync(existing[at]!, copies[at]!)
-    },
+    try: () => rotate(path, copyPaths, existingCopies),
     catch: FileErrors.ioFailed("move", path)
   })
-  return copies[0]!
+  return copyPaths[0]!
 })
+
+/**
+ * Renames `path` to the first of `copyPaths`. To make room, each copy before the first unused name moves on
+ * by one. If all names are in use, the oldest copy is deleted.
+ */
+const rotate = (
+  path: string,
+  copyPaths: ReadonlyArray<string>,
+  existingCopies: ReadonlyArray<string>
+): void => {
+  let freeIndex = copyPaths.findIndex((copy) => !existingCopies.includes(copy))
+  if (freeIndex === -1) {
+    freeIndex = copyPaths.length - 1
+    Fs.rmSync(copyPaths[freeIndex]!, { recursive: true })
+  }
+  for (let index = freeIndex; index > 0; index--) Fs.renameSync(copyPaths[index - 1]!, copyPaths[index]!)
+  Fs.renameSync(path, copyPaths[0]!)
+}

@@ -1,7 +1,8 @@
 /**
- * The checksum of all files: the CRC-32 of zlib. docs/decisions/log-on-disk.md says why it is not CRC-32C.
+ * The checksum that the store uses in its files, which is zlib's CRC-32. In JavaScript, the more usual
+ * CRC-32C is over three times slower (see docs/decisions/log-on-disk.md).
  */
 import { crc32 } from "node:zlib"
 
-/** The checksum of `bytes`, or of all that `previous` covers followed by `bytes`. */
+/** The checksum of `bytes`. For data in several pieces, pass the checksum so far as `previous`. */
 export const checksum = (bytes: Uint8Array, previous = 0): number => crc32(bytes, previous)

@@ -1,66 +1,76 @@
 /**
- * Decides whether an fsync runs on the event loop or in the thread pool.
+ * Decides for `NodeLogFileSystem` whether an fsync runs on the event loop or in the thread pool.
  *
- * On a fast disk, handing a small fsync to another thread and back only makes it slower. A slow or large
- * fsync must not delay heartbeats and votes. So after a slow fsync on the event loop, the next ones run in
- * the pool until enough of them in a row were fast. This number doubles each time the event loop has a slow
- * fsync again, and halves while its fsyncs are fast, because a busy CPU also makes a disk look slow.
+ * On a fast disk, handing a small fsync to another thread and back only makes it slower. But an fsync on the
+ * event loop blocks the process, so a slow one would delay heartbeats and votes. Therefore an fsync runs on
+ * the event loop, except in these cases:
  *
- * During a large fsync, mostly of a snapshot, small fsyncs run in the pool too, because the disk is busy.
+ * - It is large, which mostly happens for a snapshot.
+ * - A large fsync is under way, and keeps the disk busy.
+ * - A recent fsync was slow. The policy then waits for a _streak_ of fast fsyncs in the pool.
+ *
+ * The required streak doubles with each slow fsync on the event loop, so that a disk which is often slow
+ * rarely blocks the process. It shrinks again while fsyncs on the event loop are fast, because the cause may
+ * have been a busy CPU, which also makes a disk look slow.
  */
 
-/** A longer fsync is slow. This is far below any useful heartbeat interval. */
+/** An fsync that takes at least this long is slow. This is far below any useful heartbeat interval. */
 export const slowMillis = 2
 
-/** A larger fsync always runs in the pool. */
+/** An fsync of more bytes than this is large, and always runs in the pool. */
 export const maxLoopBytes = 512 * 1024
 
-const minRequiredQuickFsyncs = 64
-const maxRequiredQuickFsyncs = 8192
+/** The bounds of the required streak, as numbers of fsyncs. */
+const minStreak = 64
+const maxStreak = 8192
 
 export class FsyncPolicy {
-  /** How many more fast fsyncs in a row are needed in the pool before the event loop is used again. */
-  private quickFsyncsLeft = 0
-  private requiredQuickFsyncs = minRequiredQuickFsyncs
-  /** Fast fsyncs in a row on the event loop, since the required number was halved. */
-  private quickOnLoop = 0
-  private largeFsyncs = 0
-
-  /** Whether an fsync of what was written since the last one may run on the event loop. */
-  mayRunOnEventLoop(unsyncedBytes: number): boolean {
-    return this.quickFsyncsLeft === 0 && this.largeFsyncs === 0 && unsyncedBytes <= maxLoopBytes
-  }
-
-  /** Call `endedInPool` when the fsync has ended, also after a failure. */
-  startInPool(syncedBytes: number): void {
-    if (syncedBytes > maxLoopBytes) this.largeFsyncs += 1
-  }
-
+  /** How many more fast fsyncs in a row are needed in the pool. At 0, the event loop may be used. */
+  private streakLeft = 0
+  /** The streak that will be required after the next slow fsync that is small. */
+  private requiredStreak = minStreak
   /**
-   * After a slow large fsync, small ones stay in the pool for a while. A fast large one says nothing about
-   * small ones.
+   * Fast fsyncs in a row on the event loop. At `minStreak`, this halves `requiredStreak` and starts again.
    */
+  private fastOnLoop = 0
+  private largeFsyncsUnderWay = 0
+
+  /** `unsyncedBytes` is how much has been written to the file since its last fsync. */
+  mayRunOnEventLoop(unsyncedBytes: number): boolean {
+    return this.streakLeft === 0 && this.largeFsyncsUnderWay === 0 && unsyncedBytes <= maxLoopBytes
+  }
+
+  /** Call this before an fsync in the pool, and `endedInPool` when it has ended, even if it has failed. */
+  startInPool(syncedBytes: number): void {
+    if (syncedBytes > maxLoopBytes) this.largeFsyncsUnderWay += 1
+  }
+
+  /** Records how long an fsync in the pool took. */
   endedInPool(millis: number, syncedBytes: number): void {
-    const isQuick = millis < slowMillis
+    const isFast = millis < slowMillis
     if (syncedBytes > maxLoopBytes) {
-      this.largeFsyncs -= 1
-      if (!isQuick) this.quickFsyncsLeft = Math.max(this.quickFsyncsLeft, minRequiredQuickFsyncs)
-    } else if (this.quickFsyncsLeft > 0) {
-      this.quickFsyncsLeft = isQuick ? this.quickFsyncsLeft - 1 : this.requiredQuickFsyncs
+      this.largeFsyncsUnderWay -= 1
+      // After a slow large fsync, small ones stay in the pool for at least the shortest streak. A fast large
+      // one says nothing about small ones, so it does not count towards a streak.
+      if (!isFast) this.streakLeft = Math.max(this.streakLeft, minStreak)
+    } else if (this.streakLeft > 0) {
+      // A slow fsync breaks the streak, which then begins again.
+      this.streakLeft = isFast ? this.streakLeft - 1 : this.requiredStreak
     }
   }
 
+  /** Records how long an fsync on the event loop took. */
   ranOnLoop(millis: number): void {
-    if (millis < slowMillis) return this.onQuickLoopFsync()
-    this.quickOnLoop = 0
-    this.quickFsyncsLeft = this.requiredQuickFsyncs
-    this.requiredQuickFsyncs = Math.min(2 * this.requiredQuickFsyncs, maxRequiredQuickFsyncs)
+    if (millis < slowMillis) return this.countFastOnLoop()
+    this.fastOnLoop = 0
+    this.streakLeft = this.requiredStreak
+    this.requiredStreak = Math.min(2 * this.requiredStreak, maxStreak)
   }
 
-  private onQuickLoopFsync(): void {
-    this.quickOnLoop += 1
-    if (this.quickOnLoop < minRequiredQuickFsyncs) return
-    this.quickOnLoop = 0
-    this.requiredQuickFsyncs = Math.max(minRequiredQuickFsyncs, this.requiredQuickFsyncs / 2)
+  private countFastOnLoop(): void {
+    this.fastOnLoop += 1
+    if (this.fastOnLoop < minStreak) return
+    this.fastOnLoop = 0
+    this.requiredStreak = Math.max(minStreak, this.requiredStreak / 2)
   }
 }

@@ -1,10 +1,14 @@
 /**
- * The file operations of the store that `effect/FileSystem` does not have: positional and vectored writes,
- * `fdatasync`, and a lock that ends with its process.
+ * The interface through which a store accesses its files. `effect/FileSystem` is not enough, because it lacks
+ * positional and vectored writes, `fdatasync`, and a lock that ends with its process.
  *
- * A write is visible at once and durable after `sync` of the file. A new, changed or removed name is durable
- * after `sync` of the directory. `NodeLogFileSystem` uses real files. If no operation waits, as in
- * `MemoryLogFileSystem`, the store can be run with `Effect.runSync`.
+ * Every change is visible at once, but a power failure can undo it until it has been fsynced:
+ *
+ * - A write is durable after `sync` of the file.
+ * - The creation, renaming or removal of a file is durable after `sync` of the directory.
+ *
+ * `NodeLogFileSystem` implements this with real files, and `MemoryLogFileSystem` in memory. No operation of
+ * the latter waits, so a test can run a store on it with `Effect.runSync`.
  */
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Context from "effect/Context"
@@ -14,15 +18,18 @@ import type * as Scope from "effect/Scope"
 /** The file that `LogDirectory.lock` locks. */
 export const lockFileName = "store.lock"
 
-/** The file that `LogDirectory.sign` writes. If it exists, there was a log. */
+/**
+ * The file that `LogDirectory.sign` writes. A store is signed only once it has a log, so this file also
+ * proves that there was one.
+ */
 export const ownerFileName = "store.owner"
 
 /** A file that is open for reading. */
 export interface ReadableFile {
   readonly sizeBytes: Effect.Effect<number, StorageError>
   /**
-   * Reads `bytes` bytes from `offset`, fewer at the end of the file. With `into`, it reads into that buffer,
-   * so that a caller that keeps little of what it reads needs no new memory for each read.
+   * Reads `bytes` bytes from `offset`, or fewer at the end of the file. With `into`, the result is a view of
+   * that buffer. A caller that keeps little of what it reads can then use the same memory for each read.
    */
   readonly read: (offset: number, bytes: number, into?: Uint8Array) => Effect.Effect<Uint8Array, StorageError>
   readonly close: Effect.Effect<void>
@@ -30,7 +37,10 @@ export interface ReadableFile {
 
 /** An open file. Only one fiber at a time may write to it. */
 export interface LogFile extends ReadableFile {
-  /** Writes `parts` one after the other from `offset`. The caller may reuse them after this has succeeded. */
+  /**
+   * Writes `parts` one after the other from `offset`. Once this has succeeded, the caller may reuse the
+   * buffers.
+   */
   readonly write: (parts: ReadonlyArray<Uint8Array>, offset: number) => Effect.Effect<void, StorageError>
   /** Keeps only the first `bytes` bytes. */
   readonly truncate: (bytes: number) => Effect.Effect<void, StorageError>
@@ -58,29 +68,31 @@ export interface ReadableDirectory {
 /** The directory of a store. Names are plain file names. */
 export interface LogDirectory extends ReadableDirectory {
   /**
-   * Fails with `StoreLocked` if another store has the lock. It is released when the Scope closes or the
-   * process exits. If another process gets it in spite of that, every later change and every fsync of a file
-   * fails.
+   * Locks the directory until the Scope closes or the process exits. Fails with `StoreLocked` if another
+   * store has the lock. If the lock is lost in the meantime (see `DirectoryLock`), every later change and
+   * every fsync of a file fails.
    */
   readonly lock: Effect.Effect<void, StorageError, Scope.Scope>
-  /** Stores the name of the lock's owner, for the message of `StoreLocked`. */
+  /** Records who holds the lock, so that the `StoreLocked` error of another store can name the holder. */
   readonly sign: (owner: string) => Effect.Effect<void, StorageError>
   /** Creates a file of `bytes` zeros. Its blocks need not be allocated yet. Fails if the name exists. */
   readonly create: (name: string, bytes: number) => Effect.Effect<LogFile, StorageError>
+  /** Opens an existing file for reading and writing. */
   readonly open: (name: string) => Effect.Effect<LogFile, StorageError>
-  /** Replaces an existing file with the new name. On Windows that fails if the existing file is open. */
+  /** Replaces the file `to`, if there is one. On Windows, that fails while the file `to` is open. */
   readonly rename: (from: string, to: string) => Effect.Effect<void, StorageError>
   readonly remove: (name: string) => Effect.Effect<void, StorageError>
   /**
-   * The size of the volume, and its free space. They are 0 and `Infinity` if the file system reports none.
-   * `freeingBytes` belong to removed files, and will be free in a moment.
+   * The size of the volume, and its free space. They are 0 and `Infinity` if the file system does not report
+   * them. `freeingBytes` are not free yet, but will be soon, because they belong to removed files (see
+   * `LargeFiles`).
    */
   readonly space: Effect.Effect<{
     readonly volumeBytes: number
     readonly freeBytes: number
     readonly freeingBytes?: number
   }>
-  /** Makes all names durable. */
+  /** Makes it durable which files the directory contains, and under which names. */
   readonly sync: Effect.Effect<void, StorageError>
 }
 
@@ -92,7 +104,7 @@ export const useFile = <A, E>(
 ): Effect.Effect<A, E | StorageError> =>
   Effect.acquireUseRelease(directory.openToRead(name), use, (file) => file.close)
 
-/** The directories with logs: real ones, or those of a test. */
+/** The service that opens the directories of stores. */
 export class LogFileSystem extends Context.Service<
   LogFileSystem,
   {

@@ -1,8 +1,12 @@
 /**
- * `LogFileSystem` with the files of Node.
+ * Implements `LogFileSystem` with real files, through the `fs` module of Node.js.
  *
- * Writes go to the page cache, which takes microseconds, so they run on the event loop. Fsyncs run there or
- * in Node's thread pool (`FsyncPolicy`).
+ * A write only goes to the page cache, which takes microseconds, so it runs on the event loop. Reads run in
+ * the thread pool. For each fsync of a file, `FsyncPolicy` chooses between the two.
+ *
+ * A failed system call becomes a `StorageError` with the reason `IoFailed`. A write or an fsync is never
+ * retried. But most calls that open a file are, if they fail for lack of descriptors or memory (see
+ * `retryOnShortage`).
  */
 import * as Fs from "node:fs"
 import { join, resolve } from "node:path"
@@ -25,37 +29,6 @@ import {
 } from "./LogFileSystem.ts"
 import * as StoreDirectory from "./StoreDirectory.ts"
 
-const attempt = <A>(operation: string, location: string, call: () => A) =>
-  Effect.try({ try: call, catch: ioFailed(operation, location) })
-
-/** As {@link attempt}, for calls that need a file descriptor. */
-const attemptToOpen = <A>(operation: string, location: string, call: () => A) =>
-  Effect.mapError(retry(location, Effect.try({ try: call, catch: toOpenFailed })), ({ cause }) =>
-    ioFailed(operation, location)(cause)
-  )
-
-/**
- * A call that runs in the thread pool. After an interruption it continues there, which does no harm for an
- * fsync or a read. Without an error, Node and Bun pass `null`, and some calls of Deno `undefined`.
- */
-const inPool = <A>(
-  operation: string,
-  location: string,
-  start: (done: (cause: Error | null | undefined, value: A) => void) => void
-): Effect.Effect<A, StorageError> =>
-  Effect.callback((resume) =>
-    start((cause, value) => {
-      resume(cause == null ? Effect.succeed(value) : Effect.fail(ioFailed(operation, location)(cause)))
-    })
-  )
-
-/** A change of names. It cannot be interrupted, because it could then happen after the next operation. */
-const renaming = (
-  operation: string,
-  location: string,
-  start: (done: (cause: Error | null | undefined) => void) => void
-) => Effect.uninterruptible(inPool<void>(operation, location, (done) => start((cause) => done(cause))))
-
 const openDirectory = Effect.fnUntraced(function* (path: string) {
   const directory = resolve(path)
   yield* Effect.uninterruptible(
@@ -64,63 +37,103 @@ const openDirectory = Effect.fnUntraced(function* (path: string) {
       catch: ioFailed("create the directory", directory)
     })
   )
-  return toLogDirectory(directory, { held: undefined })
+  return toLogDirectory(directory)
 })
 
-const syncDirectoryInPool = (path: string) =>
-  Effect.mapError(
-    retry(path, Effect.tryPromise({ try: () => StoreDirectory.sync(path), catch: toOpenFailed })),
-    ({ cause }) => ioFailed("sync", path)(cause)
+/** The files of this host. */
+export const layer: Layer.Layer<LogFileSystem> = Layer.succeed(
+  LogFileSystem,
+  LogFileSystem.of({
+    openDirectory,
+    openReadOnly: (path) => Effect.sync(() => toReadableDirectory(resolve(path)))
+  })
+)
+
+/** Runs a synchronous call on the event loop. `operation` and `location` are for the error message. */
+const attempt = <A>(operation: string, location: string, call: () => A) =>
+  Effect.try({ try: call, catch: ioFailed(operation, location) })
+
+/** Like {@link attempt}, for a call that needs a new file descriptor. It is retried while there is none. */
+const attemptToOpen = <A>(operation: string, location: string, call: () => A) => {
+  const open = Effect.try({ try: call, catch: toOpenFailed })
+  return Effect.mapError(retryOnShortage(location, open), ({ cause }) => ioFailed(operation, location)(cause))
+}
+
+/**
+ * Runs a call with a callback, which Node.js executes in its thread pool. If the fiber is interrupted, the
+ * call continues there, which does no harm for an fsync or a read.
+ */
+const inPool = <A>(
+  operation: string,
+  location: string,
+  start: (done: (cause: Error | null | undefined, value: A) => void) => void
+): Effect.Effect<A, StorageError> =>
+  Effect.callback((resume) =>
+    start((cause, value) => {
+      // On success, Node.js and Bun pass `null`, but some calls of Deno pass `undefined`.
+      resume(cause == null ? Effect.succeed(value) : Effect.fail(ioFailed(operation, location)(cause)))
+    })
   )
 
+/**
+ * A rename cannot be interrupted. It would continue in the pool, and could take effect after the caller's
+ * next operation.
+ */
+const renameInPool = (from: string, to: string) =>
+  Effect.uninterruptible(inPool<void>("rename", from, (done) => Fs.rename(from, to, (cause) => done(cause))))
+
+/** A directory has to be opened for its fsync, so this too may have to wait for a file descriptor. */
+const syncDirectoryInPool = (path: string) => {
+  const openAndSync = Effect.tryPromise({ try: () => StoreDirectory.sync(path), catch: toOpenFailed })
+  return Effect.mapError(retryOnShortage(path, openAndSync), ({ cause }) => ioFailed("sync", path)(cause))
+}
+
 const toReadableDirectory = (directory: string): ReadableDirectory => {
-  const at = (name: string) => join(directory, name)
+  const pathOf = (name: string) => join(directory, name)
   return {
     path: directory,
     list: attemptToOpen("list", directory, () => Fs.readdirSync(directory)),
-    read: (name) => inPool<Uint8Array>("read", at(name), (done) => Fs.readFile(at(name), done)),
-    openToRead: (name) => openFile(at(name), "r")
+    read: (name) => inPool<Uint8Array>("read", pathOf(name), (done) => Fs.readFile(pathOf(name), done)),
+    openToRead: (name) => openFile(pathOf(name), "r")
   }
 }
 
-/** The lock of a directory and of those below it. */
-interface Lock {
-  held: DirectoryLock.DirectoryLock | undefined
-}
-
-const toLogDirectory = (directory: string, lock: Lock): LogDirectory => {
-  const at = (name: string) => join(directory, name)
-  /** Checked before each change and after each fsync of a file, see DirectoryLock. */
-  const expectLock = () => lock.held?.expectHeld()
-  const changingNames = (operation: string, name: string, change: Effect.Effect<void, StorageError>) =>
-    Effect.andThen(attempt(operation, at(name), expectLock), change)
+const toLogDirectory = (directory: string): LogDirectory => {
+  const pathOf = (name: string) => join(directory, name)
+  /** Set when `lock` has succeeded. Until then, `expectLock` checks nothing. */
+  let acquiredLock: DirectoryLock.DirectoryLock | undefined
+  /**
+   * Throws if the lock has been lost, so that this store stops writing into a directory that another process
+   * may now use. It is called before each change, and after each fsync of a file.
+   */
+  const expectLock = () => acquiredLock?.expectHeld()
+  const afterLockCheck = (operation: string, name: string, change: Effect.Effect<void, StorageError>) =>
+    Effect.andThen(attempt(operation, pathOf(name), expectLock), change)
   return {
     ...toReadableDirectory(directory),
-    lock: Effect.map(DirectoryLock.acquire(directory), (acquired) => void (lock.held = acquired)),
+    lock: Effect.map(DirectoryLock.acquire(directory), (lock) => {
+      acquiredLock = lock
+    }),
     sign: (owner) => DirectoryLock.sign(directory, owner),
-    create: (name, bytes) =>
-      Effect.map(
-        attemptToOpen("open", at(name), () => {
-          expectLock()
-          return makeFile(at(name), bytes)
-        }),
-        (descriptor) =>
-          toLogFile(at(name), descriptor, {
-            allocated: { sizeBytes: bytes, allocatedBytes: 0 },
-            unsyncedBytes: 0,
-            expectLock
-          })
-      ),
-    open: (name) => openFile(at(name), "r+", expectLock),
-    rename: (from, to) =>
-      changingNames(
-        "rename",
-        from,
-        renaming("rename", at(from), (done) => Fs.rename(at(from), at(to), done))
-      ),
+    create: (name, bytes) => {
+      const create = attemptToOpen("open", pathOf(name), () => {
+        expectLock()
+        return createSparseFile(pathOf(name), bytes)
+      })
+      return Effect.map(create, (descriptor) =>
+        toLogFile(pathOf(name), descriptor, {
+          allocated: { sizeBytes: bytes, allocatedBytes: 0 },
+          unsyncedBytes: 0,
+          expectLock
+        })
+      )
+    },
+    open: (name) => openFile(pathOf(name), "r+", expectLock),
+    rename: (from, to) => afterLockCheck("rename", from, renameInPool(pathOf(from), pathOf(to))),
     remove: (name) =>
-      changingNames("remove", name, LargeFiles.remove(at(name), ioFailed("remove", at(name)))),
-    // Not every file system has `statfs`. If the disk itself has failed, the next write reports that.
+      afterLockCheck("remove", name, LargeFiles.remove(pathOf(name), ioFailed("remove", pathOf(name)))),
+    // An error is ignored, because not every file system supports `statfs`. If the disk itself has failed,
+    // the next write reports that.
     space: attempt("statfs", directory, () => {
       const stats = Fs.statfsSync(directory)
       return {
@@ -133,123 +146,146 @@ const toLogDirectory = (directory: string, lock: Lock): LogDirectory => {
   }
 }
 
-/** Creates a file of this size without allocated blocks, readable only for this user. */
-const makeFile = (path: string, bytes: number): number => {
+/**
+ * Creates a file of this size without allocating its blocks, and returns its descriptor. Only this user can
+ * read the file.
+ */
+const createSparseFile = (path: string, bytes: number): number => {
   const descriptor = Fs.openSync(path, "wx+", 0o600)
   try {
     Fs.ftruncateSync(descriptor, bytes)
     return descriptor
   } catch (cause) {
     Fs.closeSync(descriptor)
-    // Otherwise the next attempt would fail.
+    // If the file stayed, the next attempt to create it would fail with EEXIST.
     Fs.rmSync(path)
     throw cause
   }
 }
 
-/** An earlier process may have left unsynced data. */
-const unknownBytes = Number.POSITIVE_INFINITY
-
+/** Opens an existing file. */
 const openFile = (path: string, flags: string, expectLock: () => void = () => undefined) =>
   attemptToOpen("open", path, () => {
     const descriptor = Fs.openSync(path, flags)
     return toLogFile(path, descriptor, {
       allocated: allocatedRangeOf(Fs.fstatSync(descriptor)),
-      unsyncedBytes: unknownBytes,
+      // An earlier process may have left any amount of unsynced data, so the first fsync counts as large, and
+      // runs in the pool.
+      unsyncedBytes: Number.POSITIVE_INFINITY,
       expectLock
     })
   })
 
-const unitOfBlocksBytes = 512
+/** `stat` counts blocks in units of this size, whatever the block size of the file system is. */
+const statBlockBytes = 512
 
-/** A log is written from its start, so its allocated blocks are contiguous. */
+/** A log is written from its start, so the number of allocated blocks also tells where they end. */
 const allocatedRangeOf = ({ blocks, size }: Fs.Stats): AllocatedRange => ({
   sizeBytes: size,
-  allocatedBytes: Math.min(size, blocks * unitOfBlocksBytes)
+  allocatedBytes: Math.min(size, blocks * statBlockBytes)
 })
 
 interface LogFileOptions {
   readonly allocated: AllocatedRange
   readonly unsyncedBytes: number
-  /** Throws if another process may use the directory. */
+  /** Throws if the directory's lock has been lost. */
   readonly expectLock: () => void
 }
 
-/** Longer than it takes to copy the largest write, or than a CPU limit stops the process. */
+/**
+ * A write that takes this long is blamed on the disk. Copying even the largest write takes less time, and so
+ * does the pause that a CPU limit imposes on the process.
+ */
 const blockedWriteMillis = 200
 
 const toLogFile = (path: string, descriptor: number, options: LogFileOptions): LogFile => {
   const { expectLock, allocated } = options
+  /** The size when the file was created or opened. */
   const { sizeBytes } = allocated
+  /** How far the file's blocks are allocated. Writes move it forward. */
   let { allocatedBytes } = allocated
+  /** The bytes written since the last fsync began, by which `FsyncPolicy` judges the next one. */
   let { unsyncedBytes } = options
-  const writeAtOnce = (parts: ReadonlyArray<Uint8Array>, position: number): void => {
+
+  const writeSync = (parts: ReadonlyArray<Uint8Array>, position: number): void => {
     expectLock()
     const bytes = lengthOf(parts)
     const end = position + bytes
     const zeros = zerosAfter({ allocatedBytes, sizeBytes }, end, bytes)
     const startMillis = performance.now()
     writeAll(descriptor, zeros.byteLength === 0 ? parts : [...parts, zeros], position)
-    // A write usually ends in the page cache, but on a frozen volume it blocks.
+    // A write usually just goes to the page cache, but on a frozen volume it blocks the event loop. Tell the
+    // node, which would otherwise only see that its process has paused.
     const millis = performance.now() - startMillis
     if (millis >= blockedWriteMillis) Fiber.getCurrent()?.getRef(OnBlockingFsync)(millis)
     allocatedBytes = Math.max(allocatedBytes, end + zeros.byteLength)
     unsyncedBytes += bytes + zeros.byteLength
   }
-  const expectLockAndName = makeExpectLockAndName(path, descriptor, expectLock)
-  // Closing a removed file may free its blocks, which for a large one would block the event loop.
-  const close =
-    sizeBytes < LargeFiles.largeFileBytes
-      ? attempt("close", path, () => Fs.closeSync(descriptor))
-      : Effect.ensuring(
-          inPool<void>("close", path, (done) => Fs.close(descriptor, (cause) => done(cause))),
-          LargeFiles.hold(path)
-        )
+
+  const checkAfterFsync = makeCheckAfterFsync(path, descriptor, expectLock)
+  const close = makeClose(path, descriptor, sizeBytes)
   return {
     sizeBytes: attempt("look at", path, () => Fs.fstatSync(descriptor).size),
-    read: (position, bytes, into = unfilled(bytes)) =>
+    read: (position, bytes, into = allocateUninitialized(bytes)) =>
       readUpTo(path, descriptor, position, into.subarray(0, bytes)),
     truncate: (bytes) =>
       attempt("truncate", path, () => {
         expectLock()
         Fs.ftruncateSync(descriptor, bytes)
       }),
-    write: (parts, position) => attempt("write", path, () => writeAtOnce(parts, position)),
+    write: (parts, position) => attempt("write", path, () => writeSync(parts, position)),
     sync: Effect.suspend(() => {
       const bytes = unsyncedBytes
       unsyncedBytes = 0
-      return Effect.andThen(fsync(path, descriptor, bytes), expectLockAndName)
+      return Effect.andThen(fsync(path, descriptor, bytes), checkAfterFsync)
     }),
     close: Effect.catch(close, (error) => Effect.logWarning("A log file could not be closed", error))
   }
 }
 
 /**
- * A removed file can still be written to, and is lost when the process ends. So the log checks that its file
- * was not removed, but only this often, because reading a file's status makes its next fsync take 1.5 times
- * as long (ext4 on Linux 6.13).
+ * Returns the effect that closes a file which has just been opened.
+ *
+ * A large file is closed in the pool. If it has been removed, closing it may free its blocks, which would
+ * block the event loop. It is also registered with `LargeFiles` from now until it is closed, so that a
+ * removal does not truncate it while it is in use.
  */
-const nameCheckMillis = 100
+const makeClose = (path: string, descriptor: number, sizeBytes: number) => {
+  if (sizeBytes < LargeFiles.largeFileBytes) return attempt("close", path, () => Fs.closeSync(descriptor))
+  const unregister = LargeFiles.registerDescriptor(path)
+  const closeInPool = inPool<void>("close", path, (done) => Fs.close(descriptor, (cause) => done(cause)))
+  return Effect.ensuring(closeInPool, unregister)
+}
 
 /**
- * Run it after each fsync of the file. It always checks the lock, and every `nameCheckMillis` that the file
- * was not removed.
+ * The least time between two checks that a file has not been removed. Not every fsync has one, because
+ * reading a file's status makes its next fsync take 1.5 times as long (ext4 on Linux 6.13).
  */
-const makeExpectLockAndName = (path: string, descriptor: number, expectLock: () => void) => {
-  let lookedMillis = Number.NEGATIVE_INFINITY
+const removalCheckMillis = 100
+
+/**
+ * Returns the check that follows each fsync of a file. It fails if the lock has been lost, or if somebody has
+ * removed the file. Writes to a removed file still succeed, but are lost when the process ends.
+ */
+const makeCheckAfterFsync = (path: string, descriptor: number, expectLock: () => void) => {
+  let lastRemovalCheckMillis = Number.NEGATIVE_INFINITY
   return attempt("fsync", path, () => {
     expectLock()
     const nowMillis = performance.now()
-    if (nowMillis - lookedMillis < nameCheckMillis) return
-    lookedMillis = nowMillis
+    if (nowMillis - lastRemovalCheckMillis < removalCheckMillis) return
+    lastRemovalCheckMillis = nowMillis
     if (Fs.fstatSync(descriptor).nlink === 0)
       throw new Error("the file was removed while the node was running")
   })
 }
 
-/** All files of this process are expected to be on the same disk. */
+/** The whole process shares one policy, because all its files are expected to be on the same disk. */
 const fsyncPolicy = new FsyncPolicy()
 
+/**
+ * Fsyncs a file that has `bytes` unsynced bytes, and tells the policy how long that took. Run the result at
+ * once, because the time and the policy's count of running fsyncs start with this call.
+ */
 const fsync = (path: string, descriptor: number, bytes: number): Effect.Effect<void, StorageError> => {
   const startMillis = performance.now()
   if (fsyncPolicy.mayRunOnEventLoop(bytes)) {
@@ -257,6 +293,7 @@ const fsync = (path: string, descriptor: number, bytes: number): Effect.Effect<v
       Fs.fdatasyncSync(descriptor)
       const millis = performance.now() - startMillis
       fsyncPolicy.ranOnLoop(millis)
+      // As for a blocked write, tell the node that the disk has caused this pause.
       if (millis >= slowMillis) Fiber.getCurrent()?.getRef(OnBlockingFsync)(millis)
     })
   }
@@ -267,122 +304,134 @@ const fsync = (path: string, descriptor: number, bytes: number): Effect.Effect<v
   )
 }
 
-/** Without writing zeros first. Not a `Buffer`, because its `slice` does not copy. */
-const unfilled = (bytes: number): Uint8Array => new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
+/**
+ * Allocates memory for a read without filling it with zeros first. The result is a plain `Uint8Array`,
+ * because the `slice` of a `Buffer` returns a view where callers expect a copy.
+ */
+const allocateUninitialized = (bytes: number): Uint8Array =>
+  new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
 
-/** The system may read fewer bytes than requested, so it repeats until the end. */
+/**
+ * Reads until `buffer` is full or the file ends, and returns the filled part. A single system call may read
+ * fewer bytes than requested.
+ */
 const readUpTo = Effect.fnUntraced(function* (
   path: string,
   descriptor: number,
   position: number,
   buffer: Uint8Array
 ) {
-  let filled = 0
-  while (filled < buffer.byteLength) {
-    const from = filled
-    const got = yield* inPool<number>("read", path, (done) =>
+  let filledBytes = 0
+  while (filledBytes < buffer.byteLength) {
+    const from = filledBytes
+    const readBytes = yield* inPool<number>("read", path, (done) =>
       Fs.read(descriptor, buffer, from, buffer.byteLength - from, position + from, done)
     )
-    if (got === 0) break
-    filled += got
+    if (readBytes === 0) break
+    filledBytes += readBytes
   }
-  return buffer.subarray(0, filled)
+  return buffer.subarray(0, filledBytes)
 })
 
-/** The system may write fewer bytes than requested. The next write then succeeds or returns the error. */
+/**
+ * Writes all of `parts`. A single system call may write fewer bytes than requested, without saying why. The
+ * call for the rest then either makes progress or throws the error.
+ */
 const writeAll = (descriptor: number, parts: ReadonlyArray<Uint8Array>, position: number): void => {
-  let rest = parts
-  let at = position
-  while (rest.length > 0) {
-    const written = Fs.writevSync(descriptor, rest, at)
-    at += written
-    rest = after(rest, written)
+  let unwritten = parts
+  let nextPosition = position
+  while (unwritten.length > 0) {
+    const writtenBytes = Fs.writevSync(descriptor, unwritten, nextPosition)
+    nextPosition += writtenBytes
+    unwritten = dropFirstBytes(unwritten, writtenBytes)
   }
 }
 
-const after = (parts: ReadonlyArray<Uint8Array>, bytes: number): ReadonlyArray<Uint8Array> => {
-  let left = bytes
-  for (const [position, part] of parts.entries()) {
-    if (left < part.byteLength) return [part.subarray(left), ...parts.slice(position + 1)]
-    left -= part.byteLength
+const dropFirstBytes = (parts: ReadonlyArray<Uint8Array>, bytes: number): ReadonlyArray<Uint8Array> => {
+  let bytesToDrop = bytes
+  for (const [index, part] of parts.entries()) {
+    if (bytesToDrop < part.byteLength) return [part.subarray(bytesToDrop), ...parts.slice(index + 1)]
+    bytesToDrop -= part.byteLength
   }
   return []
 }
 
-/** The files of this machine, through Node's `fs`. */
-export const layer: Layer.Layer<LogFileSystem> = Layer.succeed(
-  LogFileSystem,
-  LogFileSystem.of({
-    openDirectory,
-    openReadOnly: (path) => Effect.sync(() => toReadableDirectory(resolve(path)))
-  })
-)
+// Preallocation. A segment of the log is created with its full size, but without allocated blocks. An fsync
+// takes 1.4 times as long if it has to allocate blocks. So a small write that reaches unallocated space is
+// followed by zeros, which allocate the blocks for the next writes too. See docs/decisions/log-on-disk.md.
 
-// Preallocation. A segment has its full size, but its blocks are not allocated. An fsync of newly allocated
-// blocks takes 1.4 times as long, so a small write that reaches unallocated space also writes zeros up to the
-// next multiple of `chunkBytes`. Large writes do not, because writing their bytes twice would take longer.
-// See docs/decisions/log-on-disk.md.
-
+/** Zeros are written up to the next multiple of this size. */
 export const chunkBytes = 256 * 1024
 
-const zeros = new Uint8Array(chunkBytes)
+const chunkOfZeros = new Uint8Array(chunkBytes)
 
 /** How far the blocks of a file are allocated. */
 export interface AllocatedRange {
-  /** The size with which it was created. A file that grows has 0 and gets no zeros. */
+  /**
+   * The file's size when it was created or opened. Zeros never go beyond it, so a file that is created empty
+   * and then grows gets none.
+   */
   readonly sizeBytes: number
   /** The blocks up to here are allocated, with data or zeros. */
   readonly allocatedBytes: number
 }
 
-/**
- * The zeros to write after a write of `bytes` bytes that ends at `end`; empty if the blocks are allocated.
- */
+/** The zeros to append to a write of `bytes` bytes that ends at the offset `end`. The result may be empty. */
 export const zerosAfter = (
   { allocatedBytes, sizeBytes }: AllocatedRange,
   end: number,
   bytes: number
 ): Uint8Array => {
-  const isCovered = end <= allocatedBytes || bytes >= chunkBytes
-  const until = isCovered ? end : Math.min(sizeBytes, Math.ceil(end / chunkBytes) * chunkBytes)
-  return zeros.subarray(0, Math.max(0, until - end))
+  const isAllocated = end <= allocatedBytes
+  // Zeros don't pay for large writes, because writing all bytes twice would cost more than it saves.
+  const isLargeWrite = bytes >= chunkBytes
+  const zerosEnd =
+    isAllocated || isLargeWrite ? end : Math.min(sizeBytes, Math.ceil(end / chunkBytes) * chunkBytes)
+  return chunkOfZeros.subarray(0, Math.max(0, zerosEnd - end))
 }
 
-// Opening a file fails if the process or the machine has too many open files for a moment, for example
-// because of many clients. Nothing has happened to the file, so this is retried. A failed write or fsync
-// never is.
+// Shortages. Opening a file fails if the process or the host is out of file descriptors or memory for a
+// moment, for example because many clients have connected. Nothing has happened to the file, so it is safe to
+// try again.
 
-const codes: ReadonlyArray<string | undefined> = ["EMFILE", "ENFILE", "ENOMEM"]
+const shortageCodes: ReadonlyArray<string | undefined> = ["EMFILE", "ENFILE", "ENOMEM"]
 
+/**
+ * `syncDirectoryInPool` both opens and fsyncs, and the fsync can fail with ENOMEM too. It must not be
+ * retried, because after a failed fsync the kernel may treat pages as written that are not on the disk.
+ */
 const isShortage = (cause: unknown): boolean =>
-  codes.includes(errnoOf(cause)) && (cause as NodeJS.ErrnoException).syscall !== "fsync"
+  shortageCodes.includes(errnoOf(cause)) && (cause as NodeJS.ErrnoException).syscall !== "fsync"
 
-/** It retries for a minute. */
+// Together, these make the retries last for a minute.
 export const backoffMillis = 100
 export const maxRetries = 600
 
-/** A file could not be opened. */
+/** Carries the system's error through the retries, which need its code. Afterwards it becomes `IoFailed`. */
 class OpenFailed extends Data.TaggedError("OpenFailed")<{ readonly cause: unknown }> {}
 
 const toOpenFailed = (cause: unknown) => new OpenFailed({ cause })
 
 /**
- * Opens the file at `path`, and retries while there are too many open files. The pauses can always be
- * interrupted.
+ * Runs `open`, and retries it during a shortage, with one warning at the beginning. The pauses can be
+ * interrupted even in an uninterruptible region, such as the acquisition of a resource.
  */
-const retry = <A>(path: string, open: Effect.Effect<A, OpenFailed>): Effect.Effect<A, OpenFailed> => {
-  const attempt = (retries: number): Effect.Effect<A, OpenFailed> =>
+const retryOnShortage = <A>(
+  path: string,
+  open: Effect.Effect<A, OpenFailed>
+): Effect.Effect<A, OpenFailed> => {
+  const tryOpen = (retries: number): Effect.Effect<A, OpenFailed> =>
     Effect.catchIf(
       open,
       ({ cause }) => isShortage(cause) && retries < maxRetries,
-      ({ cause }) =>
-        Effect.andThen(
-          retries === 0 ? warn(path, cause) : Effect.void,
-          Effect.andThen(Effect.interruptible(Effect.sleep(backoffMillis)), attempt(retries + 1))
-        )
+      ({ cause }) => {
+        const warnOnce = retries === 0 ? warnOfShortage(path, cause) : Effect.void
+        const pause = Effect.interruptible(Effect.sleep(backoffMillis))
+        return Effect.andThen(warnOnce, Effect.andThen(pause, tryOpen(retries + 1)))
+      }
     )
-  return attempt(0)
+  return tryOpen(0)
 }
 
-const warn = (path: string, cause: unknown) =>
+const warnOfShortage = (path: string, cause: unknown) =>
   Effect.logWarning(`${path} cannot be opened right now. Retrying: ${errnoMessage(cause)}`)
