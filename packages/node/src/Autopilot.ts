@@ -1,13 +1,14 @@
 /**
  * The autopilot: the cluster manages its own membership, so that no operator has to run `effect-raft member`.
  *
- * - A voter that comes back with a different directory, empty or old, is made a voter again.
+ * - A voter that comes back with an empty or outdated directory catches up as a learner, and is then made a
+ *   voter again.
  * - With a {@link MemberSource}, the leader adds and removes members until they match the declared members.
  * - With `maxStopDelay`, a node that the majority needs delays its shutdown.
  *
  * Turn it on with the option `autopilot` of `NodeRaft.layer` or `NodeRaft.layerService`. {@link layer} is for
- * a node that you assemble yourself, and for test clusters. It never touches data. The guide "Let the cluster
- * look after itself" explains it.
+ * a node that you assemble yourself, and for test clusters. The autopilot never touches a node's data. See
+ * docs/guides/operate/autopilot.md.
  *
  * @since 0.1.0
  */
@@ -35,8 +36,8 @@ export {
 
 /**
  * Runs the autopilot on a node until the layer is released. `node` is the service of that node: `RaftNode`,
- * or `Raft`. Give every member the same options. It needs nothing but the node and the `Clock`, so it runs in
- * a test cluster under `TestClock`.
+ * or `Raft`. Give every member the same options. The autopilot needs nothing but the node and the `Clock`, so
+ * it runs in a test cluster under `TestClock`.
  *
  * Fails with `InvalidOptions` for an invalid option, or if the node already has an autopilot.
  *
@@ -61,7 +62,7 @@ export const layer = <Node>(
 ): Layer.Layer<Autopilot, InvalidOptions, Node> =>
   Layer.effect(
     Autopilot,
-    Effect.flatMap(node, (own) => Pilot.start(own, options))
+    Effect.flatMap(node, (service) => Pilot.start(service, options))
   )
 
 /**
@@ -87,7 +88,7 @@ export const layer = <Node>(
 export const layerKubernetes = (options: KubernetesOptions): Layer.Layer<MemberSource, InvalidOptions> =>
   Layer.effect(
     MemberSource,
-    // Loaded on demand, with Effect's HTTP client.
+    // The module imports Effect's HTTP client, so it is loaded only by processes that use it.
     Effect.flatMap(
       Effect.promise(() => import("./internal/autopilot/Kubernetes.ts")),
       ({ make }) => make(options)

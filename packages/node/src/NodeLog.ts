@@ -11,9 +11,9 @@ import * as Runtime from "effect/Runtime"
 import * as Log from "./internal/Log.ts"
 
 /**
- * Writes each message as one line of logfmt to standard error. If that is systemd's journal, the line has the
- * priority of its level. While more than 1 MiB is unread, lines are dropped and counted, so that a slow
- * reader cannot fill the process's memory.
+ * Writes each message as one line of logfmt to standard error. If standard error is systemd's journal, each
+ * line gets the priority that matches its log level. While more than 1 MiB is unread, lines are dropped and
+ * counted, so that a slow reader cannot fill the process's memory.
  *
  * @since 0.1.0
  * @category loggers
@@ -51,14 +51,21 @@ export const logger: Logger.Logger<unknown, void> = Log.make()
  */
 export const provide = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   program.pipe(
-    Effect.onError(report),
+    Effect.onError(logFatalError),
     Effect.updateService(
       Logger.CurrentLoggers,
       (loggers) => new Set(Array.from(loggers, (each) => (each === Logger.defaultLogger ? logger : each)))
     )
   )
 
-const report = <E>(cause: Cause.Cause<E>): Effect.Effect<void> => {
+/**
+ * Logs the error that ends the program, in place of `runMain`, which would not use {@link logger}.
+ *
+ * Despite its name, the flag `Runtime.errorReported` says whether an error _should_ be reported. So an error
+ * for which it is `false` is skipped, and setting it to `false` keeps `runMain` from printing the error
+ * again.
+ */
+const logFatalError = <E>(cause: Cause.Cause<E>): Effect.Effect<void> => {
   const error = Cause.squash(cause)
   if (Cause.hasInterruptsOnly(cause) || !Runtime.getErrorReported(error)) return Effect.void
   if (Predicate.isObjectKeyword(error)) Reflect.defineProperty(error, Runtime.errorReported, { value: false })

@@ -1,6 +1,7 @@
 /**
- * The internals that the dashboard needs to describe a node, and to pass requests on to other nodes, and
- * those that the command needs to ask single nodes, to restore a development node, and to print errors.
+ * Internals that other effect-raft packages share. The dashboard uses them to describe a node, and to pass
+ * requests on to other nodes. The CLI uses them to query single nodes, to restore a development node, and to
+ * print errors.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *

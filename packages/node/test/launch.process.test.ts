@@ -86,7 +86,7 @@ it.live("a node that fails while it is being stopped ends with that failure", ()
 
 it.live("only an interruption from outside changes the exit code", () =>
   Effect.gen(function* () {
-    const listeners = () => process.listeners("exit").filter(({ name }) => name === "toZero")
+    const listeners = () => process.listeners("exit").filter(({ name }) => name === "exitCleanly")
     const launch = (app: Effect.Effect<never>) =>
       NodeRaft.launch(Layer.provideMerge(Layer.effectDiscard(app), layerNode))
     for (const listener of listeners()) process.off("exit", listener)

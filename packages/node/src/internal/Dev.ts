@@ -1,11 +1,14 @@
 /**
- * Starts the node of `NodeRaft.layerDev`, and starts it again without its data if the code no longer fits
- * that.
+ * Starts the development node of `NodeRaft.layerDev`. If the developer has edited the code so that it no
+ * longer fits the stored data, the data is moved aside, and the node starts again empty.
  *
- * The store is in a subdirectory, beside its old copies. So the directory of a real node is never mistaken
- * for this one, whatever its ids are, and a real node refuses this one because of the subdirectory.
+ * That must never happen to a real node's data. So the development node keeps its store in a subdirectory,
+ * `dev-data`, next to the copies that were moved aside (`dev-data.1` and so on). A real node has its files
+ * directly in its directory, so `checkDirectory` refuses that directory, whatever the node's ids are.
+ * Conversely, a real node refuses a directory that contains `dev-data`.
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
+import { specificOf } from "@effect-raft/core/RaftError"
 import * as RaftNode from "@effect-raft/core/RaftNode"
 import { Directories, errnoMessage } from "@effect-raft/storage-file/unstable"
 import * as Context from "effect/Context"
@@ -18,36 +21,43 @@ import * as Scope from "effect/Scope"
 import { existsSync, readdirSync } from "node:fs"
 import { join } from "node:path"
 import { Server } from "./http/HttpServices.ts"
-import { specificOf } from "@effect-raft/core/RaftError"
 
 const storeName = "dev-data"
 
 export const defaultDirectory = ".effect-raft-dev"
+
+/** The node has no peers, so its address is a placeholder. */
 const members: Readonly<Record<string, string>> = { dev: "none" }
 export const identity = { nodeId: "dev", members }
 
-/** The previous process may still be stopping: not every file watcher waits for its exit. */
+/**
+ * Retries for 3 seconds. The previous process may still hold the directory and the ports, because not every
+ * file watcher waits for it to exit.
+ */
 const whilePreviousStops = { schedule: Schedule.spaced("100 millis"), times: 30 }
 
+/** Starts the node in the current Scope, and returns its services. The data is moved aside at most once. */
 export const start = Effect.fnUntraced(function* (
   directory: string,
-  layerIn: (store: string) => Layer.Layer<RaftNode.RaftNode, RaftNode.StartError>
+  makeLayer: (storeDirectory: string) => Layer.Layer<RaftNode.RaftNode, RaftNode.StartError>
 ) {
   yield* checkDirectory(directory)
-  const store = join(directory, storeName)
-  const attempt = Effect.retry(build(layerIn(store)), { ...whilePreviousStops, while: isInUse })
-  const context = yield* Effect.catch(attempt, (error) => {
-    // The node has logged this when it stopped, so `runMain` need not print it again.
+  const storeDirectory = join(directory, storeName)
+  const startNode = Effect.retry(buildAndReplay(makeLayer(storeDirectory)), {
+    ...whilePreviousStops,
+    while: isInUse
+  })
+  const context = yield* Effect.catch(startNode, (error) => {
+    // The node logged this error when it stopped. The flag tells `runMain` not to print it again.
     if (error._tag === "MigrationFailed") Object.assign(error, { [Runtime.errorReported]: false })
     const edit = describeEdit(error)
-    return edit === undefined
-      ? Effect.fail(error)
-      : Directories.moveAside(store).pipe(
-          Effect.tap((copy) =>
-            Effect.logWarning(`Starting empty, because ${edit}. The old data is in ${copy}`)
-          ),
-          Effect.andThen(attempt)
-        )
+    if (edit === undefined) return Effect.fail(error)
+    return Directories.moveAside(storeDirectory).pipe(
+      Effect.tap((movedTo) =>
+        Effect.logWarning(`Starting empty, because ${edit}. The old data is in ${movedTo}`)
+      ),
+      Effect.andThen(startNode)
+    )
   })
   const { url } = Context.getUnsafe(context, Server)
   yield* Effect.logInfo(
@@ -63,11 +73,15 @@ export const start = Effect.fnUntraced(function* (
  */
 export const clear = Effect.fnUntraced(function* (directory: string = defaultDirectory) {
   yield* checkDirectory(directory)
-  const store = join(directory, storeName)
-  const movedTo = existsSync(store) ? yield* Directories.moveAside(store) : undefined
-  return { ...identity, directory: store, movedTo }
+  const storeDirectory = join(directory, storeName)
+  const movedTo = existsSync(storeDirectory) ? yield* Directories.moveAside(storeDirectory) : undefined
+  return { ...identity, directory: storeDirectory, movedTo }
 })
 
+/**
+ * Fails if the directory contains anything but the development store, its old copies, hidden files and the
+ * file system's `lost+found`. A directory that doesn't exist yet is fine.
+ */
 const checkDirectory = Effect.fnUntraced(function* (directory: string) {
   const invalid = (detail: string) =>
     new InvalidOptions({ option: "directory", detail: `${detail}. Give layerDev a directory of its own` })
@@ -75,17 +89,22 @@ const checkDirectory = Effect.fnUntraced(function* (directory: string) {
     try: () => (existsSync(directory) ? readdirSync(directory) : []),
     catch: (cause) => invalid(`cannot read ${directory}: ${errnoMessage(cause)}`)
   })
-  const foreign = names.find(
+  const foreignName = names.find(
     (name) => !name.startsWith(storeName) && !name.startsWith(".") && name !== "lost+found"
   )
-  if (foreign !== undefined)
+  if (foreignName !== undefined)
     return yield* invalid(
-      `${directory} contains ${foreign}, so it belongs to a real cluster or has other files; nothing was changed`
+      `${directory} contains ${foreignName}, so it belongs to a real cluster or has other files; nothing was changed`
     )
 })
 
-/** Releases the lock and the ports if it fails. */
-const build = Effect.fnUntraced(function* (layer: Layer.Layer<RaftNode.RaftNode, RaftNode.StartError>) {
+/**
+ * Builds the node, and waits until it has replayed its log. Each attempt has a Scope of its own, which is
+ * closed if the attempt fails. That releases the store's lock and the ports for the next attempt.
+ */
+const buildAndReplay = Effect.fnUntraced(function* (
+  layer: Layer.Layer<RaftNode.RaftNode, RaftNode.StartError>
+) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   return yield* Layer.buildWithScope(Layer.fresh(layer), scope).pipe(
     Effect.tap((context) => awaitReplay(Context.get(context, RaftNode.RaftNode))),
@@ -94,8 +113,9 @@ const build = Effect.fnUntraced(function* (layer: Layer.Layer<RaftNode.RaftNode,
 })
 
 /**
- * A node meets some edits only when it replays its log or migrates. `RaftNode.failure` reports all other
- * failures, as in production.
+ * Waits until the node has applied its log and finished its migrations. Some edits come to light only then,
+ * after the layer has been built, so this turns the failures that an edit can cause into a failure of the
+ * start. It ignores all others, which `RaftNode.failure` reports, as in production.
  */
 const awaitReplay = (node: RaftNode.RaftNode["Service"]) =>
   node.catchUp.pipe(
@@ -115,6 +135,7 @@ const awaitReplay = (node: RaftNode.RaftNode["Service"]) =>
     )
   )
 
+/** Whether another process holds the store's lock or one of the ports. */
 const isInUse = (error: RaftNode.StartError): boolean =>
   (error._tag === "StorageError" && error.reason._tag === "StoreLocked") ||
   (error._tag === "TransportError" &&
@@ -122,8 +143,8 @@ const isInUse = (error: RaftNode.StartError): boolean =>
     error.reason.code === "EADDRINUSE")
 
 /**
- * The edit because of which the node refuses its data; `undefined` for errors that an empty directory does
- * not cure.
+ * Describes the change that makes the node refuse its data, for the log. Returns `undefined` for any other
+ * error, in which case the data is kept.
  */
 const describeEdit = (error: RaftNode.StartError): string | undefined => {
   switch (error._tag) {
@@ -142,10 +163,10 @@ const describeEdit = (error: RaftNode.StartError): string | undefined => {
     case "MachineFailure":
       return `the code fails on the entry at index ${error.index}: ${error.detail}`
     case "InvalidOptions":
-      // The first sentence names the machines that the list lacks. The advice after it is for real clusters.
-      return error.option === "directory"
-        ? error.detail.split(". ")[0]!.replace(/^it /, "the directory ")
-        : undefined
+      if (error.option !== "directory") return undefined
+      // The error's first sentence says what is wrong, such as "it has data of the state machine A, but this
+      // node runs B". The advice after that sentence is meant for real clusters.
+      return error.detail.split(". ")[0]!.replace(/^it /, "the directory ")
     default:
       return undefined
   }

@@ -1,31 +1,38 @@
 /**
- * The log on standard error. A node must not wait for a slow reader, and Node would keep all unread lines in
- * memory, so above a limit lines are dropped and counted.
+ * Implements `NodeLog.logger`, which writes lines of logfmt to standard error.
+ *
+ * A node must not wait for a slow reader of its log. But Node.js keeps all unread lines in memory, without a
+ * limit. So while too much is unread, the logger drops new lines, and later reports how many it has dropped.
  */
 import * as Logger from "effect/Logger"
 import type * as LogLevel from "effect/LogLevel"
 import { fstatSync } from "node:fs"
 
+const stderrFd = 2
 const maxUnreadBytes = 1024 * 1024
 
-/** `unreadBytes` is what the process still holds of standard error. */
+/** `unreadBytes` returns how much output is still buffered in this process. Tests replace it. */
 export const make = (unreadBytes = () => process.stderr.writableLength): Logger.Logger<unknown, void> => {
-  const logger = Logger.withConsoleError(
+  const stderrLogger = Logger.withConsoleError(
     Logger.make((options) => withPriority(options.logLevel, Logger.formatLogFmt.log(options)))
   )
-  let dropped = 0
+  /** The number of lines that have been dropped since the last one that was written. */
+  let droppedLines = 0
   return Logger.make((options) => {
-    if (unreadBytes() > maxUnreadBytes) return void (dropped += 1)
-    if (dropped > 0) {
-      const message = `${dropped} log lines were dropped, because standard error was not being read`
-      logger.log({ ...options, logLevel: "Warn", message })
-      dropped = 0
+    if (unreadBytes() > maxUnreadBytes) {
+      droppedLines += 1
+      return
     }
-    logger.log(options)
+    if (droppedLines > 0) {
+      const message = `${droppedLines} log lines were dropped, because standard error was not being read`
+      stderrLogger.log({ ...options, logLevel: "Warn", message })
+      droppedLines = 0
+    }
+    stderrLogger.log(options)
   })
 }
 
-/** The priorities of syslog, see sd-daemon(3). */
+/** The syslog priority of each log level. See sd-daemon(3). */
 const priorities = { Fatal: 2, Error: 3, Warn: 4, Info: 6, Debug: 7, Trace: 7, All: 6, None: 6 } as const
 
 /**
@@ -39,12 +46,13 @@ export const withPriority = (level: LogLevel.LogLevel, text: string): string => 
 }
 
 /**
- * A process inherits the variable also if its standard error goes elsewhere. So the variable names the
- * stream, see systemd.exec(5).
+ * Whether standard error is systemd's journal. It is not enough that JOURNAL_STREAM is set, because a process
+ * inherits the variable even if its standard error is redirected. So the variable holds the device and inode
+ * of the journal's stream, to be compared with those of standard error. See systemd.exec(5).
  */
 const isJournal = (): boolean => {
   const stream = process.env["JOURNAL_STREAM"]
   if (stream === undefined) return false
-  const { dev, ino } = fstatSync(2, { bigint: true })
+  const { dev, ino } = fstatSync(stderrFd, { bigint: true })
   return stream === `${dev}:${ino}`
 }
