@@ -37,7 +37,7 @@ export const autopilotBugs: ReadonlyArray<Bug> = [
     name: "autopilot: one short answer of the source removes healthy voters",
     claim: `a member counts as undeclared only after ten election timeouts of agreeing answers (${source})`,
     file: "autopilot/DeclaredMembers.ts",
-    find: "isSettled = askedMillis - sameSinceMillis >= settlingTime * timeoutMillis",
+    find: "isSettled = askedMillis - sameSinceMillis >= settleAfterTimeouts * electionTimeoutMillis",
     replace: "isSettled = true",
     seed: 3
   },

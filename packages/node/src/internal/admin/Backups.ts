@@ -1,8 +1,10 @@
 /**
- * Backups of a running node, one at a time.
+ * Serves `GET /backup`, which streams a backup of a running node to the client.
  *
- * During a backup, the state machine keeps the previous state, or a copy on disk. So a backup ends if its
- * client reads nothing for {@link stallTimeoutMillis}, and its stream then fails.
+ * While a backup is being downloaded, the node has to keep the state that it shows, either in memory or as a
+ * copy on disk. So a node makes only one backup at a time, and abandons it if its client reads nothing for
+ * {@link stallTimeoutMillis}. The stream of an abandoned backup fails, so that the client cannot take a part
+ * of the backup for the whole.
  */
 import type * as RaftNode from "@effect-raft/core/RaftNode"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
@@ -20,8 +22,9 @@ import { backupContentType } from "./Api.ts"
 
 export interface Backups {
   /**
-   * A response with a backup of the current state. It ends with the request's Scope, also if the body is
-   * never read.
+   * Takes a backup of the current state, and returns the response that streams it. The backup is released at
+   * the latest when the request's Scope closes, even if the body is never read. Fails if another backup is
+   * under way, or if the node cannot take one.
    */
   readonly take: Effect.Effect<
     HttpServerResponse.HttpServerResponse,
@@ -30,58 +33,69 @@ export interface Backups {
   >
 }
 
-/** How long a client may read nothing. */
+/** How long a client may go without reading before its backup is abandoned. */
 export const stallTimeoutMillis = 60_000
 
-/** The client has read nothing for too long. */
+/** The backup was abandoned, because its client had read nothing for too long. */
 class ReaderTooSlow extends Data.TaggedError("ReaderTooSlow")<{}> {}
 
-/** A backup that is being read. */
-interface Reading {
-  /** `undefined` after the end. */
-  chunks: Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, StorageError> | undefined
-  /** Holds the backup and the stream of its chunks. */
+/** A backup that is being taken or sent. */
+interface Download {
+  /**
+   * Pulls the next chunks. It is `undefined` until the backup has been taken, and again after its release.
+   */
+  pullChunks: Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, StorageError> | undefined
+  /**
+   * Owns the backup and the stream of its chunks. It is separate from the request's Scope, so that it can
+   * close first.
+   */
   readonly scope: Scope.Closeable
-  /** When the client last read a chunk. */
-  takenMillis: number
+  /** When the client last asked for a chunk. Until its first request, when the backup was ready. */
+  lastReadMillis: number
 }
 
 export const make = (node: Pick<RaftNode.RaftNode["Service"], "backup">): Backups => {
-  let reading: Reading | undefined
+  /** The download that is under way, if any. No other one can begin until it is released. */
+  let current: Download | undefined
 
   const claim = Effect.suspend(() => {
-    if (reading !== undefined) return busy
-    reading = { chunks: undefined, scope: Scope.makeUnsafe(), takenMillis: 0 }
-    return Effect.succeed(reading)
+    if (current !== undefined) return failAsBusy
+    current = { pullChunks: undefined, scope: Scope.makeUnsafe(), lastReadMillis: 0 }
+    return Effect.succeed(current)
   })
 
-  const end = (ended: Reading) =>
+  const release = (download: Download) =>
     Effect.suspend(() => {
-      ended.chunks = undefined
-      if (reading === ended) reading = undefined
-      return Scope.close(ended.scope, Exit.void)
+      download.pullChunks = undefined
+      // An abandoned download is released a second time when its request ends. Another one may have begun by
+      // then.
+      if (current === download) current = undefined
+      return Scope.close(download.scope, Exit.void)
     })
 
-  const watch = (watched: Reading): Effect.Effect<void> =>
+  const releaseWhenStalled = (download: Download): Effect.Effect<void> =>
     Effect.gen(function* () {
-      const stillMillis = (yield* Monotonic.currentMillis) - watched.takenMillis
-      if (stillMillis >= stallTimeoutMillis) return yield* end(watched)
-      yield* Effect.sleep(stallTimeoutMillis - stillMillis)
-      return yield* watch(watched)
+      const idleMillis = (yield* Monotonic.currentMillis) - download.lastReadMillis
+      if (idleMillis >= stallTimeoutMillis) return yield* release(download)
+      yield* Effect.sleep(stallTimeoutMillis - idleMillis)
+      return yield* releaseWhenStalled(download)
     })
 
-  const take = Effect.gen(function* () {
-    const begun = yield* Effect.acquireRelease(claim, end)
-    const { clusterName, snapshot } = yield* node.backup.pipe(
-      Scope.provide(begun.scope),
+  /**
+   * Takes the backup, sets `download.pullChunks`, and returns only the backup's header. Nothing else may
+   * refer to the bytes, or the old state would stay in memory after `release`, for as long as the request is
+   * open.
+   */
+  const open = (download: Download) =>
+    node.backup.pipe(
+      Scope.provide(download.scope),
       Effect.tapErrorTag("StorageError", logFailure),
       Effect.mapError((error) =>
         error._tag === "RaftError" ? ApiError.unavailable(error) : copyFailed(error)
       ),
-      // Only `begun` refers to the bytes, so that its end releases the state.
       Effect.flatMap(({ bytes, header }) =>
-        Effect.map(Scope.provide(Stream.toPull(bytes), begun.scope), (chunks) => {
-          begun.chunks = chunks.pipe(
+        Effect.map(Scope.provide(Stream.toPull(bytes), download.scope), (pullChunks) => {
+          download.pullChunks = pullChunks.pipe(
             Effect.tapErrorTag("StorageError", logFailure),
             Effect.tapDefect(logFailure)
           )
@@ -89,9 +103,18 @@ export const make = (node: Pick<RaftNode.RaftNode["Service"], "backup">): Backup
         })
       )
     )
-    begun.takenMillis = yield* Monotonic.currentMillis
-    yield* watch(begun).pipe(Effect.annotateLogs({ fiber: "backup-watch" }), Effect.forkScoped)
-    return HttpServerResponse.stream(contentsOf(begun), {
+
+  const take = Effect.gen(function* () {
+    const download = yield* Effect.acquireRelease(claim, release)
+    const { clusterName, snapshot } = yield* open(download)
+    // The timeout starts only now, so that the time for copying a large database is not held against the
+    // client.
+    download.lastReadMillis = yield* Monotonic.currentMillis
+    yield* releaseWhenStalled(download).pipe(
+      Effect.annotateLogs({ fiber: "backup-watch" }),
+      Effect.forkScoped
+    )
+    return HttpServerResponse.stream(bodyOf(download), {
       contentType: backupContentType,
       headers: { "content-disposition": `attachment; filename="${clusterName}-${snapshot.lastIndex}.backup"` }
     })
@@ -100,7 +123,23 @@ export const make = (node: Pick<RaftNode.RaftNode["Service"], "backup">): Backup
   return { take }
 }
 
-/** After the response has begun, its client only sees the connection close. */
+/**
+ * The body of the response. It records the time of each read, and fails once the download has been released.
+ */
+const bodyOf = (download: Download): Stream.Stream<Uint8Array, ReaderTooSlow | StorageError> => {
+  const pull = Effect.flatMap(
+    Monotonic.currentMillis,
+    (nowMillis): Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, ReaderTooSlow | StorageError> => {
+      download.lastReadMillis = nowMillis
+      return download.pullChunks ?? Effect.fail(new ReaderTooSlow())
+    }
+  )
+  return Stream.fromPull(Effect.succeed(pull))
+}
+
+/**
+ * Once the response has begun, the client only sees its connection close, so the reason must be in the log.
+ */
 const logFailure = (cause: unknown) => Effect.logError(`The backup failed: ${ErrorText.messageOf(cause)}`)
 
 const copyFailed = ({ message }: StorageError): typeof ApiError.Unavailable.Type => ({
@@ -110,20 +149,7 @@ const copyFailed = ({ message }: StorageError): typeof ApiError.Unavailable.Type
   reason: "StorageFailure"
 })
 
-const contentsOf = (reading: Reading): Stream.Stream<Uint8Array, ReaderTooSlow | StorageError> =>
-  Stream.fromPull(
-    Effect.succeed(
-      Effect.flatMap(
-        Monotonic.currentMillis,
-        (nowMillis): Pull.Pull<NonEmptyReadonlyArray<Uint8Array>, ReaderTooSlow | StorageError> => {
-          reading.takenMillis = nowMillis
-          return reading.chunks ?? Effect.fail(new ReaderTooSlow())
-        }
-      )
-    )
-  )
-
-const busy = Effect.fail<typeof ApiError.Unavailable.Type>({
+const failAsBusy = Effect.fail<typeof ApiError.Unavailable.Type>({
   error: "Unavailable",
   message: "this node is making another backup; wait until it has finished, or use another node",
   outcome: "none",

@@ -1,6 +1,10 @@
 /**
- * A typed client for an `HttpApi` on one node, whose errors say whether a request may have taken effect.
- * `Admin` is built on it.
+ * A typed client for an `HttpApi` on one node, which is called an _endpoint_ here. `Admin` is built on it.
+ *
+ * A write may be retried only if it has certainly not taken effect. So this client turns each failure that
+ * the API does not declare, such as a broken connection or a timeout, into a {@link RequestFailed} that says
+ * whether it may have. To make "certainly not" the usual result when a node is down, the client first sends a
+ * harmless request, the {@link preflight}. It never retries by itself.
  */
 import { ErrorText, Monotonic, OptionSchema } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"
@@ -14,7 +18,7 @@ import * as HttpClient from "effect/http/HttpClient"
 import { HttpClientError } from "effect/http/HttpClientError"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 
-/** The endpoints of a client cannot be used. */
+/** The list of endpoints is empty, or one of them is not a valid URL. */
 export class EndpointsInvalid extends Schema.TaggedError<EndpointsInvalid>()("EndpointsInvalid", {
   detail: Schema.String
 }) {
@@ -23,14 +27,16 @@ export class EndpointsInvalid extends Schema.TaggedError<EndpointsInvalid>()("En
   }
 }
 
-/** A request without an answer that the API declares. */
+/** A request has got no answer, or one that the API does not declare. */
 export class RequestFailed extends Data.TaggedError("RequestFailed")<{
   readonly url: string
   readonly detail: string
   /**
-   * `NotSent`: there was no connection, or the preflight failed. `Refused`: the answer was 4xx, so the
-   * request had no effect. The node would refuse it again; another one may not, for example because it allows
-   * another host name. `NoAnswer`: the request may have taken effect.
+   * - `NotSent`: the request had no effect, and may succeed later. There was no connection, the preflight
+   *   failed, or the status was 408 or 429.
+   * - `Refused`: the status was any other 4xx, so the request had no effect. This node would refuse it again,
+   *   but another one may not, for example because it allows another host name.
+   * - `NoAnswer`: the request may have taken effect.
    */
   readonly kind: "NotSent" | "Refused" | "NoAnswer"
   /** The HTTP status, if there was a response. */
@@ -41,7 +47,7 @@ export class RequestFailed extends Data.TaggedError("RequestFailed")<{
   }
 }
 
-/** Errors of calls that the API does not declare. */
+/** The errors that any call can have, besides those that the API declares. */
 export type Undeclared = HttpClientError | Schema.SchemaError
 
 /** The methods of an API. */
@@ -49,7 +55,7 @@ export type Client<Api extends HttpApi.Constraint> = HttpApiClient.ForApi<Api>
 
 /** An API on one node. */
 export interface Endpoint<Api extends HttpApi.Constraint> {
-  /** Without credentials, for messages. */
+  /** The node's URL without credentials, so that it can appear in messages. */
   readonly url: string
   /**
    * Calls the API. The timeout includes a {@link preflight}, unless that is turned off or the node has
@@ -63,19 +69,23 @@ export interface Endpoint<Api extends HttpApi.Constraint> {
 }
 
 /**
- * The header with the id of a cluster. Every response has it, and a request with the id of another cluster
- * gets 421.
+ * The HTTP header that holds the id of a cluster. A node that has a cluster sets it on its responses. If a
+ * request has it, and the id is not that of the node's cluster, the node refuses the request with 421.
  */
 export const clusterHeader = "raft-cluster-id"
 
 /**
- * The cluster of a client, shared by its endpoints. Without an id, the first response that has one sets it.
+ * Ties a client to one cluster, in case a node of another cluster later runs at the same URL. If `clusterId`
+ * is `undefined`, it is set from the first response that has one.
  */
 export interface Pin {
   clusterId: string | undefined
 }
 
-/** A client whose requests only nodes of the pinned cluster accept. */
+/**
+ * Wraps a client so that it sends the pin's cluster id, which makes nodes of other clusters refuse its
+ * requests.
+ */
 export const pinned = (client: HttpClient.HttpClient, pin: Pin): HttpClient.HttpClient =>
   client.pipe(
     HttpClient.mapRequest((request) =>
@@ -83,33 +93,41 @@ export const pinned = (client: HttpClient.HttpClient, pin: Pin): HttpClient.Http
         ? request
         : HttpClientRequest.setHeader(request, clusterHeader, pin.clusterId)
     ),
-    HttpClient.tap(({ headers }) => Effect.sync(() => void (pin.clusterId ??= headers[clusterHeader])))
+    HttpClient.tap(({ headers }) =>
+      Effect.sync(() => {
+        pin.clusterId ??= headers[clusterHeader]
+      })
+    )
   )
 
 /**
  * Finds out whether the node at `url` (without a trailing slash) answers, with any status.
  *
- * An `HttpClient` does not tell whether a request that timed out was still connecting, and a pooled
- * connection does not notice that its machine is off. Either way, the outcome of a write would be unknown. A
- * preflight changes nothing, so it can have a short timeout, and after its failure the write was certainly
- * not sent.
+ * Suppose that a write were sent straight to a node whose host is switched off. It would time out, and its
+ * outcome would be unknown: an `HttpClient` does not tell whether the request was still connecting, and a
+ * pooled connection does not notice that the host is gone. A preflight changes nothing, so it can have a
+ * short timeout. If it fails, the write is not sent, and can safely be tried elsewhere.
  */
 export const preflight = (client: HttpClient.HttpClient, url: string): Effect.Effect<void, HttpClientError> =>
-  // The connection returns to the pool when the body is read.
+  // Read the body, because only then does the connection return to the pool.
   Effect.flatMap(client.get(`${url}/livez`), (response) => Effect.ignore(response.arrayBuffer))
 
-/** The timeout of a first preflight. It includes DNS, TCP and TLS. */
-const firstPreflightMillis = 1_000
+/** The initial and lowest timeout of a preflight. It includes the time for DNS, TCP and TLS. */
+const minPreflightMillis = 1_000
+
+/** For this long after a response, the node is assumed to be up, and requests need no preflight. */
+const assumeAliveMillis = 1_000
 
 const requestOptions = Schema.Struct({ preflight: OptionSchema.flag(true) })
 
 /**
- * The API at `text`: an HTTP URL, which may have a path (of a proxy) and credentials (for Basic
- * authentication). With a `pin`, nodes of other clusters refuse its requests.
+ * Makes a client for the API at `givenUrl`. That is an HTTP or HTTPS URL, which may have a path (for a proxy)
+ * and credentials (for Basic authentication). With a `pin`, nodes of other clusters refuse the client's
+ * requests.
  */
 export const make = Effect.fnUntraced(function* <Id extends string, Groups extends HttpApiGroup.Constraint>(
   definition: HttpApi.HttpApi<Id, Groups>,
-  text: string,
+  givenUrl: string,
   pin?: Pin
 ): Effect.fn.Return<
   Endpoint<HttpApi.HttpApi<Id, Groups>>,
@@ -117,25 +135,37 @@ export const make = Effect.fnUntraced(function* <Id extends string, Groups exten
   HttpClient.HttpClient | HttpApiGroup.MiddlewareClient<Groups>
 > {
   type Api = Client<HttpApi.HttpApi<Id, Groups>>
-  const parsed = parse(text)
-  if (parsed === undefined) return yield* new EndpointsInvalid({ detail: `"${text}" is not an HTTP URL` })
+  const parsed = parseUrl(givenUrl)
+  if (parsed === undefined) return yield* new EndpointsInvalid({ detail: `"${givenUrl}" is not an HTTP URL` })
   const { password, url, username } = parsed
-  const plain = yield* HttpClient.HttpClient
-  const client =
-    username === "" ? plain : HttpClient.mapRequest(plain, HttpClientRequest.basicAuth(username, password))
-  let answeredMillis = -Infinity
-  const answered = Effect.map(Monotonic.currentMillis, (nowMillis) => void (answeredMillis = nowMillis))
-  const tracked = HttpClient.tap(pin === undefined ? client : pinned(client, pin), () => answered)
-  const api = yield* HttpApiClient.makeWith(definition, { baseUrl: url, httpClient: tracked })
 
-  /** Doubles after a timeout, so that a slow link still works. */
-  let preflightMillis = firstPreflightMillis
-  const probe = (limitMillis: number) =>
-    Effect.timed(preflight(tracked, url)).pipe(
-      Effect.map(([took]) => {
-        preflightMillis = Math.max(firstPreflightMillis, 2 * Math.ceil(Duration.toMillis(took)))
+  /** When the node last responded, with any status. */
+  let lastResponseMillis = -Infinity
+  /**
+   * The timeout of the next preflight. So that a slow link still works, it doubles after a timeout, and after
+   * a success it is twice the time taken, but at least `minPreflightMillis`.
+   */
+  let preflightMillis = minPreflightMillis
+
+  const plainClient = yield* HttpClient.HttpClient
+  const authenticatedClient =
+    username === ""
+      ? plainClient
+      : HttpClient.mapRequest(plainClient, HttpClientRequest.basicAuth(username, password))
+  const pinnedClient = pin === undefined ? authenticatedClient : pinned(authenticatedClient, pin)
+  const recordResponse = Effect.map(Monotonic.currentMillis, (nowMillis) => {
+    lastResponseMillis = nowMillis
+  })
+  const httpClient = HttpClient.tap(pinnedClient, () => recordResponse)
+  const api = yield* HttpApiClient.makeWith(definition, { baseUrl: url, httpClient })
+
+  /** However the preflight fails, the result is `NotSent`, because the real request has not been made yet. */
+  const runPreflight = (limitMillis: number) =>
+    Effect.timed(preflight(httpClient, url)).pipe(
+      Effect.map(([elapsed]) => {
+        preflightMillis = Math.max(minPreflightMillis, 2 * Math.ceil(Duration.toMillis(elapsed)))
       }),
-      Effect.catch((error) => explain(url, error)),
+      Effect.catch((error) => failRequest(url, error)),
       Effect.mapError(({ detail }) => new RequestFailed({ url, kind: "NotSent", detail })),
       Effect.timeoutOrElse({
         duration: limitMillis,
@@ -150,31 +180,32 @@ export const make = Effect.fnUntraced(function* <Id extends string, Groups exten
   const request = Effect.fnUntraced(function* <A, E>(
     call: (api: Api) => Effect.Effect<A, E | Undeclared>,
     timeout: Duration.Input,
-    given?: object
+    givenOptions?: object
   ) {
-    const options = OptionSchema.decodeOrThrow(requestOptions, given)
+    const options = OptionSchema.decodeOrThrow(requestOptions, givenOptions)
     const timeoutMillis = Duration.toMillis(timeout)
     const startedMillis = yield* Monotonic.currentMillis
-    if (options.preflight && startedMillis - answeredMillis > aliveMillis)
-      yield* probe(Math.min(preflightMillis, timeoutMillis))
-    return yield* call(api).pipe(
-      Effect.catch((error): Effect.Effect<never, E | RequestFailed> =>
-        isUndeclared(error) ? explain(url, error) : Effect.fail(error)
-      ),
-      Effect.timeoutOrElse({
-        duration: startedMillis + timeoutMillis - (yield* Monotonic.currentMillis),
-        orElse: () =>
-          new RequestFailed({ url, kind: "NoAnswer", detail: `no answer within ${timeoutMillis} ms` })
-      })
+    const hasRespondedRecently = startedMillis - lastResponseMillis <= assumeAliveMillis
+    if (options.preflight && !hasRespondedRecently)
+      yield* runPreflight(Math.min(preflightMillis, timeoutMillis))
+    const send = Effect.catch(call(api), (error): Effect.Effect<never, E | RequestFailed> =>
+      isUndeclared(error) ? failRequest(url, error) : Effect.fail(error)
     )
+    const remainingMillis = startedMillis + timeoutMillis - (yield* Monotonic.currentMillis)
+    return yield* Effect.timeoutOrElse(send, {
+      duration: remainingMillis,
+      orElse: () =>
+        new RequestFailed({ url, kind: "NoAnswer", detail: `no answer within ${timeoutMillis} ms` })
+    })
   })
   return { url, request }
 })
 
-/** How long after its last answer a node gets requests without a preflight. */
-const aliveMillis = 1_000
-
-const parse = (text: string) => {
+/**
+ * Separates the credentials from a URL, and removes its trailing slashes. Returns `undefined` unless the text
+ * is an HTTP or HTTPS URL without a query or a fragment.
+ */
+const parseUrl = (text: string) => {
   try {
     const { hash, origin, password, pathname, protocol, search, username } = new URL(text)
     if (!/^https?:$/.test(protocol) || search !== "" || hash !== "") return undefined
@@ -191,64 +222,62 @@ const parse = (text: string) => {
 const isUndeclared = (error: unknown): error is Undeclared =>
   error instanceof HttpClientError || Schema.isSchemaError(error)
 
-const notThisApi = "is this the HTTP API of a node of this version?"
+const wrongApiHint = "is this the HTTP API of a node of this version?"
 
-const closedCodes = ["UND_ERR_SOCKET", "ECONNRESET"]
-const untrustedCodes = [
-  "DEPTH_ZERO_SELF_SIGNED_CERT",
-  "SELF_SIGNED_CERT_IN_CHAIN",
-  "UNABLE_TO_VERIFY_LEAF_SIGNATURE"
-]
-
-/** Whether the error or one of its causes has one of these codes. */
-const hasCode = (error: unknown, codes: ReadonlyArray<string>): boolean => {
-  if (!ErrorText.isError(error)) return false
-  const { cause, code = "", errors = [cause] } = error as SystemError
-  return codes.includes(code) || errors.some((inner) => hasCode(inner, codes))
-}
-
-const withTlsHint = (url: string, cause: unknown, detail: string): string => {
-  if (url.startsWith("http:") && hasCode(cause, closedCodes))
-    return `${detail}. If the node uses TLS, use https: instead of http:`
-  if (hasCode(cause, untrustedCodes))
-    return `${detail}. Pass this cluster's certificate authority and your certificate (--tls-ca, --tls-cert, --tls-key)`
-  return detail
-}
-
-const explain = (url: string, error: Undeclared) => {
+/** Fails with the `RequestFailed` that says what an undeclared error means for the request. */
+const failRequest = (url: string, error: Undeclared) => {
+  // The response could not be decoded, so it is unknown what the node has done.
   if (error._tag === "SchemaError")
-    return new RequestFailed({ url, kind: "NoAnswer", detail: `unexpected answer; ${notThisApi}` })
+    return new RequestFailed({ url, kind: "NoAnswer", detail: `unexpected answer; ${wrongApiHint}` })
+
   const { response } = error
   if (response === undefined) {
     const { reason } = error
     const cause = "cause" in reason ? reason.cause : undefined
-    const kind = reason._tag !== "TransportError" || isConnectFailure(cause) ? "NotSent" : "NoAnswer"
-    return new RequestFailed({ url, kind, detail: withTlsHint(url, cause, describe(cause) || error.message) })
+    // Without a response, the reasons other than `TransportError` mean that the request could not be built.
+    const mayHaveBeenSent = reason._tag === "TransportError" && !isConnectFailure(cause)
+    const detail = withTlsHint(url, cause, describeRootCause(cause) || error.message)
+    return new RequestFailed({ url, kind: mayHaveBeenSent ? "NoAnswer" : "NotSent", detail })
   }
-  // Nodes and some proxies send a reason.
+
+  // The API does not declare this response. Nodes and some proxies give the reason in a JSON field `message`.
+  const { status } = response
   return response.json.pipe(
     Effect.flatMap(Schema.decodeUnknownEffect(Schema.Struct({ message: Schema.String }))),
     Effect.map(({ message }) => message),
-    Effect.orElseSucceed(() => `unexpected answer with status ${response.status}; ${notThisApi}`),
-    Effect.flatMap(
-      (detail) =>
-        new RequestFailed({
-          url,
-          kind: kindOf(response.status),
-          status: response.status,
-          detail
-        })
-    )
+    Effect.orElseSucceed(() => `unexpected answer with status ${status}; ${wrongApiHint}`),
+    Effect.flatMap((detail) => new RequestFailed({ url, kind: kindOfStatus(status), status, detail }))
   )
 }
 
-/** A proxy answers 408 and 429 without passing the request on, and may accept it later. */
-const kindOf = (status: number): RequestFailed["kind"] => {
+const kindOfStatus = (status: number): RequestFailed["kind"] => {
+  // A proxy answers 408 and 429 without passing the request on, and may accept it later.
   if (status === 408 || status === 429) return "NotSent"
   return Math.floor(status / 100) === 4 ? "Refused" : "NoAnswer"
 }
 
-/** Whether no connection was made, according to the error or its cause. */
+/** An error of Node.js or of `fetch`. The real reason is often nested, in `cause` or in `errors`. */
+interface SystemError extends Error {
+  readonly code?: string
+  readonly syscall?: string
+  /** If a host name has several addresses, the error for each address that was tried. */
+  readonly errors?: ReadonlyArray<unknown>
+}
+
+/** The message of `fetch` for a port that the Fetch standard blocks. That error has no code. */
+const badPortMessage = "bad port"
+
+/**
+ * Matches the codes of Node.js and OpenSSL for a certificate that is not accepted, and for a server without
+ * TLS. It excludes the codes of the HTTP parser (HPE_), because those errors occur after the request was
+ * sent.
+ */
+const tlsHandshakeCodes = /^(?!HPE_).*(CERT|SIGNATURE|HOSTNAME|INVALID_|WRONG_VERSION|PACKET_LENGTH)/
+
+/**
+ * Whether the error or its causes show that no connection was made, so that the request cannot have been
+ * sent.
+ */
 const isConnectFailure = (error: unknown): boolean => {
   if (!ErrorText.isError(error)) return false
   const { cause, code, errors, syscall } = error as SystemError
@@ -256,32 +285,48 @@ const isConnectFailure = (error: unknown): boolean => {
     syscall === "connect" ||
     syscall === "getaddrinfo" ||
     code === "UND_ERR_CONNECT_TIMEOUT" ||
-    // Codes of Node and OpenSSL for a certificate that is not accepted, and for a server without TLS.
-    // The codes of the HTTP parser (HPE_) come after the request was sent.
-    /^(?!HPE_).*(CERT|SIGNATURE|HOSTNAME|INVALID_|WRONG_VERSION|PACKET_LENGTH)/.test(code ?? "") ||
-    error.message === badPort ||
+    tlsHandshakeCodes.test(code ?? "") ||
+    error.message === badPortMessage ||
     (errors === undefined ? isConnectFailure(cause) : errors.every(isConnectFailure))
   )
 }
 
-interface SystemError extends Error {
-  readonly code?: string
-  readonly syscall?: string
-  /** One for each address of a name. */
-  readonly errors?: ReadonlyArray<unknown>
-}
-
-/** The message of `fetch` for a port that the Fetch standard blocks. It has no code. */
-const badPort = "bad port"
-
-/** The message of the innermost error, which has the reason. */
-const describe = (error: unknown): string => {
+/**
+ * The message of the innermost error, which has the real reason, or the messages of all of them if there are
+ * several. It is "" for a value that is not an error.
+ */
+const describeRootCause = (error: unknown): string => {
   if (!ErrorText.isError(error)) return ""
   const { cause, code, errors, message } = error as SystemError
   if (code === "ERR_SSL_WRONG_VERSION_NUMBER") return "it does not use TLS; try http: instead of https:"
-  if (message === badPort)
+  if (message === badPortMessage)
     return "fetch does not connect to this port, because other protocols use it (bad port)"
-  return (
-    (errors ?? [cause]).map(describe).filter(Boolean).join(", ") || message.replaceAll(/\s+/g, " ").trim()
-  )
+  const innerMessages = (errors ?? [cause]).map(describeRootCause).filter(Boolean)
+  return innerMessages.length > 0 ? innerMessages.join(", ") : message.replaceAll(/\s+/g, " ").trim()
+}
+
+/** The server has closed the connection, which is what a TLS server does when it receives plain HTTP. */
+const connectionClosedCodes = ["UND_ERR_SOCKET", "ECONNRESET"]
+
+/** The server's certificate is not signed by a CA that the client trusts. */
+const untrustedCertificateCodes = [
+  "DEPTH_ZERO_SELF_SIGNED_CERT",
+  "SELF_SIGNED_CERT_IN_CHAIN",
+  "UNABLE_TO_VERIFY_LEAF_SIGNATURE"
+]
+
+/** Adds advice to `detail` if the error suggests that the client lacks the settings for TLS. */
+const withTlsHint = (url: string, cause: unknown, detail: string): string => {
+  if (url.startsWith("http:") && hasCode(cause, connectionClosedCodes))
+    return `${detail}. If the node uses TLS, use https: instead of http:`
+  if (hasCode(cause, untrustedCertificateCodes))
+    return `${detail}. Pass this cluster's certificate authority and your certificate (--tls-ca, --tls-cert, --tls-key)`
+  return detail
+}
+
+/** Whether the error or one of its causes has one of these codes. */
+const hasCode = (error: unknown, codes: ReadonlyArray<string>): boolean => {
+  if (!ErrorText.isError(error)) return false
+  const { cause, code = "", errors = [cause] } = error as SystemError
+  return codes.includes(code) || errors.some((inner) => hasCode(inner, codes))
 }

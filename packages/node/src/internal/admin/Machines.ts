@@ -1,11 +1,14 @@
-/** The state machines of a node as the admin API shows them to clients that are not operators. */
+/**
+ * Hides the application's data in the status of a state machine, for `/status` and the dashboard, which are
+ * not only for operators.
+ */
 import type { MachineStatus, ScheduledItem } from "@effect-raft/core/RaftNode"
 
 const redactItem = (item: ScheduledItem | null) => item && { ...item, key: null, lastError: null }
 
 /**
- * The status of a state machine without the keys and last errors of its scheduled items and the error of a
- * failed upgrade or migration, which may contain the application's data.
+ * Sets all fields to `null` that may contain the application's data: the keys and last errors of scheduled
+ * timers and jobs, and the error of a failed upgrade or migration.
  */
 export const redactMachine = ({ schedule, ...machine }: MachineStatus): MachineStatus => ({
   ...machine,

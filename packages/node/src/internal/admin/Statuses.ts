@@ -1,4 +1,4 @@
-/** Asks nodes for their status, and checks that they belong to one cluster. */
+/** Asks nodes for their status, and checks that they belong to one cluster. `Admin` and the CLI use this. */
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type { HttpClient } from "effect/http/HttpClient"
@@ -8,6 +8,10 @@ import * as Endpoint from "./Endpoint.ts"
 
 export const statusTimeoutMillis = 1_000
 
+/**
+ * Asks a node for its status. The request changes nothing, so it needs no preflight (see
+ * `Endpoint.preflight`).
+ */
 export const ask = ({ request }: Endpoint.Endpoint<typeof api>, timeout: Duration.Input) =>
   request<Status, never>(({ node }) => node.status({}), timeout, { preflight: false })
 
@@ -21,19 +25,20 @@ export const fetchStatus = (
   Effect.flatMap(Endpoint.make(api, url), (node) => ask(node, timeout))
 
 /**
- * The id of the cluster that these nodes belong to, if any of them has one. Fails if they belong to several,
- * or to a cluster other than `expected`.
+ * Checks that the nodes belong to one cluster, and to `expectedId` if that is given. Nodes that have no
+ * cluster yet are ignored. Returns the cluster's id, which is `undefined` if no node has one and none is
+ * expected.
  */
 export const checkSameCluster = (
   nodes: ReadonlyArray<{ readonly url: string; readonly clusterId: string | null }>,
-  expected?: string
+  expectedId?: string
 ): Effect.Effect<string | undefined, AdminError> => {
-  const members = nodes.filter(({ clusterId }) => clusterId !== null)
-  const wanted = expected ?? members[0]?.clusterId ?? undefined
-  if (members.every(({ clusterId }) => clusterId === wanted)) return Effect.succeed(wanted)
-  const found = members.map(({ clusterId, url }) => `${url} belongs to ${clusterId}`).join(", ")
+  const nodesWithCluster = nodes.filter(({ clusterId }) => clusterId !== null)
+  const commonId = expectedId ?? nodesWithCluster[0]?.clusterId ?? undefined
+  if (nodesWithCluster.every(({ clusterId }) => clusterId === commonId)) return Effect.succeed(commonId)
+  const found = nodesWithCluster.map(({ clusterId, url }) => `${url} belongs to ${clusterId}`).join(", ")
   const problem =
-    expected === undefined ? "belong to different clusters" : `do not all belong to cluster ${expected}`
+    expectedId === undefined ? "belong to different clusters" : `do not all belong to cluster ${expectedId}`
   return Effect.fail(
     new AdminError({ kind: "Invalid", message: `The nodes ${problem}: ${found}. Check the endpoints` })
   )

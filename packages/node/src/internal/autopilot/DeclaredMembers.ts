@@ -1,6 +1,16 @@
 /**
- * Keeps the last answer of a node's `MemberSource`, and the evidence that it is right. `Steps.toFollow`
- * weighs that evidence.
+ * Reads the _declared members_, the nodes that the cluster is meant to have, from the autopilot's
+ * `MemberSource`, and keeps the last answer. Every node does this, so that a new leader does not start from
+ * scratch.
+ *
+ * A single answer may be incomplete, and must not get a healthy member removed. So this module also collects
+ * two kinds of evidence that a member was left out on purpose, which `Steps.toFollow` weighs:
+ *
+ * - The answer is _settled_: the source has named the same members for a while.
+ * - The member has announced that it is stopping.
+ *
+ * If a read fails, the previous answer is forgotten, and the autopilot adds and removes nobody until the
+ * source answers again.
  */
 import { NodeId } from "@effect-raft/core/Identity"
 import { ErrorText, Monotonic } from "@effect-raft/core/unstable"
@@ -15,15 +25,19 @@ import { type MemberSource, SourceUnavailable } from "./AutopilotServices.ts"
 import type { Declared } from "./Steps.ts"
 
 export interface DeclaredMembers {
+  /**
+   * The last answer with its evidence. It is `undefined` before the first answer, and after a failed read.
+   */
   readonly declared: () => Declared
   /** Why the last read has failed, if it has. */
   readonly problem: () => string | undefined
+  /** Reads the source. It never fails, but records a failure as the `problem`. */
   readonly refresh: Effect.Effect<void>
   /** Records that a member has announced its stop. It may be this node. */
   readonly onStopping: (nodeId: string) => void
 }
 
-/** For a fixed list of members. */
+/** For an autopilot without a member source. */
 export const none: DeclaredMembers = {
   declared: () => undefined,
   problem: () => undefined,
@@ -33,38 +47,46 @@ export const none: DeclaredMembers = {
 
 const readTimeout = "5 seconds"
 
-/** In election timeouts: for how long the answers must name the same members before they are settled. */
-const settlingTime = 10
+/** For how many election timeouts all answers must name the same members before they are settled. */
+const settleAfterTimeouts = 10
 
 /**
- * In election timeouts. A stopping node repeats its announcement more often, and one that has restarted must
- * not count as stopping.
+ * For how many election timeouts an announcement of a stop is valid. It must expire, or a node that has
+ * restarted would still count as stopping. A node that is still stopping repeats its announcement more often
+ * than this.
  */
-const announcementLifetime = 2
+const announcementValidTimeouts = 2
+
+/** With fewer members, a majority needs all of them. */
+const minFaultTolerantSize = 3
 
 const decodeAddresses = Schema.decodeUnknownEffect(Schema.Record(Schema.String, Schema.String))
 const decodeMembers = Schema.decodeUnknownEffect(Schema.Array(Schema.Tuple([NodeId, Schema.String])))
 
 export const make = Effect.fnUntraced(function* (
   { read }: MemberSource["Service"],
-  timeoutMillis: number,
+  electionTimeoutMillis: number,
   metrics: Metrics.Metrics
 ): Effect.fn.Return<DeclaredMembers> {
   const clock = yield* Clock.Clock
-  /** When each member has last announced its stop. */
-  const announcements = new Map<string, number>()
+  /** When each member last announced its stop. `listStopping` removes the expired entries. */
+  const announcedMillisById = new Map<string, number>()
+
+  // Only `refresh` writes the next four variables.
+  /** The addresses by node id from the last read, or `undefined` unless that has succeeded. */
   let members: ReadonlyMap<string, string> | undefined
   /**
-   * The arrival of the first answer that named these members. A failed read or a different answer starts the
-   * wait again.
+   * When the first of the current run of equal answers arrived. A failed read or a different set of ids
+   * resets it.
    */
   let sameSinceMillis = 0
   let isSettled = false
   let problem: string | undefined
 
-  const readValid = read.pipe(
+  // A source may be the user's own code, so its answer is checked: first its shape, and then the node ids.
+  const readAndValidate = read.pipe(
     Effect.flatMap(decodeAddresses),
-    Effect.flatMap((members) => decodeMembers(Object.entries(members))),
+    Effect.flatMap((addresses) => decodeMembers(Object.entries(addresses))),
     Effect.timeoutOrElse({
       duration: readTimeout,
       orElse: () => new SourceUnavailable({ message: `no answer within ${readTimeout}` })
@@ -73,19 +95,23 @@ export const make = Effect.fnUntraced(function* (
 
   const refresh = Effect.gen(function* () {
     const askedMillis = Monotonic.millisOf(clock)
-    // A defect of a user's source is reported like a failure, so that it does not end the repairs that need
-    // no source.
-    const exit = yield* Effect.exit(readValid)
+    // Treat a defect in the source like a failed read. Otherwise it would stop the autopilot's fibers, and
+    // with them the repairs that need no source.
+    const exit = yield* Effect.exit(readAndValidate)
     const previous = { members, problem }
-    // An old answer is not used: it may have changed meanwhile, and another leader may know that.
+    // After a failure, forget the previous answer. The source may have changed since, and another leader may
+    // already have acted on that change.
     members = Exit.isSuccess(exit) ? new Map(exit.value) : undefined
     if (!haveSameIds(members, previous.members)) sameSinceMillis = Monotonic.millisOf(clock)
-    // Only an answer settles, and only as of its question, so that the time for which a source hangs is not
-    // taken for agreement.
-    isSettled = askedMillis - sameSinceMillis >= settlingTime * timeoutMillis
-    // Anybody may read a status, so only the log gets the fields and the causes of the error.
+    // This is decided only here, and by the time at which the read began. Otherwise the time for which a
+    // source hangs would count as time in which it has agreed with itself.
+    isSettled = askedMillis - sameSinceMillis >= settleAfterTimeouts * electionTimeoutMillis
+    // The problem appears in the node's status, which is not only for operators. So it is just the error's
+    // message, and only the log gets the error's fields and causes.
     problem = Exit.isSuccess(exit) ? undefined : Cause.prettyErrors(exit.cause)[0]?.message
     yield* metrics.setDeclared(members?.size)
+
+    // The source is read all the time, so log only what has changed since the previous read.
     if (Exit.isFailure(exit) && previous.problem === undefined)
       yield* Effect.logWarning(
         `The autopilot will not add or remove members while it cannot read the declared members: ${ErrorText.describeError(Cause.squash(exit.cause))}`,
@@ -93,32 +119,33 @@ export const make = Effect.fnUntraced(function* (
       )
     if (problem === undefined && previous.problem !== undefined)
       yield* Effect.logInfo("The autopilot can read the declared members again")
-    if (
-      members !== undefined &&
-      members.size > 0 &&
-      members.size < 3 &&
-      members.size !== previous.members?.size
-    )
+    const count = members?.size ?? 0
+    // An empty answer gets no warning, because it means that the cluster is being shut down.
+    const isTooFew = count > 0 && count < minFaultTolerantSize
+    if (isTooFew && count !== previous.members?.size)
       yield* Effect.logWarning(
-        `With only ${members.size} declared, the cluster stops whenever one member is down. Declare at least three`
+        `With only ${count} declared, the cluster stops whenever one member is down. Declare at least three`
       )
   })
 
   const listStopping = (): ReadonlySet<string> => {
-    for (const [nodeId, atMillis] of announcements)
-      if (Monotonic.millisOf(clock) - atMillis > announcementLifetime * timeoutMillis)
-        announcements.delete(nodeId)
-    return new Set(announcements.keys())
+    const validMillis = announcementValidTimeouts * electionTimeoutMillis
+    for (const [nodeId, announcedMillis] of announcedMillisById)
+      if (Monotonic.millisOf(clock) - announcedMillis > validMillis) announcedMillisById.delete(nodeId)
+    return new Set(announcedMillisById.keys())
   }
 
   return {
     declared: () => members && { members, isSettled, stopping: listStopping() },
     problem: () => problem,
-    // One read at a time, so that a slow answer does not replace a newer one.
+    // Several fibers call this. Only one read may run at a time, or a slow answer could replace a newer one.
     refresh: Semaphore.makeUnsafe(1).withPermit(refresh),
-    onStopping: (nodeId) => void announcements.set(nodeId, Monotonic.millisOf(clock))
+    onStopping: (nodeId) => {
+      announcedMillisById.set(nodeId, Monotonic.millisOf(clock))
+    }
   }
 })
 
+/** Whether two answers name the same nodes. It is `false` if either is missing, or even both. */
 const haveSameIds = (one?: ReadonlyMap<string, string>, other?: ReadonlyMap<string, string>): boolean =>
   one !== undefined && one.size === other?.size && Array.from(one.keys()).every((id) => other.has(id))
