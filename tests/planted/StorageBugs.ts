@@ -129,7 +129,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     test: "storage-file/test/log/next-segment",
     claim: "what was acknowledged is never thrown away (docs/decisions/log-on-disk.md)",
     file: "log/Recovery.ts",
-    find: '  if (tail._tag === "Damaged") return yield* firstNotWhole(segment)\n',
+    find: '  if (tail._tag === "Damaged") return yield* openingIncomplete(segment)\n',
     replace: '  if (tail._tag === "Damaged") return { number: header.number, tornBytes: 0 }\n',
     unseen: "no bit changes in its files; next-segment.test.ts changes every one"
   },
@@ -138,7 +138,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     seed: 93,
     claim: "a record counts when its checksum does (docs/decisions/log-on-disk.md)",
     file: "log/SegmentReader.ts",
-    find: "!Record.isBodyWhole(view, at, header, segmentMarks)",
+    find: "!Record.isBodyIntact(view, at, header, segmentMarks)",
     replace: "false"
   },
   {

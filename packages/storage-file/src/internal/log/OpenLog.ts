@@ -1,8 +1,20 @@
 /**
- * The state of an open log, and how a record is written to its current segment.
+ * The mutable state of an open write-ahead log, and how a record is appended to its current segment.
+ * `WriteAheadLog` owns this state, and shares it with `SegmentRotation` and `RetainedSegments`.
  *
- * Only the writing fiber changes it, and the background fibers that it starts (`SegmentRotation`,
- * `RetainedSegments`).
+ * The log is a series of numbered files, its _segments_. The first record of a segment is its _opening_,
+ * which holds the state of the log at that point. The last record of a finished segment is its _seal_, which
+ * says that the log continues in the next one. A segment passes through these fields of `OpenLog`:
+ *
+ * 1. `next`: it is created in advance, and is empty.
+ * 2. `segment`: it is the current one, to which batches are appended.
+ * 3. `previous`: the log has moved on, but the seal is not durable yet.
+ * 4. `closed`: it is sealed, and stays in the log until a snapshot covers its entries.
+ * 5. `retained`: it has left the log, and is kept for peers that lag.
+ * 6. `retired`: its file waits to be reused for a new segment. Other files are deleted instead.
+ *
+ * Only one batch is written at a time. Concurrently, background fibers create, seal and remove segments, and
+ * the node may read old entries for a peer.
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -24,48 +36,80 @@ import * as Slices from "./Slices.ts"
 export interface OpenLog extends SegmentFiles.SegmentOptions {
   readonly directory: LogDirectory
   readonly encoder: Record.RecordEncoder
+  /**
+   * An opening is written together with a batch. It needs its own encoder, because an encoder reuses its
+   * buffers.
+   */
   readonly openingEncoder: Record.RecordEncoder
   readonly layOut: SectorFormat.Layout
   /** The Scope of the background fibers. It closes with the log. */
   readonly scope: Scope.Scope
+
+  // The current segment. `SegmentRotation.rotate` sets these five fields together.
   file: LogFile
   segment: SegmentHeader.SegmentHeader
   segmentMarks: Record.SegmentMarks
-  /** Where the next record begins: a position, not an offset in the file (`SectorFormat`). */
+  /**
+   * Where the next record begins. Unlike an offset in the file, a position doesn't count the stamps with
+   * which sectors end (`SectorFormat`).
+   */
   position: number
-  nextSequence: number
-  hardState: HardState
-  extent: LogExtent
-  /** The largest index in the current segment. */
+  /** The largest index of any entry in the current segment, even a truncated one; 0 if it has none. */
   maxIndex: LogIndex
-  /** The previous segment, until it is sealed. */
-  previous: PreviousSegment | undefined
-  closed: ReadonlyArray<SegmentFiles.ClosedSegment>
-  /** Creates the next segment in advance. */
-  next: Fiber.Fiber<SegmentFiles.NewSegment, StorageError> | undefined
-  /** The numbers of retired segments. Their files can be reused. */
-  retired: ReadonlyArray<number>
-  readonly slices: Array<Slices.Slice>
-  /** The segments before `closed` that are kept for peers, in order. */
-  readonly retained: Array<SegmentHeader.RetainedSegment>
-  /** Open while there are any, so that a log without them needs no timer. */
-  readonly hasRetained: Latch.Latch
-  retention: () => RaftStorage.Retention
-  /** Held to read or rename a segment, so that no file is reused while it is being read. */
-  readonly names: Semaphore.Semaphore
-  isRemoving: boolean
-  /** Why nothing more is written. */
+
+  /** The sequence number of the next record. Records are numbered consecutively across all segments. */
+  nextSequence: number
+  /** The hard state after the last durable batch. */
+  hardState: HardState
+  /** The base, last index and commit index after the last durable batch. */
+  extent: LogExtent
+  /**
+   * Why all further writes fail: a write or a seal has failed, a write was interrupted, or the log is closed.
+   */
   endReason: StorageError | undefined
+
+  /** The fiber that creates the next segment, or has done so. Cleared when the log moves to that segment. */
+  next: Fiber.Fiber<SegmentFiles.NewSegment, StorageError> | undefined
+  /** The segment before the current one, until it is sealed. */
+  previous: PreviousSegment | undefined
+  /** The sealed segments that are still part of the log, oldest first. */
+  closed: ReadonlyArray<SegmentFiles.ClosedSegment>
+  /** The segments before `closed` that are kept for peers, oldest first. */
+  readonly retained: Array<SegmentHeader.RetainedSegment>
+  /** The numbers of the retired segments, whose files can be reused. */
+  retired: ReadonlyArray<number>
+
+  /** Where the entries that a peer can get are, in both the log and the retained segments. */
+  readonly slices: Array<Slices.Slice>
+  /**
+   * Lets the periodic check of the free space run. Closed when a check finds no retained segments, so that
+   * such a log needs no timer.
+   */
+  readonly hasRetained: Latch.Latch
+  /** Returns how much to retain. The node sets this function with `StoredEntries.retain`. */
+  retention: () => RaftStorage.Retention
+  /**
+   * Held to read a segment for a peer, and to retain, retire or delete one. Otherwise a file could be reused
+   * while it is being read.
+   */
+  readonly namesLock: Semaphore.Semaphore
+  /** True while the fiber of `SegmentRotation.removeCovered` runs, so that there is only one. */
+  isRemoving: boolean
 }
 
-/** The segment before the current one, without a seal. */
+/** The segment before the current one, while its seal is not durable yet. */
 export interface PreviousSegment {
   readonly file: LogFile
   readonly segment: SegmentHeader.SegmentHeader
-  /** Position and sequence number of its seal. */
+  /** Where its seal belongs. */
   readonly position: number
+  /** The sequence number that is reserved for its seal. */
   readonly sequence: number
   readonly maxIndex: LogIndex
+  /**
+   * The fiber that writes the seal and closes `file`. It starts once the current segment has a durable
+   * record.
+   */
   sealing: Fiber.Fiber<void, StorageError> | undefined
 }
 
@@ -104,24 +148,27 @@ export const make = (
     retained: [],
     hasRetained: Latch.makeUnsafe(false),
     retention: () => ({ bytes: 0, maxBytes: undefined }),
-    names: Semaphore.makeUnsafe(1),
+    namesLock: Semaphore.makeUnsafe(1),
     isRemoving: false,
     endReason: undefined
   }))
 
-/** Whether the segment has space for the record, and then for the seal. */
+/** Whether the current segment has room for a record of this size, and for a seal after it. */
 export const hasCapacity = ({ position, segment }: OpenLog, recordBytes: number): boolean =>
   position + recordBytes + Record.emptyRecordBytes <= SectorFormat.capacityBytes(segment.fileBytes)
 
 /**
- * Writes and fsyncs the record of a batch. The first write to a segment starts with the opening, except in
- * the first segment, which is created with it. The opening is shorter than a sector, so a torn write contains
- * all of it or nothing.
+ * Writes the record of a batch to the current segment, and fsyncs it.
+ *
+ * If the segment is still empty, the write begins with the opening. (The first segment of a log is never
+ * empty, because it is created with its opening.) The opening is shorter than a sector, so a crash leaves all
+ * of it or nothing.
  */
 export const append = (log: OpenLog, batch: WriteBatch): Effect.Effect<void, StorageError> =>
   Effect.suspend(() => {
     const { segmentMarks, nextSequence } = log
-    if (log.position > SegmentHeader.headerBytes)
+    const hasOpening = log.position > SegmentHeader.headerBytes
+    if (hasOpening)
       return appendRecords(log, batch, [log.encoder.batch(batch, { segmentMarks, sequence: nextSequence })])
     const opening = { hardState: log.hardState, log: log.extent }
     return appendRecords(log, batch, [
@@ -130,6 +177,10 @@ export const append = (log: OpenLog, batch: WriteBatch): Effect.Effect<void, Sto
     ])
   })
 
+/**
+ * Writes the records with one fsync. Only after that does it advance the position and add the batch to the
+ * slices.
+ */
 const appendRecords = (log: OpenLog, batch: WriteBatch, records: ReadonlyArray<Record.EncodedRecord>) =>
   Effect.andThen(
     writeAt(
@@ -145,9 +196,9 @@ const appendRecords = (log: OpenLog, batch: WriteBatch, records: ReadonlyArray<R
     })
   )
 
-/** Writes at a position of the current segment. */
-export const writeAt = (log: OpenLog, record: ReadonlyArray<Uint8Array>, position: number) =>
-  Effect.suspend(() => SectorFormat.write(log.file, log.layOut(record, position, log.segmentMarks.stamp)))
+/** Writes the parts of one or more records at a position of the current segment, without an fsync. */
+export const writeAt = (log: OpenLog, parts: ReadonlyArray<Uint8Array>, position: number) =>
+  Effect.suspend(() => SectorFormat.write(log.file, log.layOut(parts, position, log.segmentMarks.stamp)))
 
 export const writeFailed = (log: OpenLog, detail: string): StorageError =>
   new RaftStorage.StorageError({

@@ -1,15 +1,23 @@
 /**
- * Reads a log when the store opens.
+ * Reads the write-ahead log when a store is opened or inspected, and replays its records to rebuild the hard
+ * state and the entries. It fails with `DamagedStore` if it finds that acknowledged data is missing or has
+ * changed.
  *
- * Segments before the beginning of the log were removed. So it starts with the first segment after the last
- * gap in the numbers. The opening of that segment says which entries were before it. If the log should still
- * contain them, a segment was lost.
+ * The log is a series of numbered files, its _segments_. Each begins with an _opening_, a record of the log's
+ * state at that point. Once the log continues in the next segment, the earlier one gets a _seal_ as its last
+ * record. The _base_ is the entry just before the first one in the log. A _torn write_ is one that a crash
+ * has left incomplete.
  *
- * The next segment is created in advance (`SegmentRotation`), so the last one can be empty or have only a
- * torn write. The log then ends with the previous segment.
+ * There is no manifest, so the files themselves must show where the log begins and ends:
  *
- * Nothing is changed here. `WriteAheadLog` does what is needed before the next write: it clears a torn write,
- * writes the last record again, and seals a segment.
+ * - Old segments are removed after a snapshot, but a crash can undo some of the removals. So the log begins
+ *   with the first segment after the last gap in the numbers. Its opening says how far the earlier segments
+ *   reached. If the log should still contain some of their entries, a segment has been lost.
+ * - The next segment is created in advance (`SegmentRotation`), so the last file may be empty, or contain only
+ *   a torn write. The log then ends with the segment before it.
+ *
+ * Nothing is changed here. `WriteAheadLog` makes the repairs that are needed before the next write: it clears
+ * a torn write, repeats the last write, and adds a missing seal.
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -32,24 +40,27 @@ import type * as TornWrite from "./TornWrite.ts"
 /** The contents of the log, and where it continues. */
 export interface RecoveredLog {
   readonly state: RaftStorage.StoredState
+  /** Messages about the torn writes that were found. */
   readonly notes: ReadonlyArray<string>
+  /** The last segment of the log, to which the next record is appended. */
   readonly segment: SegmentHeader.SegmentHeader
-  /** The largest index of any entry in that segment. */
+  /** The largest index of any entry in the last segment, even a truncated one; 0 if it has none. */
   readonly maxIndex: LogIndex.LogIndex
-  /** The segments before it, in order. */
+  /** The segments before the last one, oldest first. */
   readonly closed: ReadonlyArray<SegmentFiles.ClosedSegment>
+  /** Where the entries are in the segments (`Slices`). */
   readonly slices: Array<Slices.Slice>
-  /** Numbers of segments that are no longer needed. */
+  /** The numbers of the segments before the last gap. They are not part of the log, and can be removed. */
   readonly unnecessary: ReadonlyArray<number>
-  /** The position of the next record. */
+  /** The position (`SectorFormat`) of the next record in the last segment. */
   readonly position: number
   readonly nextSequence: number
   /**
-   * The last write to the last segment, which may not be fsynced: one record, or the opening and the first
-   * batch.
+   * The bytes of the last complete write, which end at `position` and may not have been fsynced. They are one
+   * record, or the opening together with the first batch.
    */
   readonly lastWrite: Uint8Array | undefined
-  /** The bytes of a torn write after this position. */
+  /** How many bytes of the file a torn write occupies from `position` on; 0 if there is none. */
   readonly tornBytes: number
   /** The segment before the last one, if its seal is missing. */
   readonly unsealed: UnsealedSegment | undefined
@@ -59,30 +70,34 @@ export interface RecoveredLog {
 
 export interface UnsealedSegment {
   readonly segment: SegmentHeader.SegmentHeader
-  /** Position and sequence number of its seal. */
+  /** Where its seal belongs. */
   readonly position: number
+  /** The sequence number that is reserved for its seal. */
   readonly sequence: number
 }
 
-/** A segment without complete records. */
+/** A segment that was created ahead of need, and has no intact record. It may contain a torn write. */
 export interface AheadSegment {
   readonly number: number
   readonly tornBytes: number
 }
 
-/** The state while a log is read. */
+/** What the records that have been replayed so far add up to. */
 interface Replay {
   /**
-   * The contents of the existing segments. While reading, `state.base` is the entry before the first one in
-   * them, and can be after `base`. A later record must then move `base` forward, or a segment is missing.
-   * Example: the first segment opens with base 80 and last index 120, because those with 81 to 120 were
-   * removed after a record moved the base to 120.
+   * The contents of the segments that still exist. During the replay, `state.base` is the entry before the
+   * first one in those segments, and may be later than the log's own `base`. A later record must then move
+   * `base` forward, or else a segment is missing.
+   *
+   * For example, the first segment opens with base 80 and last index 120. The segments with the entries 81 to
+   * 120 are gone, which is right if a later record moves the base to 120.
    */
   readonly state: RaftStorage.StoredState
-  /** The base of the log, as recorded in it. */
+  /** The base of the log, according to the records so far. */
   base: EntryId
   readonly closed: Array<SegmentFiles.ClosedSegment>
   readonly slices: Array<Slices.Slice>
+  /** The latest segment in `closed`, if its seal is missing. */
   unsealed: UnsealedSegment | undefined
 }
 
@@ -93,103 +108,130 @@ export const recover = (directory: ReadableDirectory, owner: StoreOwner, numbers
 /** The header of a segment is one sector, and an opening is shorter than one. */
 const newLogBytes = 2 * SectorFormat.sectorBytes
 
-/** As `recover`, for a new log, which has only the opening of its first segment. */
+/**
+ * Like `recover`, for a log that has just been created. It contains only the opening of its first segment, so
+ * the rest of the file need not be read.
+ */
 export const recoverNew = (directory: ReadableDirectory, owner: StoreOwner, number: number) =>
   recoverFrom(directory, owner, [number], newLogBytes)
 
-/** Reads at most `maxBytes` of each segment. */
+/**
+ * Replays the segments with these numbers, which are in ascending order. Reads at most `maxBytes` of each.
+ */
 const recoverFrom = Effect.fnUntraced(function* (
   directory: ReadableDirectory,
   owner: StoreOwner,
   numbers: ReadonlyArray<number>,
   maxBytes: number
 ) {
-  const first = numbers.findLastIndex((number, at) => number - 1 !== numbers[at - 1])
-  const gap = numbers[first]! - 1
-  let current = yield* SegmentReader.read(directory, owner, numbers[first]!, maxBytes)
-  const unnecessary = numbers.slice(0, first)
-  const replay = begin(yield* openingOf(current))
+  // The log begins with the last segment whose predecessor does not exist.
+  const firstAt = numbers.findLastIndex((number, at) => number - 1 !== numbers[at - 1])
+  const firstNumber = numbers[firstAt]!
+  const unnecessary = numbers.slice(0, firstAt)
+  let current = yield* SegmentReader.read(directory, owner, firstNumber, maxBytes)
+  const replay = startReplay(yield* openingOf(current))
+
+  // A segment is replayed after the next one has been read, which shows whether and where it must end.
   let ahead: AheadSegment | undefined
-  for (const number of numbers.slice(first + 1)) {
+  for (const number of numbers.slice(firstAt + 1)) {
     const next = yield* SegmentReader.read(directory, owner, number, maxBytes)
     if (number === numbers.at(-1) && mayBeAhead(current, next)) {
+      // One sequence number is reserved for the seal of `current`.
       ahead = yield* expectEmpty(next, current.scan.nextSequence + 1)
     } else {
       const opening = yield* openingOf(next)
-      yield* absorbClosed(replay, current, next)
+      yield* replayClosedSegment(replay, current, next)
       yield* expectContinued(replay, next, opening)
       current = next
     }
   }
-  const last = yield* absorbLast(replay, current)
-  yield* expectNothingMissing(directory, replay, gap)
+  const last = yield* replayLastSegment(replay, current)
+
+  yield* expectNothingMissing(directory, replay, firstNumber - 1)
+  // `state.base` may still be a placeholder, which lacks the term.
+  replay.state.base = replay.base
   const { closed, slices, unsealed } = replay
   const notes = ahead === undefined ? last.notes : [...last.notes, ...notesOf(directory, ahead)]
   return { ...last, notes, closed, slices, unnecessary, unsealed, ahead } satisfies RecoveredLog
 })
 
-const begin = ({ hardState, log }: Record.Opening): Replay => {
+const startReplay = ({ hardState, log }: Record.Opening): Replay => {
   const state = emptyState()
   state.hardState = hardState
   state.committed = log.committed
-  state.base = baseOfExisting(log.lastIndex)
+  state.base = placeholderBase(log.lastIndex)
   return { state, base: log.base, closed: [], slices: [], unsealed: undefined }
 }
 
-/** The entry before the first one in the existing segments. Its term is unknown, and nothing reads it. */
-const baseOfExisting = (index: LogIndex.LogIndex): EntryId => ({ index, term: Term.make(0) })
+/**
+ * Stands for the entry before the first one in the existing segments. Its term is unknown, and nothing reads
+ * it during the replay.
+ */
+const placeholderBase = (index: LogIndex.LogIndex): EntryId => ({ index, term: Term.make(0) })
 
-/** Fails if the first record of the segment is incomplete. */
+/** Decodes the opening of a segment. Fails if that record is not intact. */
 const openingOf = (segment: Segment): Effect.Effect<Record.Opening, StorageError> => {
   const { records, scan } = segment
   return scan.opening === undefined
-    ? Effect.fail(firstNotWhole(segment))
+    ? Effect.fail(openingIncomplete(segment))
     : Effect.succeed(Record.readOpening(records, scan.opening.at, scan.opening.header))
 }
 
-/** The opening of a segment must match the state after the previous segments. */
+/**
+ * Fails unless the opening of a segment matches the state after the earlier segments. That detects a segment
+ * from another log, for example.
+ */
 const expectContinued = (
   { base, state }: Replay,
   { location }: Segment,
   { hardState, log }: Record.Opening
 ) => {
-  const isSame =
+  const isContinuation =
     hardState.currentTerm === state.hardState.currentTerm &&
     hardState.votedFor === state.hardState.votedFor &&
     log.base.index === base.index &&
     log.lastIndex === lastIndexOf(state)
-  return isSame
+  return isContinuation
     ? Effect.void
     : Effect.fail(
         damaged(location, SegmentHeader.headerBytes, "it does not continue where the previous segment ends")
       )
 }
 
-const expectNothingMissing = (directory: ReadableDirectory, { base, state }: Replay, gap: number) => {
-  if (state.base.index > base.index) {
-    const location = join(directory.path, SegmentHeader.nameOf(gap))
-    const entries = `entries from index ${base.index + 1} to ${state.base.index}`
-    return Effect.fail(damaged(location, 0, `this segment is missing, and with it ${entries}`))
-  }
-  state.base = base
-  return Effect.void
+/**
+ * Fails if the log should contain entries from before the existing segments. The error names `missingNumber`,
+ * the segment just before the first existing one.
+ */
+const expectNothingMissing = (
+  directory: ReadableDirectory,
+  { base, state }: Replay,
+  missingNumber: number
+) => {
+  if (state.base.index <= base.index) return Effect.void
+  const location = join(directory.path, SegmentHeader.nameOf(missingNumber))
+  const entries = `entries from index ${base.index + 1} to ${state.base.index}`
+  return Effect.fail(damaged(location, 0, `this segment is missing, and with it ${entries}`))
 }
 
-const firstNotWhole = ({ location }: Segment) =>
+const openingIncomplete = ({ location }: Segment) =>
   damaged(location, SegmentHeader.headerBytes, "the first record of the segment is incomplete")
 
 /**
- * A seal is written after the first record of the next segment is durable, so after a seal the next one
- * cannot be empty.
+ * Whether `next` may be a segment that was created in advance, and that the log had not begun to use. That is
+ * impossible if `current` is sealed, because a seal is written only after the first record of the next
+ * segment is durable.
  */
 const mayBeAhead = (current: Segment, next: Segment): boolean =>
   next.scan.opening === undefined && !current.scan.isSealed
 
-/** Fails if the segment has more than a torn write. Its first record should have number `sequence`. */
+/**
+ * Fails unless the segment is empty, or contains only a torn write. `sequence` is the number that its first
+ * record would have.
+ */
 const expectEmpty = Effect.fnUntraced(function* (segment: Segment, sequence: number) {
   const { header, scan } = segment
   const tail = SegmentReader.readTail(segment, sequence)
-  if (tail._tag === "Damaged") return yield* firstNotWhole(segment)
+  if (tail._tag === "Damaged") return yield* openingIncomplete(segment)
   const start = SectorFormat.offsetOf(scan.end)
   const tornBytes = tail._tag === "Torn" ? SectorFormat.offsetOf(tail.endPosition) - start : 0
   SegmentReader.release(segment)
@@ -202,46 +244,58 @@ const notesOf = (directory: ReadableDirectory, { number, tornBytes }: AheadSegme
     : [tornNote(join(directory.path, SegmentHeader.nameOf(number)), SegmentHeader.headerBytes, tornBytes)]
 
 /**
- * A segment before the last one must have all records up to the first of the next segment. Only its seal may
- * be missing, because it is written after that record.
+ * Replays a segment that is not the last one. It must contain all records up to the first one of the next
+ * segment. Only its seal may be missing, because the seal is written after that record.
  */
-const absorbClosed = Effect.fnUntraced(function* (replay: Replay, segment: Segment, next: Segment) {
-  const due = next.scan.firstSequence
+const replayClosedSegment = Effect.fnUntraced(function* (replay: Replay, segment: Segment, next: Segment) {
+  const sealSequence = next.scan.firstSequence - 1
   const { end, nextSequence } = segment.scan
-  if (nextSequence !== due && nextSequence !== due - 1)
-    return yield* SegmentReader.damagedAt(segment, end, `record ${nextSequence} of ${due - 1} is incomplete`)
-  const maxIndex = yield* absorbRecords(replay, segment, segment.records)
+  const isComplete = nextSequence === next.scan.firstSequence
+  const lacksOnlySeal = nextSequence === sealSequence
+  if (!isComplete && !lacksOnlySeal)
+    return yield* SegmentReader.damagedAt(
+      segment,
+      end,
+      `record ${nextSequence} of ${sealSequence} is incomplete`
+    )
+  const maxIndex = yield* replayRecords(replay, segment, segment.records)
   replay.closed.push({ ...segment.header, maxIndex })
-  replay.unsealed =
-    nextSequence === due ? undefined : { segment: segment.header, position: end, sequence: nextSequence }
+  replay.unsealed = isComplete
+    ? undefined
+    : { segment: segment.header, position: end, sequence: nextSequence }
 })
 
-const absorbLast = Effect.fnUntraced(function* (replay: Replay, segment: Segment) {
+/**
+ * Replays the last segment of the log, which may end with a torn write. Returns the fields of `RecoveredLog`
+ * that depend on this segment.
+ */
+const replayLastSegment = Effect.fnUntraced(function* (replay: Replay, segment: Segment) {
   const { header, location, scan } = segment
   if (scan.isSealed) {
     const next = SegmentHeader.nameOf(header.number + 1)
     return yield* SegmentReader.damagedAt(segment, scan.end, `the log continues in ${next}, which is missing`)
   }
   const tail = SegmentReader.readTail(segment, scan.nextSequence)
-  if (tail._tag === "Damaged") return yield* SegmentReader.damagedAt(segment, scan.end, detailOf(tail))
-  const kept = SegmentReader.takeOut(segment)
-  const maxIndex = yield* absorbRecords(replay, segment, kept)
+  if (tail._tag === "Damaged") return yield* SegmentReader.damagedAt(segment, scan.end, describeDamage(tail))
+  const records = SegmentReader.extractRecords(segment)
+  const maxIndex = yield* replayRecords(replay, segment, records)
   const offset = SectorFormat.offsetOf(scan.end)
   const tornBytes = tail._tag === "Torn" ? SectorFormat.offsetOf(tail.endPosition) - offset : 0
-  const lastWrite = scan.records.length > 1 ? scan.records.at(-1) : (scan.opening ?? scan.records[0])
+  // The first batch of a segment is written together with the opening, so that write begins with the opening.
+  const startOfLastWrite = scan.records.length > 1 ? scan.records.at(-1) : (scan.opening ?? scan.records[0])
   return {
     state: replay.state,
     notes: tornBytes === 0 ? [] : [tornNote(location, offset, tornBytes)],
     segment: header,
     position: scan.end,
     nextSequence: scan.nextSequence,
-    lastWrite: lastWrite && kept.subarray(lastWrite.at),
+    lastWrite: startOfLastWrite && records.subarray(startOfLastWrite.at),
     maxIndex,
     tornBytes
   }
 })
 
-const detailOf = ({ laterAt }: Extract<TornWrite.Tail, { _tag: "Damaged" }>): string =>
+const describeDamage = ({ laterAt }: Extract<TornWrite.Tail, { _tag: "Damaged" }>): string =>
   laterAt === undefined
     ? "the record here was complete and has changed since"
     : `the record here is incomplete, but a later one follows at byte ${SectorFormat.offsetOf(laterAt)}`
@@ -249,8 +303,10 @@ const detailOf = ({ laterAt }: Extract<TornWrite.Tail, { _tag: "Damaged" }>): st
 const tornNote = (location: string, at: number, bytes: number): string =>
   `${location}: removed ${bytes} bytes at byte ${at}, an incomplete write; no acknowledged write depended on this copy`
 
-/** Adds the records of a segment, and returns the largest index of its entries. */
-const absorbRecords = (
+/**
+ * Replays the batches of a segment, whose bytes are `records`. Returns the largest index of their entries.
+ */
+const replayRecords = (
   replay: Replay,
   segment: Segment,
   records: Uint8Array
@@ -261,7 +317,7 @@ const absorbRecords = (
       const batch = Record.readBatch(records, at, header)
       if (batch instanceof LogEntry.MalformedBlock)
         return Effect.fail(SegmentReader.damagedAt(segment, at, batch.message))
-      const problem = absorb(replay, batch)
+      const problem = replayBatch(replay, batch)
       if (problem !== undefined) return Effect.fail(SegmentReader.damagedAt(segment, at, problem))
       Slices.add(replay.slices, batch, segment.header, at, at + Record.totalBytes(header.bodyBytes))
       for (const block of batch.blocks)
@@ -270,16 +326,21 @@ const absorbRecords = (
     return Effect.succeed(maxIndex)
   })
 
-/** Adds a batch, or returns why it cannot follow. */
-const absorb = (replay: Replay, batch: RaftStorage.WriteBatch): string | undefined => {
+/**
+ * Applies a batch to the replay. If the batch is not valid at this point of the log, returns the reason
+ * instead.
+ */
+const replayBatch = (replay: Replay, batch: RaftStorage.WriteBatch): string | undefined => {
   const { state } = replay
   const log = { ...RaftStorage.extentOf(state), base: replay.base }
   const problem = RaftStorage.validateBatch(log, batch)
   if (problem !== undefined) return problem
   const { truncateFrom } = batch
   if (truncateFrom !== undefined && truncateFrom <= state.base.index) {
+    // The truncation reaches back into segments that have been removed. The entries that replace the
+    // truncated ones are in the existing segments, which therefore begin earlier than it seemed.
     state.blocks.length = 0
-    state.base = baseOfExisting(LogIndex.plus(truncateFrom, -1))
+    state.base = placeholderBase(LogIndex.plus(truncateFrom, -1))
   }
   applyBatch(state, batch)
   replay.base = RaftStorage.extentAfter(log, batch).base

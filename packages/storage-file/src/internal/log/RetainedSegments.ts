@@ -1,9 +1,18 @@
 /**
- * Segments that the log no longer needs, but a peer may (docs/decisions/catching-up.md).
+ * Keeps files of the write-ahead log that the node no longer needs, so that a peer that lags can get entries
+ * instead of a snapshot (docs/decisions/catching-up.md). It also reads entries for such a peer, both from
+ * these files and from the log itself.
  *
- * When a snapshot covers a segment, the segment gets a name that says which entries it has, so a start does
- * not open it. The node itself never depends on such a file, and anyone may delete it. The oldest ones are
- * reused or deleted when the node wants fewer, or when the volume runs low.
+ * When a snapshot covers a segment (one file of the log), the segment is _retained_: it gets a name that says
+ * which entries it has, so that a starting node need not open it. The node itself never depends on such a
+ * file, and anyone may delete it. If it cannot be read, the peer gets a snapshot.
+ *
+ * The oldest retained segments are given up when the volume runs low on space, or when they are _surplus_,
+ * which means that the node doesn't want them any more. A few of their files are _retired_, which keeps them
+ * for reuse as new segments. The others are deleted.
+ *
+ * `log.slices` is the index of the entries that can be read (`Slices`). An entry that is not in it is never
+ * sent.
  */
 import { join } from "node:path"
 import type { StoredEntries } from "@effect-raft/core/RaftStorage"
@@ -17,179 +26,253 @@ import * as SegmentReader from "./SegmentReader.ts"
 import * as Slices from "./Slices.ts"
 
 /**
- * The number of segments that are kept for reuse. With default settings, a snapshot frees about this many.
+ * The largest number of files that are kept for reuse. With the default settings, a snapshot frees about this
+ * many segments.
  */
 export const maxRetired = 4
 
 /**
- * The default cap, and the part of the volume that retained files leave free. SQL's quota takes a quarter of
- * the volume, and its copies may take two more.
+ * This share of the volume is both the default cap on retained files, and the space that they leave free. The
+ * rest is for a SQL machine: its quota is a quarter of the volume, and copies of its database may take two
+ * more quarters.
  */
-const partOfVolume = 1 / 8
+const volumeShare = 1 / 8
 
-/** For file systems that report no size. */
+/** The size that is assumed for a volume whose file system reports none. */
 const assumedVolumeBytes = 64 * 1024 ** 3
 
-/** Other groups and programs may fill the volume while this log is idle, so a timer checks it. */
-const checkMillis = 500
+/**
+ * Other groups and programs may fill the volume while this log is idle, so a timer checks the free space this
+ * often.
+ */
+const spaceCheckMillis = 500
 
-/** How much of a surplus one check deletes. Freeing gigabytes at once would stall the log's fsyncs. */
-const stepBytes = 64 * 1024 * 1024
+/** How much surplus one of those checks deletes. Freeing gigabytes at once would stall the log's fsyncs. */
+const maxSurplusBytesPerCheck = 64 * 1024 * 1024
 
 const totalBytesOf = (segments: ReadonlyArray<{ readonly fileBytes: number }>): number =>
   segments.reduce((sum, { fileBytes }) => sum + fileBytes, 0)
 
-/** Finds the retained segments when the log is opened, and watches the volume until it is closed. */
+/** Finds the retained segments when the log is opened, and watches the free space until it is closed. */
 export const open = Effect.fnUntraced(function* (log: OpenLog) {
   const { closed, directory, extent, retained, retired, segment, slices } = log
-  for (const found of SegmentHeader.retainedIn(yield* directory.list).toReversed()) {
+  // Go from the newest to the oldest, because each segment must connect to the ones after it.
+  const newestFirst = SegmentHeader.retainedIn(yield* directory.list).toReversed()
+  for (const found of newestFirst) {
     const { fileBytes, firstIndex, lastIndex, number } = found
-    // After a crash a file may have two names. And a segment that is not older than the log is not from it.
-    if (number >= (retained[0] ?? closed[0] ?? segment).number || retired.includes(number)) {
+    // A crash during a rename can leave a file with two names, of which the retained one is dropped. And a
+    // segment that is not older than the log's own cannot have been retained from this log.
+    const oldestKnown = retained[0] ?? closed[0] ?? segment
+    if (number >= oldestKnown.number || retired.includes(number)) {
       yield* directory.remove(SegmentHeader.retainedNameOf(found))
       continue
     }
     retained.unshift(found)
-    if (firstIndex <= lastIndex && lastIndex + 1 === (slices[0]?.firstIndex ?? extent.lastIndex + 1))
+
+    // A peer can use the entries only if no gap follows them. Until the file is first read, one slice without
+    // a header stands for all of it.
+    const hasEntries = firstIndex <= lastIndex
+    const firstReadableIndex = slices[0]?.firstIndex ?? extent.lastIndex + 1
+    if (hasEntries && lastIndex + 1 === firstReadableIndex)
       slices.unshift({
-        number,
+        segmentNumber: number,
         header: undefined,
         firstIndex,
         lastIndex,
         start: 0,
         end: fileBytes,
-        records: 0
+        recordCount: 0
       })
   }
+
+  // Until the node says how much it wants, retain as much as there is now.
   const bytes = totalBytesOf(retained)
   log.retention = () => ({ bytes, maxBytes: Infinity })
   yield* makeRoom(log)
   const check = log.hasRetained.whenOpen(
-    Effect.delay(trimOrWarn(log, { maxSurplusBytes: stepBytes }), checkMillis)
+    Effect.delay(trimOrWarn(log, { maxSurplusBytes: maxSurplusBytesPerCheck }), spaceCheckMillis)
   )
   yield* Effect.forkIn(Effect.forever(check), log.scope)
 })
 
-/** Retains the oldest closed segments, which a snapshot covers. */
+/**
+ * Takes segments out of the log and retains them. `covered` must be the first segments of `log.closed`, and a
+ * snapshot must cover them. In exchange, about as many bytes of surplus segments are given up, if there are
+ * any.
+ */
 export const add = (log: OpenLog, covered: ReadonlyArray<SegmentFiles.ClosedSegment>) =>
-  log.names.withPermit(
+  log.namesLock.withPermit(
     Effect.gen(function* () {
       for (const { fileBytes, number } of covered) {
-        const own = log.slices.filter((slice) => slice.number === number)
-        const kept = {
+        const ownSlices = log.slices.filter((slice) => slice.segmentNumber === number)
+        // A segment without valid entries gets the empty range from 1 to 0.
+        const retainedSegment = {
           number,
           fileBytes,
-          firstIndex: own[0]?.firstIndex ?? 1,
-          lastIndex: own.at(-1)?.lastIndex ?? 0
+          firstIndex: ownSlices[0]?.firstIndex ?? 1,
+          lastIndex: ownSlices.at(-1)?.lastIndex ?? 0
         }
-        yield* log.directory.rename(SegmentHeader.nameOf(number), SegmentHeader.retainedNameOf(kept))
+        yield* log.directory.rename(
+          SegmentHeader.nameOf(number),
+          SegmentHeader.retainedNameOf(retainedSegment)
+        )
         log.closed = log.closed.slice(1)
-        log.retained.push(kept)
+        log.retained.push(retainedSegment)
       }
       yield* trim(log, { maxSurplusBytes: totalBytesOf(covered), maxReused: maxRetired - log.retired.length })
     })
   )
 
-/** Deletes retained segments if the volume is running low, or would be after `neededBytes` are written. */
+/**
+ * Deletes retained segments if the volume is running low, or would be once `neededBytes` more are written. A
+ * failure is only logged.
+ */
 export const makeRoom = (log: OpenLog, neededBytes = 0): Effect.Effect<void> =>
   trimOrWarn(log, { neededBytes })
 
-interface Trimming {
+interface TrimOptions {
   /** The size of a file that is about to be written to the volume. */
   readonly neededBytes?: number
+  /** Surplus segments are given up until this much has been freed. By default, they stay. */
   readonly maxSurplusBytes?: number
+  /** How many of the files may be retired instead of deleted. By default, none. */
   readonly maxReused?: number
 }
 
-const trimOrWarn = (log: OpenLog, trimming: Trimming) =>
-  Effect.catch(log.names.withPermit(trim(log, trimming)), (error) =>
+const trimOrWarn = (log: OpenLog, options: TrimOptions) =>
+  Effect.catch(log.namesLock.withPermit(trim(log, options)), (error) =>
     Effect.logWarning("A segment that is no longer needed could not be removed", error)
   )
 
 /**
- * Gives up the oldest segments: as many as the volume needs, and about `maxSurplusBytes` of unwanted ones. Up
- * to `maxReused` of the files are kept for reuse.
+ * Gives up the oldest retained segments: as many as it takes to leave enough of the volume free, and surplus
+ * ones up to about `maxSurplusBytes`. The caller must hold `namesLock`.
  */
-const trim = Effect.fnUntraced(function* (log: OpenLog, trimming: Trimming) {
-  const { maxReused = 0, maxSurplusBytes = 0, neededBytes = 0 } = trimming
+const trim = Effect.fnUntraced(function* (log: OpenLog, options: TrimOptions) {
+  const { maxReused = 0, maxSurplusBytes = 0, neededBytes = 0 } = options
   const { directory, retained, slices } = log
-  if (retained.length === 0) return void log.hasRetained.closeUnsafe()
+  if (retained.length === 0) {
+    log.hasRetained.closeUnsafe()
+    return
+  }
   log.hasRetained.openUnsafe()
+
   const { freeBytes, freeingBytes = 0, volumeBytes } = yield* directory.space
-  const partBytes = (volumeBytes || assumedVolumeBytes) * partOfVolume
-  const { bytes, maxBytes = partBytes } = log.retention()
-  // The copy for a peer may itself take most of the free space, and is useless without the entries after it.
-  const spareBytes = bytes === Infinity ? partBytes / 4 : partBytes
-  const lackingBytes = neededBytes + Math.max(spareBytes, 2 * diskReserveBytes) - freeBytes - freeingBytes
+  const shareBytes = (volumeBytes || assumedVolumeBytes) * volumeShare
+  const { bytes: wantedBytes, maxBytes = shareBytes } = log.retention()
+  // The node wants everything while a peer is catching up, and less space is then left free. The copy of the
+  // state for that peer may itself take most of the free space, and is useless without the entries after it.
+  const spareBytes = wantedBytes === Infinity ? shareBytes / 4 : shareBytes
+  const minFreeBytes = Math.max(spareBytes, 2 * diskReserveBytes)
+  const lackingBytes = neededBytes + minFreeBytes - freeBytes - freeingBytes
+
   const totalBytes = totalBytesOf(retained)
-  const reusable: Array<number> = []
-  for (let freedBytes = 0; retained.length > 0;) {
+  const newlyRetired: Array<number> = []
+  let freedBytes = 0
+  while (retained.length > 0) {
     const oldest = retained[0]!
     const { fileBytes, number } = oldest
-    const leftBytes = totalBytes - freedBytes
-    const isUseless = number < (slices[0]?.number ?? Infinity)
-    const isSurplus = isUseless || leftBytes > maxBytes || leftBytes - fileBytes >= bytes
-    if (freedBytes >= lackingBytes && (!isSurplus || freedBytes >= maxSurplusBytes)) break
+    const remainingBytes = totalBytes - freedBytes
+    // Nothing is ever read from a segment before the first slice, for example one before a gap.
+    const isUseless = number < (slices[0]?.segmentNumber ?? Infinity)
+    // The cap is rounded down to whole files, and the wanted amount is rounded up.
+    const isSurplus = isUseless || remainingBytes > maxBytes || remainingBytes - fileBytes >= wantedBytes
+    const hasEnoughSpace = freedBytes >= lackingBytes
+    const isDoneWithSurplus = !isSurplus || freedBytes >= maxSurplusBytes
+    if (hasEnoughSpace && isDoneWithSurplus) break
+
     retained.shift()
     Slices.dropUpTo(slices, number)
     freedBytes += fileBytes
-    const isReused = reusable.length < maxReused && fileBytes === SegmentFiles.fileBytesFor(log.segmentBytes)
-    if (yield* giveUp(log, oldest, isReused)) reusable.push(number)
+    const shouldRetire =
+      newlyRetired.length < maxReused && fileBytes === SegmentFiles.fileBytesFor(log.segmentBytes)
+    const isRetired = yield* retireOrDelete(log, oldest, shouldRetire)
+    if (isRetired) newlyRetired.push(number)
   }
-  if (reusable.length === 0) return
-  // A reused file must never be found under its old name.
+
+  if (newlyRetired.length === 0) return
+  // The renames must be durable before the files are offered for reuse. Otherwise a power failure could bring
+  // back an old name for a file that already contains a new segment.
   yield* directory.sync
-  log.retired = [...log.retired, ...reusable]
+  log.retired = [...log.retired, ...newlyRetired]
 })
 
-/** Retires or deletes a segment, and returns whether its file can be reused. Someone may have deleted it. */
-const giveUp = ({ directory }: OpenLog, segment: SegmentHeader.RetainedSegment, isReused: boolean) => {
+/**
+ * Retires or deletes a retained segment, and returns whether there is now a file to reuse. It is no error if
+ * someone has already deleted the file.
+ */
+const retireOrDelete = (
+  { directory }: OpenLog,
+  segment: SegmentHeader.RetainedSegment,
+  shouldRetire: boolean
+) => {
   const name = SegmentHeader.retainedNameOf(segment)
-  const change = isReused
+  const change = shouldRetire
     ? directory.rename(name, SegmentHeader.retiredNameOf(segment.number))
     : directory.remove(name)
-  return Effect.catch(Effect.as(change, isReused), (error) =>
+  return Effect.catch(Effect.as(change, shouldRetire), (error) =>
     Effect.flatMap(directory.list, (names) =>
       names.includes(name) ? Effect.fail(error) : Effect.succeed(false)
     )
   )
 }
 
+/** The `StoredEntries` of the store, through which the node reads old entries and says how many to retain. */
 export const toEntries = (log: OpenLog): StoredEntries => ({
-  retain: (wanted) => void (log.retention = wanted),
+  retain: (wanted) => {
+    log.retention = wanted
+  },
   retainedBytes: () => totalBytesOf(log.retained),
   makeRoom: (bytes) => makeRoom(log, bytes),
   bytesFrom: (from) => Slices.bytesFrom(log.slices, from),
-  read: (from) => log.names.withPermit(Effect.suspend(() => read(log, from)))
+  read: (from) => log.namesLock.withPermit(Effect.suspend(() => read(log, from)))
 })
 
+/**
+ * Reads the entries from index `from` to the end of their slice. The caller must hold `namesLock`.
+ *
+ * If the read fails, this segment and all earlier ones are dropped from the index. The node then sees that it
+ * lacks those entries, and doesn't try to read them again.
+ */
 const read = (log: OpenLog, from: LogIndex.LogIndex) => {
   const { directory, retained, slices } = log
   const found = Slices.find(slices, from)
   if (found === undefined) return Effect.succeed([])
-  const { number } = found
-  const kept = retained.find((segment) => segment.number === number)
-  const name = kept === undefined ? SegmentHeader.nameOf(number) : SegmentHeader.retainedNameOf(kept)
+  const number = found.segmentNumber
+  const retainedSegment = retained.find((segment) => segment.number === number)
+  const name =
+    retainedSegment === undefined
+      ? SegmentHeader.nameOf(number)
+      : SegmentHeader.retainedNameOf(retainedSegment)
   const location = join(directory.path, name)
-  return useFile(directory, name, (file) => readFrom(log, { file, location }, found, from)).pipe(
+  return useFile(directory, name, (file) => readFromFile(log, { file, location }, found, from)).pipe(
     Effect.tapError(() => Effect.sync(() => Slices.dropUpTo(slices, number)))
   )
 }
 
-const readFrom = Effect.fnUntraced(function* (
+/**
+ * The part of `read` that needs the open file. `found` is the slice that contained `from` when the read
+ * began.
+ */
+const readFromFile = Effect.fnUntraced(function* (
   { directory, owner, slices }: OpenLog,
   { file, location }: Omit<Slices.OpenSegment, "header">,
   found: Slices.Slice,
   from: LogIndex.LogIndex
 ) {
   const header =
-    found.header ?? (yield* SegmentReader.readOwnHeader(directory, file, owner, found.number, location))
+    found.header ??
+    (yield* SegmentReader.readOwnHeader(directory, file, owner, found.segmentNumber, location))
   const segment = { file, location, header }
   if (found.header === undefined) {
+    // This is the first read of a segment that `open` knew only by its name. Replace its placeholder with
+    // real slices.
     const scanned = yield* Slices.scan(segment, found)
     if (slices.includes(found)) slices.splice(slices.indexOf(found), 1, ...scanned)
   }
-  // A write may have changed the slices meanwhile.
+  // Look the entry up again, because the scan or a concurrent write may have changed the slices.
   const slice = Slices.find(slices, from)
-  return slice?.number === found.number ? LogEntry.dropBefore(yield* Slices.read(segment, slice), from) : []
+  if (slice?.segmentNumber !== found.segmentNumber) return []
+  const blocks = yield* Slices.read(segment, slice)
+  return LogEntry.dropBefore(blocks, from)
 })

@@ -1,36 +1,44 @@
 /**
- * The sectors of a segment file.
+ * How the records of the write-ahead log are laid out in the sectors of a segment file.
  *
- * The first sector of 512 bytes is the segment's header. Every other sector has 508 bytes of records and a
- * stamp of four bytes, which depends on the segment's salt. A write fills its last sector with zeros.
+ * Sector 0, the first 512 bytes, is the segment's header. Every other sector holds 508 bytes of records,
+ * followed by a _stamp_ of four bytes. All sectors of a segment get the same stamp, which is derived from a
+ * random number in the header. A write pads its last sector with zeros, so that this sector gets its stamp
+ * too.
  *
- * A disk writes a sector completely or not at all. So the stamp shows whether a sector was written since the
- * segment was created, even if the file had an earlier segment. `TornWrite` relies on that.
+ * A disk writes a sector completely or not at all. So the stamp shows whether a sector has been written since
+ * the segment was created, even if the file is reused and still contains an earlier segment. `TornWrite`
+ * relies on that to tell an incomplete write from damage.
  *
- * A `position` counts the bytes of header and records, an `offset` those of the file.
+ * There are two ways to count bytes. An _offset_ counts all bytes of the file. A _position_ leaves out the
+ * stamps, so each record occupies consecutive positions. For example, the records of sector 2 begin at
+ * position 1020, which is offset 1024.
  */
 import * as Effect from "effect/Effect"
 import { lengthOf, type LogFile, type ReadableFile } from "../fs/LogFileSystem.ts"
 
-/** A disk writes at least this many bytes together. */
+/** The unit that a disk writes completely or not at all. */
 export const sectorBytes = 512
 
 const stampBytes = 4
-/** The bytes of records in a sector. A multiple of 4, so that no mark is in two sectors. */
-const filledBytes = sectorBytes - stampBytes
+/**
+ * How many bytes of records a sector holds. This is a multiple of 4, so that none of the four-byte marks that
+ * frame a record (`Record`) is split between two sectors.
+ */
+const payloadBytes = sectorBytes - stampBytes
 
-/** The sector of a position among the records. */
-export const sectorOf = (position: number): number => Math.floor((position - sectorBytes) / filledBytes) + 1
+/** The number of the sector that contains a position after the header. */
+export const sectorOf = (position: number): number => Math.floor((position - sectorBytes) / payloadBytes) + 1
 
 /** One past the last position in a sector. */
-export const endOf = (sector: number): number => sectorBytes + sector * filledBytes
+export const endOf = (sector: number): number => sectorBytes + sector * payloadBytes
 
-/** The end of all positions in a file of this size. */
+/** One past the last position in a file of this size. */
 export const capacityBytes = (fileBytes: number): number => endOf(Math.floor(fileBytes / sectorBytes) - 1)
 
 /**
- * The offset of a position in the file. The position after the last record byte of a sector has the offset of
- * the next sector.
+ * Converts a position to an offset. The position at the end of a sector's records maps to the beginning of
+ * the next sector, and not to the stamp.
  */
 export const offsetOf = (position: number): number => {
   const sector = sectorOf(position)
@@ -40,9 +48,12 @@ export const offsetOf = (position: number): number => {
 // --- reading --------------------------------------------------------------------------------------
 
 export interface Sectors {
-  /** Header and records without the stamps. An index of this array is a position. */
+  /**
+   * The header and the records, without the stamps, so an index into this array is a position. The unused
+   * part of the segment may be zeros here, or be missing.
+   */
   readonly records: Uint8Array
-  /** The stamp of each sector. */
+  /** The last four bytes of each sector. They are the segment's stamp if the sector has been written. */
   readonly stamps: Uint32Array
 }
 
@@ -50,10 +61,12 @@ export interface Sectors {
 const maxChunkBytes = 512 * 1024
 
 /**
- * Reads the first `bytes` bytes of a segment with this stamp.
+ * Reads the first `bytes` bytes of a segment whose sectors have this stamp, and separates records from
+ * stamps.
  *
- * A chunk is copied only if it or the previous one has a sector with the stamp. So the unused part of a
- * segment takes no memory.
+ * So that the unused part of a segment takes no memory, only these chunks are copied into `records`: the
+ * first one, each one that has a stamped sector, and the one after such a chunk. The last of these is needed
+ * because an incomplete write may have left data in the sector after the last stamped one.
  */
 export const read = Effect.fnUntraced(function* (
   file: ReadableFile,
@@ -62,58 +75,63 @@ export const read = Effect.fnUntraced(function* (
   const stamps = new Uint32Array(Math.floor(bytes / sectorBytes))
   const buffer = new Uint8Array(Math.min(maxChunkBytes, bytes))
   let records = new Uint8Array(0)
-  let isNearWritten = true
+  // This starts as true, so that the first chunk is always copied.
+  let isAfterWrittenChunk = true
   for (let offset = 0; offset < bytes; offset += maxChunkBytes) {
     const chunk = yield* file.read(offset, Math.min(maxChunkBytes, bytes - offset), buffer)
     const firstSector = offset / sectorBytes
     const isWritten = readStamps(chunk, stamps.subarray(firstSector), stamp)
-    if (isWritten || isNearWritten) {
+    if (isWritten || isAfterWrittenChunk) {
       const end = endOf(firstSector + Math.floor(chunk.byteLength / sectorBytes) - 1)
-      // Memory for the first chunk, then for all of them: a segment with a second chunk is usually full.
-      if (end > records.byteLength) records = grown(records, offset === 0 ? end : capacityBytes(bytes))
-      const compacted = withoutStamps(chunk, firstSector === 0)
-      records.set(compacted, firstSector === 0 ? 0 : endOf(firstSector - 1))
+      // Allocate for the first chunk alone, and then for the whole segment at once, because a segment that
+      // needs a second chunk is usually full.
+      if (end > records.byteLength) records = grow(records, offset === 0 ? end : capacityBytes(bytes))
+      const hasHeader = firstSector === 0
+      const payload = removeStamps(chunk, hasHeader)
+      records.set(payload, hasHeader ? 0 : endOf(firstSector - 1))
     }
-    isNearWritten = isWritten
+    isAfterWrittenChunk = isWritten
   }
   return { records, stamps } satisfies Sectors
 })
 
-/** Reads the records between two positions, or fewer bytes if the file ends before. */
+/** Reads the bytes from position `start` up to position `end`. Returns fewer if the file ends before that. */
 export const readBetween = (file: ReadableFile, start: number, end: number) => {
-  const first = sectorOf(start)
-  const skipped = start - endOf(first - 1)
-  return Effect.map(file.read(first * sectorBytes, (sectorOf(end - 1) + 1 - first) * sectorBytes), (chunk) =>
-    withoutStamps(chunk, false).subarray(skipped, skipped + end - start)
+  const firstSector = sectorOf(start)
+  const sectorCount = sectorOf(end - 1) + 1 - firstSector
+  const skippedBytes = start - endOf(firstSector - 1)
+  return Effect.map(file.read(firstSector * sectorBytes, sectorCount * sectorBytes), (chunk) =>
+    removeStamps(chunk, false).subarray(skippedBytes, skippedBytes + end - start)
   )
 }
 
-/** Copies the stamps of a chunk into `into`; returns whether one of them is `stamp`. */
+/** Copies the stamps of a chunk into `into`, and returns whether any of them equals `stamp`. */
 const readStamps = (chunk: Uint8Array, into: Uint32Array, stamp: number): boolean => {
   const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.byteLength)
   let isWritten = false
   let sector = 0
-  for (let at = filledBytes; at < chunk.byteLength; at += sectorBytes) {
+  for (let at = payloadBytes; at < chunk.byteLength; at += sectorBytes) {
     const found = view.getUint32(at, true)
-    into[sector++] = found
+    into[sector] = found
+    sector++
     isWritten ||= found === stamp
   }
   return isWritten
 }
 
-const grown = (previous: Uint8Array, bytes: number): Uint8Array<ArrayBuffer> => {
+const grow = (previous: Uint8Array, bytes: number): Uint8Array<ArrayBuffer> => {
   const larger = new Uint8Array(bytes)
   larger.set(previous)
   return larger
 }
 
-/** Removes the stamps of a chunk, in place. */
-const withoutStamps = (chunk: Uint8Array, hasHeader: boolean): Uint8Array => {
+/** Removes the stamps of a chunk in place, by moving the records together. Returns a view of the result. */
+const removeStamps = (chunk: Uint8Array, hasHeader: boolean): Uint8Array => {
   const headerBytes = hasHeader ? sectorBytes : 0
   let end = headerBytes
-  for (let at = headerBytes; at + filledBytes < chunk.byteLength; at += sectorBytes) {
-    chunk.copyWithin(end, at, at + filledBytes)
-    end += filledBytes
+  for (let at = headerBytes; at + payloadBytes < chunk.byteLength; at += sectorBytes) {
+    chunk.copyWithin(end, at, at + payloadBytes)
+    end += payloadBytes
   }
   return chunk.subarray(0, end)
 }
@@ -121,8 +139,8 @@ const withoutStamps = (chunk: Uint8Array, hasHeader: boolean): Uint8Array => {
 // --- writing --------------------------------------------------------------------------------------
 
 /**
- * A large batch is written in portions from a buffer that is reused, because the first access to new memory
- * takes longer than the write.
+ * A large batch is written in _portions_ of at most this size, from one buffer that is reused. A new buffer
+ * for the whole batch would be slower, because the first access to new memory takes longer than the write.
  */
 const maxPortionBytes = 512 * 1024
 
@@ -133,8 +151,9 @@ export interface Portion {
 }
 
 /**
- * Converts records into portions of sectors with stamps. `parts` start at the position, and the last sector
- * is filled with zeros. A portion is valid until the next one is requested.
+ * Lays out records in stamped sectors, and yields them in portions. `parts` are the bytes of the records,
+ * which begin at `position`. The last sector is padded with zeros. All portions share one buffer, so each is
+ * valid only until the next one is requested.
  */
 export type Layout = (
   parts: ReadonlyArray<Uint8Array>,
@@ -143,53 +162,64 @@ export type Layout = (
 ) => Generator<Portion, void>
 
 export const makeLayout = (): Layout => {
-  let kept = Buffer.alloc(0)
+  /** Grows when a portion needs more room, and never shrinks. */
+  let sharedBuffer = Buffer.alloc(0)
   const bufferOf = (bytes: number): Buffer => {
-    // With 1.5 times the size, growing batches do not need a new buffer each time.
-    if (bytes > kept.byteLength)
-      kept = Buffer.allocUnsafeSlow(Math.min(maxPortionBytes, bytes + Math.floor(bytes / 2)))
-    return kept.subarray(0, bytes)
+    // Allocate half as much again, so that batches that grow slowly don't need a new buffer each time.
+    if (bytes > sharedBuffer.byteLength)
+      sharedBuffer = Buffer.allocUnsafeSlow(Math.min(maxPortionBytes, bytes + Math.floor(bytes / 2)))
+    return sharedBuffer.subarray(0, bytes)
   }
 
   return function* (parts, position, stamp) {
     const end = position + lengthOf(parts)
-    const sectors = sectorOf(end - 1) + 1 - sectorOf(position)
+    const sectorCount = sectorOf(end - 1) + 1 - sectorOf(position)
+    // The offset in the file at which the current portion is to be written.
     let offset = offsetOf(position)
     const offsetInSector = offset % sectorBytes
-    const buffer = bufferOf(portionBytes(sectors))
-    // The position may be inside a sector.
-    let start = offsetInSector
-    let at = offsetInSector
-    let left = filledBytes - offsetInSector
+    // The buffer stands for whole sectors, of which the current portion is the range from `portionStart` to
+    // `cursor`. The first portion may begin inside a sector, after the records that are already there.
+    const buffer = bufferOf(portionBytes(sectorCount))
+    let portionStart = offsetInSector
+    let cursor = offsetInSector
+    let roomInSector = payloadBytes - offsetInSector
     for (const part of parts) {
-      for (let from = 0; from < part.byteLength;) {
-        if (left === 0) {
-          at = buffer.writeUInt32LE(stamp, at)
-          left = filledBytes
-          if (at === buffer.byteLength) {
-            yield { bytes: buffer.subarray(start), offset }
-            offset += at - start
-            start = at = 0
+      let copiedBytes = 0
+      while (copiedBytes < part.byteLength) {
+        if (roomInSector === 0) {
+          buffer.writeUInt32LE(stamp, cursor)
+          cursor += stampBytes
+          roomInSector = payloadBytes
+          if (cursor === buffer.byteLength) {
+            yield { bytes: buffer.subarray(portionStart), offset }
+            offset += cursor - portionStart
+            portionStart = 0
+            cursor = 0
           }
         }
-        const count = Math.min(left, part.byteLength - from)
-        buffer.set(part.subarray(from, from + count), at)
-        from += count
-        at += count
-        left -= count
+        const count = Math.min(roomInSector, part.byteLength - copiedBytes)
+        buffer.set(part.subarray(copiedBytes, copiedBytes + count), cursor)
+        copiedBytes += count
+        cursor += count
+        roomInSector -= count
       }
     }
-    buffer.fill(0, at, at + left)
-    yield { bytes: buffer.subarray(start, buffer.writeUInt32LE(stamp, at + left)), offset }
+
+    // Pad the last sector with zeros, and stamp it.
+    const lastStampAt = cursor + roomInSector
+    buffer.fill(0, cursor, lastStampAt)
+    buffer.writeUInt32LE(stamp, lastStampAt)
+    yield { bytes: buffer.subarray(portionStart, lastStampAt + stampBytes), offset }
   }
 }
 
-/** The size of the portions for this number of sectors. They have about the same size. */
-const portionBytes = (sectors: number): number => {
-  const portions = Math.ceil((sectors * sectorBytes) / maxPortionBytes)
-  return Math.ceil(sectors / portions) * sectorBytes
+/** The size that divides these sectors into as few portions as possible, all about equally large. */
+const portionBytes = (sectorCount: number): number => {
+  const portionCount = Math.ceil((sectorCount * sectorBytes) / maxPortionBytes)
+  return Math.ceil(sectorCount / portionCount) * sectorBytes
 }
 
+/** Writes the portions one after the other, without an fsync. */
 export const write = Effect.fnUntraced(function* (file: LogFile, portions: Iterable<Portion>) {
   for (const { bytes, offset } of portions) yield* file.write([bytes], offset)
 })

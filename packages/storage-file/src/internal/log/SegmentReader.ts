@@ -1,5 +1,11 @@
 /**
- * Reads a segment: its header, and its records up to the first incomplete one. Changes nothing.
+ * Reads a segment, which is one file of the write-ahead log: its header, and its records up to the first one
+ * that is not intact. It changes no file. `Recovery` and the inspection of a store read whole segments with
+ * it, and `Slices` uses its scan for parts of one.
+ *
+ * A damaged header is an error. A record that is not intact only ends the scan, and the caller decides what
+ * that means. `Record` describes the records, including the _opening_ with which a segment begins and the
+ * _seal_ with which it ends. `SectorFormat` explains _positions_.
  */
 import { join } from "node:path"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -13,38 +19,41 @@ import * as SectorFormat from "./SectorFormat.ts"
 import * as SegmentHeader from "./SegmentHeader.ts"
 import * as TornWrite from "./TornWrite.ts"
 
+/** A segment that has been read into memory. */
 export interface Segment extends SectorFormat.Sectors {
   readonly location: string
   readonly header: SegmentHeader.SegmentHeader
   readonly scan: SegmentScan
 }
 
-/** A complete record and its position. */
+/**
+ * An intact record, and its index in the bytes that were scanned. For a whole segment, that is its position.
+ */
 export interface FoundRecord {
   readonly at: number
   readonly header: Record.RecordHeader
 }
 
 export interface SegmentScan {
-  /** The sequence number of the first record; 0 in an empty segment. */
+  /** The sequence number of the first record; 0 if there is no intact record header at the start. */
   readonly firstSequence: number
-  /** The first record; `undefined` in an empty segment. */
+  /** The segment's opening; `undefined` if the scan has found no intact one, as in an empty segment. */
   readonly opening: FoundRecord | undefined
-  /** In order, with consecutive sequence numbers, without opening and seal. */
+  /** The records of batches, in order. The opening and the seal are not among them. */
   readonly records: ReadonlyArray<FoundRecord>
   /** The segment ends with a seal, so the log continues in the next one. */
   readonly isSealed: boolean
-  /** The position of the next record. */
+  /** Where the scan stopped, which is just after the last intact record. */
   readonly end: number
-  /** The sequence number of the next record. */
+  /** The sequence number that a record at `end` should have. */
   readonly nextSequence: number
 }
 
-/** Damage at a position of a segment. */
+/** Returns the error for damage at a position of a segment. The error names the offset in the file. */
 export const damagedAt = ({ location }: Segment, position: number, detail: string) =>
   damaged(location, SectorFormat.offsetOf(position), detail)
 
-/** Reads the segment with this number. Fails if its header is damaged, or if it belongs to another node. */
+/** Reads at most `maxBytes` of the segment with this number. Fails as {@link readOwnHeader} does. */
 export const read = (directory: ReadableDirectory, owner: StoreOwner, number: number, maxBytes: number) => {
   const name = SegmentHeader.nameOf(number)
   const location = join(directory.path, name)
@@ -55,7 +64,10 @@ export const read = (directory: ReadableDirectory, owner: StoreOwner, number: nu
   )
 }
 
-/** Fails unless the file is the segment of `owner` with this number. */
+/**
+ * Reads the header of an open file. Fails if the header is unusable, or if the file is not the segment of
+ * `owner` with this number.
+ */
 export const readOwnHeader = Effect.fnUntraced(function* (
   directory: ReadableDirectory,
   file: ReadableFile,
@@ -64,19 +76,23 @@ export const readOwnHeader = Effect.fnUntraced(function* (
   location: string
 ) {
   const header = yield* readHeader(file, location)
-  yield* StoreDirectory.expect(directory, owner, header.owner)
+  yield* StoreDirectory.expectOwner(directory, owner, header.owner)
   if (header.number !== number)
     return yield* damaged(location, 0, `this is segment ${header.number}, renamed`)
   return header
 })
 
+/**
+ * Reads the header of an open file, whoever owns it. Fails with `DamagedStore` or `UnsupportedFormat` if the
+ * header is unusable.
+ */
 export const readHeader = Effect.fnUntraced(function* (file: ReadableFile, location: string) {
   const start = yield* file.read(0, SegmentHeader.headerBytes)
   const header = SegmentHeader.decode(start, location, yield* file.sizeBytes)
   return "_tag" in header ? yield* new RaftStorage.StorageError({ reason: header }) : header
 })
 
-/** Reads at most `maxBytes` bytes of the file. */
+/** Reads at most `maxBytes` bytes of the file, and scans them for records. */
 export const readRecords = Effect.fnUntraced(function* (
   file: ReadableFile,
   location: string,
@@ -88,7 +104,10 @@ export const readRecords = Effect.fnUntraced(function* (
   return { ...sectors, location, header, scan: scan(sectors.records, header) } satisfies Segment
 })
 
-/** Finds the complete records, beginning with the one at `start`. */
+/**
+ * Finds the consecutive records from index `start` of `records` on. Stops after a seal, or before a record
+ * that is not intact or lacks the next sequence number.
+ */
 export const scan = (
   records: Uint8Array,
   segment: SegmentHeader.SegmentHeader,
@@ -106,7 +125,7 @@ export const scan = (
     if (
       header === undefined ||
       header.sequence !== nextSequence ||
-      !Record.isBodyWhole(view, at, header, segmentMarks)
+      !Record.isBodyIntact(view, at, header, segmentMarks)
     ) {
       return { firstSequence, opening, records: found, isSealed: false, end: at, nextSequence }
     }
@@ -119,26 +138,29 @@ export const scan = (
   }
 }
 
-/** Classifies the bytes after the last complete record. The next record has this sequence number. */
+/**
+ * Classifies what follows the last intact record. `sequence` is the number that the next record should have.
+ */
 export const readTail = (segment: Segment, sequence: number): TornWrite.Tail =>
-  TornWrite.judge(segment, segment.scan.end, { sequence, segmentMarks: Record.marksOf(segment.header) })
+  TornWrite.classify(segment, segment.scan.end, { sequence, segmentMarks: Record.marksOf(segment.header) })
 
 /**
- * The records of the last segment. Entries are views and keep the whole buffer in memory, so the records are
- * copied if most of it is unused.
+ * Returns the used part of the log's last segment, from which its entries are then decoded. Entries are
+ * views, and keep their whole buffer alive. So if at least half of the buffer is unused, the used part is
+ * copied and the buffer is freed. The caller must not read `segment.records` afterwards.
  */
-export const takeOut = (segment: Segment): Uint8Array => {
+export const extractRecords = (segment: Segment): Uint8Array => {
   const { records, scan } = segment
-  const taken = records.subarray(0, scan.end)
-  if (scan.end > records.byteLength / 2) return taken
-  const copy = new Uint8Array(taken)
+  const used = records.subarray(0, scan.end)
+  if (scan.end > records.byteLength / 2) return used
+  const copy = new Uint8Array(used)
   release(segment)
   return copy
 }
 
 /**
- * Frees the memory of a segment at once. The garbage collector would free it only in a major collection,
- * which would then run while the node starts.
+ * Frees the memory of a segment at once, which leaves `records` empty. The garbage collector would free it
+ * only in a major collection, which would then run while the node starts.
  */
 export const release = ({ records: { buffer } }: Segment): void => {
   if (buffer instanceof ArrayBuffer) buffer.transfer(0)

@@ -1,15 +1,22 @@
 /**
- * Continues the log in the next segment.
+ * Moves the write-ahead log from one _segment_ (one of its files) to the next, and takes old segments out of
+ * the log. `WriteAheadLog` calls these steps:
  *
- * 1. The next segment is created in advance, in the background (`SegmentFiles.make`). It is empty.
- * 2. The first batch that does not fit into the current segment is written there, together with the opening,
- *    with one fsync.
- * 3. Then a background fiber seals the previous segment, with an fsync of its own. While the disk is fast, this
- *    ends before the write of step 2 is reported. The seal shows that the next segment must exist. If the
- *    machine stops before the seal is durable, it is written when the log is opened.
+ * 1. `prepare` creates the next segment in advance, in the background, so that no write has to wait for that.
+ *    The segment is empty.
+ * 2. `rotate` switches to it when a batch does not fit into the current segment. That batch is written with one
+ *    fsync, together with the _opening_, a record of the log's state at the start of the segment.
+ * 3. `sealPrevious` then appends a _seal_ to the old segment: a record that says that the next segment must
+ *    exist, so that its loss is noticed. A background fiber does that, with an fsync of its own. While the
+ *    disk is fast, it finishes before the write of step 2 is reported. If a crash comes first, the seal is
+ *    written when the log is next opened.
+ * 4. `removeCovered` takes the old segment out of the log once a snapshot covers its entries.
  *
- * If a snapshot covers the whole log, the log also continues in the next segment, so that a start does not
- * have to read the current one (docs/decisions/log-on-disk.md).
+ * The log also moves to the next segment when a snapshot covers all its entries, so that a starting node does
+ * not have to read the current one (docs/decisions/log-on-disk.md).
+ *
+ * A failure in step 2 or 3 makes all further writes fail. A failure in step 1 or 4 is logged, and the step is
+ * usually tried again later.
  */
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import type { StorageError, WriteBatch } from "@effect-raft/core/RaftStorage"
@@ -26,22 +33,26 @@ import * as SegmentFiles from "./SegmentFiles.ts"
 import * as SegmentHeader from "./SegmentHeader.ts"
 
 /**
- * How full a segment is when the next one is created. Early, because this takes long on a busy machine. Not
- * at once, because a log that hardly grows needs no second segment.
+ * How full the current segment is when the next one is created. This is early, because creating a segment
+ * takes long on a busy host. It is not at once, because a log that hardly grows needs no second segment.
  */
-const nextFrom = 1 / 4
+const prepareAtFill = 1 / 4
 
 /**
- * Creates the next segment in the background when the current one is full enough. An error is logged. The
- * write that needs the segment tries again, except after a failed fsync (`joinNext`).
+ * Starts to create the next segment in the background, if the current one is full enough. An error is only
+ * logged here. The write that needs the segment deals with it (`joinNext`).
  */
 export const prepare = (log: OpenLog): Effect.Effect<void> =>
-  log.next === undefined && log.position > log.segment.fileBytes * nextFrom
-    ? Effect.asVoid(makeNext(log, SegmentHeader.headerBytes))
+  log.next === undefined && log.position > log.segment.fileBytes * prepareAtFill
+    ? Effect.asVoid(forkMakeNext(log, SegmentHeader.headerBytes))
     : Effect.void
 
-/** A segment of an unusual size does not reuse a file. */
-const makeNext = (log: OpenLog, neededEnd: number) =>
+/**
+ * Forks the fiber that creates the next segment, with room for records up to position `neededEnd`, and stores
+ * it in `log.next`. If there is a _retired_ file, one that an old segment has left for reuse, it is used,
+ * unless the new segment must be larger than usual.
+ */
+const forkMakeNext = (log: OpenLog, neededEnd: number) =>
   Effect.suspend(() => {
     const { directory, owner, segmentBytes } = log
     const number = log.segment.number + 1
@@ -51,27 +62,38 @@ const makeNext = (log: OpenLog, neededEnd: number) =>
       Effect.tapError((error) => Effect.logWarning("The next log segment could not be created", error)),
       Effect.annotateLogs({ fiber: "next segment" }),
       Effect.forkIn(log.scope, { startImmediately: true }),
-      Effect.tap((fiber) => Effect.sync(() => void (log.next = fiber)))
+      Effect.tap((fiber) =>
+        Effect.sync(() => {
+          log.next = fiber
+        })
+      )
     )
   })
 
 /**
- * Whether a batch goes to the next segment although it fits into this one: if it empties the log and the next
- * segment is ready.
+ * Whether a batch should go to the next segment although it fits into the current one. It should if it leaves
+ * the log without entries, because the current segment can then be removed. But that is not worth a wait, so
+ * the next segment must be ready.
  */
 export const shouldRotateEarly = ({ extent, next }: OpenLog, batch: WriteBatch): boolean => {
-  if (batch.base === undefined || next?.pollUnsafe()?._tag !== "Success") return false
+  if (batch.base === undefined) return false
+  const isNextReady = next?.pollUnsafe()?._tag === "Success"
+  if (!isNextReady) return false
   const { base, lastIndex } = RaftStorage.extentAfter(extent, batch)
   return lastIndex === base.index
 }
 
-/** Switches to the next segment, with space for a record of this size. */
+/**
+ * Makes the next segment the current one. It has room for its opening, a record of `recordBytes` and a seal.
+ * The caller writes the first two, and then calls `sealPrevious`.
+ */
 export const rotate = Effect.fnUntraced(function* (log: OpenLog, recordBytes: number) {
+  // `log.previous` holds only one segment, so the seal of the last rotation must be finished first.
   if (log.previous?.sealing !== undefined) yield* Fiber.join(log.previous.sealing)
   const opening = { hardState: log.hardState, log: log.extent }
   const firstBytes = Record.openingBytes(opening) + recordBytes
   const neededEnd = SegmentHeader.headerBytes + firstBytes + Record.emptyRecordBytes
-  const next = yield* nextSegment(log, neededEnd)
+  const next = yield* awaitNextSegment(log, neededEnd)
   const { file, maxIndex, nextSequence, position, segment } = log
   log.previous = { file, segment, position, sequence: nextSequence, maxIndex, sealing: undefined }
   log.next = undefined
@@ -80,54 +102,75 @@ export const rotate = Effect.fnUntraced(function* (log: OpenLog, recordBytes: nu
   log.segment = next.header
   log.segmentMarks = Record.marksOf(next.header)
   log.position = next.position
-  // This number is for the seal.
+  // Skip the sequence number that is reserved for the seal of the previous segment.
   log.nextSequence++
 })
 
 /**
- * The next segment. It is created again if it is too small. After an interruption it is closed with the log.
+ * Returns the next segment, and creates it first if that has not begun. One that was created in advance may
+ * be too small for a large batch, and is then replaced. The segment's fiber stays in `log.next`, so if this
+ * is interrupted, `close` closes the file.
  */
-const nextSegment = Effect.fnUntraced(function* (log: OpenLog, neededEnd: number) {
+const awaitNextSegment = Effect.fnUntraced(function* (log: OpenLog, neededEnd: number) {
   const next = yield* log.next === undefined
     ? makeNextNow(log, neededEnd)
     : joinNext(log, log.next, neededEnd)
   if (SectorFormat.capacityBytes(next.header.fileBytes) >= neededEnd) return next
-  const larger = yield* makeNext(log, neededEnd)
+  const larger = yield* forkMakeNext(log, neededEnd)
   yield* next.file.close
   return yield* Fiber.join(larger)
 })
 
-const makeNextNow = (log: OpenLog, neededEnd: number) => Effect.flatMap(makeNext(log, neededEnd), Fiber.join)
+const makeNextNow = (log: OpenLog, neededEnd: number) =>
+  Effect.flatMap(forkMakeNext(log, neededEnd), Fiber.join)
 
 /**
- * If the segment could not be created, for example because the disk was full, this tries again with a new
- * file. A failed fsync stays an error, because its result is unknown. The result of a failed rename is
- * unknown too, but this can be repeated: the new segment replaces the one that may already have the name.
+ * Waits for the segment that is being created in advance. If that has failed, for example because the disk
+ * was full, this tries once more.
  */
 const joinNext = (log: OpenLog, next: NonNullable<OpenLog["next"]>, neededEnd: number) =>
-  Effect.catchIf(Fiber.join(next), wasRefused, () =>
-    Effect.andThen(SegmentFiles.clear(log.directory, log.segment.number + 1), makeNextNow(log, neededEnd))
+  Effect.catchIf(Fiber.join(next), isRetryable, () =>
+    Effect.andThen(
+      SegmentFiles.removeUnfinished(log.directory, log.segment.number + 1),
+      makeNextNow(log, neededEnd)
+    )
   )
 
-const wasRefused = ({ reason }: StorageError): boolean =>
+/**
+ * A failed fsync is not tried again, because nobody knows what is on the disk after it. The result of a
+ * failed rename is unknown too, but that is harmless: the new segment replaces the file that may already have
+ * the name.
+ */
+const isRetryable = ({ reason }: StorageError): boolean =>
   reason._tag === "IoFailed" && ["open", "write", "rename"].includes(reason.operation)
 
-/** Seals the previous segment in the background, after the first record of the next one is durable. */
+/**
+ * Seals the previous segment in the background, unless that has already begun. The current segment must have
+ * a durable record by now, because recovery reports an empty segment after a sealed one as damage.
+ */
 export const sealPrevious = (log: OpenLog): Effect.Effect<void> =>
   Effect.suspend(() => {
     const { previous } = log
     if (previous === undefined || previous.sealing !== undefined) return Effect.void
     return writeSeal(previous.file, previous).pipe(
       Effect.andThen(Effect.suspend(() => closePrevious(log, previous))),
-      Effect.tapError((error) => Effect.sync(() => void (log.endReason ??= error))),
+      Effect.tapError((error) =>
+        Effect.sync(() => {
+          log.endReason ??= error
+        })
+      ),
       Effect.ensuring(previous.file.close),
       Effect.annotateLogs({ fiber: "seal" }),
       Effect.forkIn(log.scope, { startImmediately: true }),
-      Effect.map((fiber) => void (previous.sealing = fiber))
+      Effect.map((fiber) => {
+        previous.sealing = fiber
+      })
     )
   })
 
-/** The segment is sealed. It leaves the log when a snapshot covers it. */
+/**
+ * Moves the previous segment, whose seal is now durable, to `log.closed`. A snapshot may already cover it.
+ */
 const closePrevious = (log: OpenLog, { maxIndex, segment }: PreviousSegment): Effect.Effect<void> => {
   log.previous = undefined
   log.closed = [...log.closed, { ...segment, maxIndex }]
@@ -135,10 +178,10 @@ const closePrevious = (log: OpenLog, { maxIndex, segment }: PreviousSegment): Ef
 }
 
 /** Seals a segment that an earlier process has not sealed. */
-export const sealUnsealed = (directory: LogDirectory, left: UnsealedSegment) =>
+export const sealUnsealed = (directory: LogDirectory, unsealed: UnsealedSegment) =>
   Effect.acquireUseRelease(
-    directory.open(SegmentHeader.nameOf(left.segment.number)),
-    (file) => writeSeal(file, left),
+    directory.open(SegmentHeader.nameOf(unsealed.segment.number)),
+    (file) => writeSeal(file, unsealed),
     (file) => file.close
   )
 
@@ -153,7 +196,7 @@ const writeSeal = (
     return Effect.andThen(SectorFormat.write(file, portions), file.sync)
   })
 
-/** Closes the files of the next and the previous segment. */
+/** Stops the creation of the next segment and the sealing of the previous one, and closes their files. */
 export const close = Effect.fnUntraced(function* ({ next, previous }: OpenLog) {
   if (next !== undefined) {
     yield* Fiber.interrupt(next)
@@ -161,27 +204,37 @@ export const close = Effect.fnUntraced(function* ({ next, previous }: OpenLog) {
     if (exit._tag === "Success") yield* exit.value.file.close
   }
   if (previous === undefined) return
+  // Once the sealing fiber exists, it closes the file itself.
   if (previous.sealing === undefined) yield* previous.file.close
   else yield* Fiber.interrupt(previous.sealing)
 })
 
 /**
- * Takes the segments before the base out of the log in the background, the oldest first. If this fails, it is
- * repeated after the next snapshot and when the log is opened.
+ * In the background, takes the segments that a snapshot covers out of the log, and hands them to
+ * `RetainedSegments`. If that fails, it is tried again after the next snapshot or seal, and when the log is
+ * next opened.
  */
 export const removeCovered = (log: OpenLog): Effect.Effect<void> => {
-  const removeAll = Effect.gen(function* () {
-    for (let covered = coveredOf(log); covered.length > 0; covered = coveredOf(log))
+  const retainCovered = Effect.gen(function* () {
+    // More segments may become covered meanwhile. No second fiber is started for them, so look again.
+    let covered = coveredSegments(log)
+    while (covered.length > 0) {
       yield* RetainedSegments.add(log, covered)
+      covered = coveredSegments(log)
+    }
   })
   return Effect.suspend(() => {
     if (log.isRemoving) return Effect.void
     log.isRemoving = true
-    return removeAll.pipe(
+    return retainCovered.pipe(
       Effect.catch((error) =>
         Effect.logWarning("A segment that is no longer needed could not be removed", error)
       ),
-      Effect.ensuring(Effect.sync(() => void (log.isRemoving = false))),
+      Effect.ensuring(
+        Effect.sync(() => {
+          log.isRemoving = false
+        })
+      ),
       Effect.annotateLogs({ fiber: "compaction" }),
       Effect.forkIn(log.scope, { startImmediately: true }),
       Effect.asVoid
@@ -189,7 +242,11 @@ export const removeCovered = (log: OpenLog): Effect.Effect<void> => {
   })
 }
 
-const coveredOf = ({ closed, extent }: OpenLog): ReadonlyArray<SegmentFiles.ClosedSegment> => {
-  const needed = closed.findIndex(({ maxIndex }) => maxIndex > extent.base.index)
-  return needed === -1 ? closed : closed.slice(0, needed)
+/**
+ * The oldest closed segments, up to the first one that has an entry after the log's base. Those after it must
+ * stay in any case, because recovery needs consecutive segments.
+ */
+const coveredSegments = ({ closed, extent }: OpenLog): ReadonlyArray<SegmentFiles.ClosedSegment> => {
+  const firstNeeded = closed.findIndex(({ maxIndex }) => maxIndex > extent.base.index)
+  return firstNeeded === -1 ? closed : closed.slice(0, firstNeeded)
 }

@@ -1,6 +1,12 @@
 /**
- * Reads and writes snapshot files. Everything that is read is checked. Only the requested chunks are in
- * memory.
+ * Reads and writes a single snapshot file, for `Snapshots` and for the inspection of a store.
+ *
+ * The file has a header, the snapshot's contents in _chunks_ with a checksum each, and a footer
+ * (`SnapshotFormat`). Everything that is read is verified, and a mismatch fails with `DamagedStore`. Only the
+ * chunks that are being read or written are held in memory.
+ *
+ * A _part_ is a snapshot that is still being written, and has no footer yet. It is created with `begin` or
+ * reopened with `resume`, filled with `write`, and completed with `finish`.
  */
 import { type SnapshotReader, StorageError, type StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
@@ -12,14 +18,15 @@ import type { LogDirectory, LogFile, ReadableFile } from "../fs/LogFileSystem.ts
 import * as StoreDirectory from "../fs/StoreDirectory.ts"
 import * as SnapshotFormat from "./SnapshotFormat.ts"
 
-/** A finished snapshot with intact header and footer. */
-export interface WholeSnapshot {
+/** A snapshot file whose header and footer are intact. */
+export interface FinishedSnapshot {
   readonly location: string
   readonly header: SnapshotFormat.SnapshotHeader
+  /** The size of the contents, without the file's header, chunk headers and footer. */
   readonly sizeBytes: number
 }
 
-/** The header of an open file. Fails with `DamagedStore` or `UnsupportedFormat`. */
+/** Reads the header of an open file. Fails with `DamagedStore` or `UnsupportedFormat` if it is unusable. */
 export const readHeader = Effect.fnUntraced(function* (file: ReadableFile, location: string) {
   const headerBytes = SnapshotFormat.headerBytesOf(yield* file.read(0, SnapshotFormat.prefixBytes))
   if (headerBytes === undefined) return yield* damaged(location, 0, "this is not a snapshot")
@@ -46,31 +53,32 @@ export const examine = Effect.fnUntraced(function* (file: ReadableFile, location
       footerStart,
       `the length of the file does not match its ${sizeBytes} bytes of contents`
     )
-  return { location, header, sizeBytes } satisfies WholeSnapshot
+  return { location, header, sizeBytes } satisfies FinishedSnapshot
 })
 
 /**
- * The contents of the chunks from `first` to `last`, in one read, because on a busy node each read waits for
- * the event loop.
+ * Returns the verified contents of the chunks from `first` to `last`, inclusive. They are fetched with a
+ * single read, because on a busy node each read waits for the event loop.
  *
- * The chunks are read into `buffer` and checked there. Then only the contents need new memory, and the first
- * accesses to new memory take longer than the read and the check together.
+ * The raw chunks are read into the caller's `buffer`, which can be reused, so only the contents need new
+ * memory. That matters because the first access to new memory takes longer than the read and the check
+ * together.
  */
 const readChunks = Effect.fnUntraced(function* (
   file: ReadableFile,
-  snapshot: WholeSnapshot,
+  snapshot: FinishedSnapshot,
   { buffer, first, last }: { readonly buffer: Uint8Array; readonly first: number; readonly last: number }
 ) {
   const { header, location, sizeBytes } = snapshot
   const start = SnapshotFormat.chunkAt(header, first)
   const bytes = yield* file.read(start, bytesOfChunks(snapshot, first, last), buffer)
-  const contents = new Uint8Array(
-    Math.min(sizeBytes, (last + 1) * header.chunkBytes) - first * header.chunkBytes
-  )
+  const contentsEnd = Math.min(sizeBytes, (last + 1) * header.chunkBytes)
+  const contents = new Uint8Array(contentsEnd - first * header.chunkBytes)
   for (let number = first; number <= last; number++) {
     const at = SnapshotFormat.chunkAt(header, number)
-    const end = endOfChunk(snapshot, number) - start
-    const chunk = end <= bytes.byteLength ? bytes.subarray(at - start, end) : undefined
+    const endInBytes = endOfChunk(snapshot, number) - start
+    // The read is short if the file has been truncated since it was examined.
+    const chunk = endInBytes <= bytes.byteLength ? bytes.subarray(at - start, endInBytes) : undefined
     const checked = chunk && SnapshotFormat.decodeChunk(chunk, { number, salt: header.salt })
     if (checked === undefined)
       return yield* damaged(location, at, "the checksum of this part of the snapshot does not match")
@@ -79,21 +87,25 @@ const readChunks = Effect.fnUntraced(function* (
   return contents
 })
 
-const endOfChunk = ({ header, sizeBytes }: WholeSnapshot, number: number): number =>
+/** The offset in the file at which a chunk ends. The last chunk may be shorter than the others. */
+const endOfChunk = ({ header, sizeBytes }: FinishedSnapshot, number: number): number =>
   SnapshotFormat.chunkAt(header, number) +
   SnapshotFormat.chunkHeaderBytes +
   Math.min(header.chunkBytes, sizeBytes - number * header.chunkBytes)
 
 /** The size of these chunks in the file, with their headers. */
-const bytesOfChunks = (snapshot: WholeSnapshot, first: number, last: number): number =>
+const bytesOfChunks = (snapshot: FinishedSnapshot, first: number, last: number): number =>
   endOfChunk(snapshot, last) - SnapshotFormat.chunkAt(snapshot.header, first)
 
-/** The caller closes the file. */
-export const toReader = (file: ReadableFile, snapshot: WholeSnapshot): SnapshotReader => {
+/**
+ * Returns a reader for the contents of a snapshot. The caller must keep the file open, and close it
+ * afterwards.
+ */
+export const toReader = (file: ReadableFile, snapshot: FinishedSnapshot): SnapshotReader => {
   const { chunkBytes } = snapshot.header
-  // The buffer of the last read. A read that is interrupted continues in the thread pool, so it does not give
-  // its buffer back.
-  let spare = new Uint8Array(0)
+  // A read takes this buffer, and puts it back when it has succeeded, so concurrent reads never share one. An
+  // interrupted read must not put it back, because the thread pool may still be writing into it.
+  let spareBuffer = new Uint8Array(0)
   return {
     meta: snapshot.header.meta,
     sizeBytes: snapshot.sizeBytes,
@@ -103,10 +115,10 @@ export const toReader = (file: ReadableFile, snapshot: WholeSnapshot): SnapshotR
       const first = Math.floor(offset / chunkBytes)
       const last = Math.floor((end - 1) / chunkBytes)
       const neededBytes = bytesOfChunks(snapshot, first, last)
-      const buffer = spare.byteLength < neededBytes ? new Uint8Array(neededBytes) : spare
-      spare = new Uint8Array(0)
+      const buffer = spareBuffer.byteLength < neededBytes ? new Uint8Array(neededBytes) : spareBuffer
+      spareBuffer = new Uint8Array(0)
       const contents = yield* readChunks(file, snapshot, { buffer, first, last })
-      spare = buffer
+      spareBuffer = buffer
       const start = first * chunkBytes
       return contents.subarray(offset - start, end - start)
     })
@@ -114,8 +126,9 @@ export const toReader = (file: ReadableFile, snapshot: WholeSnapshot): SnapshotR
 }
 
 /**
- * Calls `onChunk` for each full chunk of an unfinished snapshot, up to the first incomplete one. Returns
- * their number.
+ * Calls `onChunk` with each chunk of a part, including the chunk's header, and with its offset in the file.
+ * Stops at the first chunk that is short or doesn't match its checksum. Returns the number of chunks before
+ * that one.
  */
 export const forEachFullChunk = Effect.fnUntraced(function* <E>(
   file: ReadableFile,
@@ -143,22 +156,24 @@ export const verify = Effect.fnUntraced(function* (file: ReadableFile, location:
 })
 
 /**
- * A snapshot is fsynced each time this many bytes were written, so that the log does not wait for an fsync of
- * all of it.
+ * A part is fsynced each time this many bytes have been written. A single fsync of a whole large snapshot
+ * would keep the disk busy, and the log's writes would have to wait for it.
  */
 export const fsyncBytes = 4 * 1024 * 1024
 
-/** An unfinished snapshot, in a `.part` file. */
+/** The state of a part that is open for writing. */
 export interface SnapshotPart {
   readonly header: SnapshotFormat.SnapshotHeader
   readonly file: LogFile
-  /** The current chunk, which has `chunkFill` bytes. */
-  readonly chunk: Uint8Array
-  chunkFill: number
-  /** The number of written chunks. */
-  chunks: number
+  /** Collects bytes until they fill a chunk. */
+  readonly pending: Uint8Array
+  /** How many bytes of `pending` are in use. They are not in the file yet. */
+  pendingBytes: number
+  /** How many chunks have been written to the file. */
+  chunkCount: number
+  /** How many bytes of contents have been written since the last background fsync was started. */
   unsyncedBytes: number
-  /** The current fsync. There is at most one. */
+  /** The latest background fsync, which may have ended. At most one runs at a time. */
   syncing: Fiber.Fiber<void, StorageError> | undefined
 }
 
@@ -168,7 +183,7 @@ export interface PartOptions {
   readonly chunkBytes: number
 }
 
-/** Creates a new part. */
+/** Creates a new part, and writes its header. The caller must close the part's file. */
 export const begin = Effect.fnUntraced(function* (
   directory: LogDirectory,
   name: string,
@@ -177,21 +192,24 @@ export const begin = Effect.fnUntraced(function* (
   const salt = Math.floor((yield* Random.next) * 0x1_0000_0000)
   const bytes = SnapshotFormat.encodeHeader({ ...options, salt })
   const header = { ...options, salt, headerBytes: bytes.byteLength }
-  return yield* keepOpen(directory.create(name, 0), (file) =>
+  return yield* closeOnError(directory.create(name, 0), (file) =>
     Effect.as(file.write([bytes], 0), toPart(file, header, 0))
   )
 })
 
 /**
- * Continues an existing part; `undefined` if it is of another snapshot. Its chunks are checked and written
- * again, because after a failed or missing fsync the kernel may show bytes that are not on disk.
+ * Reopens an existing part, to continue after its last full chunk. The caller must close the part's file.
+ * Returns `undefined` if the part belongs to another snapshot, or has no usable header.
+ *
+ * The header and the intact chunks are written again. After an fsync that failed or never happened, the
+ * kernel may show bytes that are not on the disk, and after a failure another fsync would not write them.
  */
 export const resume = (directory: LogDirectory, name: string, options: PartOptions) =>
-  keepOpen(
+  closeOnError(
     directory.open(name),
     Effect.fnUntraced(function* (file) {
-      const header = yield* readHeaderIfWhole(file, name)
-      if (header === undefined || !isSame(header, options)) {
+      const header = yield* readHeaderIfUsable(file, name)
+      if (header === undefined || !isOfSameSnapshot(header, options)) {
         yield* file.close
         return undefined
       }
@@ -202,15 +220,22 @@ export const resume = (directory: LogDirectory, name: string, options: PartOptio
     })
   )
 
-/** An incomplete header is not damage, because nothing depends on a part. */
-const readHeaderIfWhole = (file: LogFile, name: string) =>
+/**
+ * Returns `undefined` for a damaged header or one of another format. That is no error in a part, because
+ * nothing depends on it, and it can be begun anew.
+ */
+const readHeaderIfUsable = (file: LogFile, name: string) =>
   Effect.catchIf(
     readHeader(file, name),
     ({ reason }) => reason._tag !== "IoFailed",
     () => Effect.void
   )
 
-const keepOpen = <A, E>(
+/**
+ * Opens a file and passes it to `use`. The file is closed if `use` fails or is interrupted, and otherwise
+ * left open.
+ */
+const closeOnError = <A, E>(
   open: Effect.Effect<LogFile, E>,
   use: (file: LogFile) => Effect.Effect<A, StorageError>
 ) =>
@@ -218,73 +243,79 @@ const keepOpen = <A, E>(
     Effect.flatMap(open, (file) => Effect.onError(restore(use(file)), () => file.close))
   )
 
-const isSame = (header: SnapshotFormat.SnapshotHeader, { owner, meta }: PartOptions): boolean =>
+const isOfSameSnapshot = (header: SnapshotFormat.SnapshotHeader, { owner, meta }: PartOptions): boolean =>
   header.meta.id === meta.id &&
   header.meta.lastIndex === meta.lastIndex &&
   header.meta.lastTerm === meta.lastTerm &&
-  StoreDirectory.isSame(header.owner, owner)
+  StoreDirectory.isSameOwner(header.owner, owner)
 
-const toPart = (file: LogFile, header: SnapshotFormat.SnapshotHeader, chunks: number): SnapshotPart => ({
+const toPart = (file: LogFile, header: SnapshotFormat.SnapshotHeader, chunkCount: number): SnapshotPart => ({
   header,
   file,
-  chunk: new Uint8Array(header.chunkBytes),
-  chunkFill: 0,
-  chunks,
+  pending: new Uint8Array(header.chunkBytes),
+  pendingBytes: 0,
+  chunkCount,
   unsyncedBytes: 0,
   syncing: undefined
 })
 
-export const sizeBytes = ({ chunkFill, chunks, header }: SnapshotPart): number =>
-  chunks * header.chunkBytes + chunkFill
+/** The size of the contents so far, including the bytes that are still in memory. */
+export const sizeBytes = ({ chunkCount, header, pendingBytes }: SnapshotPart): number =>
+  chunkCount * header.chunkBytes + pendingBytes
 
-/** Appends bytes. An incomplete chunk stays in memory. */
+/** Appends bytes to the contents. Those that don't fill a chunk stay in memory for now. */
 export const write = Effect.fnUntraced(function* (part: SnapshotPart, bytes: Uint8Array) {
   const { chunkBytes } = part.header
-  for (let at = 0; at < bytes.byteLength;) {
-    const left = bytes.byteLength - at
-    const isWhole = part.chunkFill === 0 && left >= chunkBytes
-    const taken = bytes.subarray(
-      at,
-      at + (isWhole ? left - (left % chunkBytes) : chunkBytes - part.chunkFill)
-    )
-    at += taken.byteLength
-    if (isWhole) {
-      yield* writeChunks(part, taken)
+  let at = 0
+  while (at < bytes.byteLength) {
+    const remainingBytes = bytes.byteLength - at
+    if (part.pendingBytes === 0 && remainingBytes >= chunkBytes) {
+      // Full chunks are written straight from the caller's bytes, without a copy.
+      const fullChunks = bytes.subarray(at, at + remainingBytes - (remainingBytes % chunkBytes))
+      at += fullChunks.byteLength
+      yield* writeChunks(part, fullChunks)
     } else {
-      part.chunk.set(taken, part.chunkFill)
-      part.chunkFill += taken.byteLength
-      if (part.chunkFill === chunkBytes) yield* writeChunks(part, part.chunk)
+      const piece = bytes.subarray(at, at + chunkBytes - part.pendingBytes)
+      at += piece.byteLength
+      part.pending.set(piece, part.pendingBytes)
+      part.pendingBytes += piece.byteLength
+      if (part.pendingBytes === chunkBytes) yield* writeChunks(part, part.pending)
     }
   }
 })
 
-/** Writes chunks together. Only the last one may be short. */
+/**
+ * Splits `contents` into chunks, and appends them to the file with one write. `contents` must include any
+ * pending bytes. It must be a whole number of chunks, except at the end of the snapshot.
+ */
 const writeChunks = Effect.fnUntraced(function* (part: SnapshotPart, contents: Uint8Array) {
   const { header } = part
-  const parts: Array<Uint8Array> = []
-  let number = part.chunks
+  const buffers: Array<Uint8Array> = []
+  let number = part.chunkCount
   for (let at = 0; at < contents.byteLength; at += header.chunkBytes) {
     const chunk = contents.subarray(at, at + header.chunkBytes)
-    const before = new Uint8Array(SnapshotFormat.chunkHeaderBytes)
-    parts.push(SnapshotFormat.encodeChunkHeader(before, chunk, { number, salt: header.salt }), chunk)
+    const chunkHeader = new Uint8Array(SnapshotFormat.chunkHeaderBytes)
+    buffers.push(SnapshotFormat.encodeChunkHeader(chunkHeader, chunk, { number, salt: header.salt }), chunk)
     number++
   }
-  yield* part.file.write(parts, SnapshotFormat.chunkAt(header, part.chunks))
-  part.chunks = number
-  part.chunkFill = 0
+  yield* part.file.write(buffers, SnapshotFormat.chunkAt(header, part.chunkCount))
+  part.chunkCount = number
+  part.pendingBytes = 0
   part.unsyncedBytes += contents.byteLength
   if (part.unsyncedBytes >= fsyncBytes) yield* beginFsync(part)
 })
 
-/** Starts an fsync, which runs while the next bytes are written. */
+/**
+ * Waits for the previous background fsync, and starts another, which runs while the next bytes are written.
+ */
 const beginFsync = Effect.fnUntraced(function* (part: SnapshotPart) {
-  yield* endFsync(part)
+  yield* awaitFsync(part)
   part.unsyncedBytes = 0
   part.syncing = yield* Effect.forkChild(part.file.sync, { startImmediately: true })
 })
 
-/** Waits for the current fsync, and fails if it fails. */
-const endFsync = (part: SnapshotPart) =>
+/** Waits for the latest background fsync, and fails if that has failed. */
+const awaitFsync = (part: SnapshotPart) =>
   Effect.suspend(() => (part.syncing === undefined ? Effect.void : Fiber.join(part.syncing)))
 
 /**
@@ -294,12 +325,14 @@ const endFsync = (part: SnapshotPart) =>
 export const finish = Effect.fnUntraced(function* (part: SnapshotPart) {
   const { header } = part
   const size = sizeBytes(part)
-  if (part.chunkFill > 0) yield* writeChunks(part, part.chunk.subarray(0, part.chunkFill))
+  if (part.pendingBytes > 0) yield* writeChunks(part, part.pending.subarray(0, part.pendingBytes))
   yield* part.file.write(
     [SnapshotFormat.encodeFooter(size, header.salt)],
     SnapshotFormat.footerAt(header, size)
   )
-  yield* endFsync(part)
+  // The result of the background fsync matters: if it has failed, the next one may succeed although data was
+  // lost.
+  yield* awaitFsync(part)
   yield* part.file.sync
   return size
 })

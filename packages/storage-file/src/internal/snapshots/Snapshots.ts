@@ -70,7 +70,7 @@ interface SnapshotDirectory extends SnapshotsOptions {
 /** A snapshot and the name of its file. */
 export interface NamedSnapshot {
   readonly name: string
-  readonly snapshot: SnapshotFile.WholeSnapshot
+  readonly snapshot: SnapshotFile.FinishedSnapshot
 }
 
 /** Finds the newest snapshot. Changes nothing. Fails if it is damaged or belongs to another store. */
@@ -78,7 +78,7 @@ export const findNewest = Effect.fnUntraced(function* (directory: ReadableDirect
   const name = newestOf(yield* directory.list)
   if (name === undefined) return undefined
   const snapshot = yield* examine(directory, name)
-  yield* StoreDirectory.expect(directory, owner, snapshot.header.owner)
+  yield* StoreDirectory.expectOwner(directory, owner, snapshot.header.owner)
   return { name, snapshot } satisfies NamedSnapshot
 })
 

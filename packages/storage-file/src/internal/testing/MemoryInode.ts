@@ -1,33 +1,41 @@
 /**
- * A file in memory, with its visible bytes, its durable bytes, and the changes in between, which a power
- * failure can lose.
+ * The contents of one file of `MemoryLogFileSystem`. Like a kernel with a page cache, it distinguishes the
+ * bytes that readers see from those that are on the disk. An fsync copies the changes to the disk, and a
+ * power failure loses some or all of those that were not fsynced.
  */
 import * as Bytes from "effect/Bytes"
 
-/** Which unsynced bytes are on the disk after a power failure. */
+/** Which of the bytes that were not fsynced are on the disk after a power failure. */
 export type UnsyncedBytes =
   /**
-   * The first bytes in the order of their writes, rounded down to four: 0 loses all, Infinity keeps all.
+   * This many bytes survive, in the order in which they were written to a file: 0 loses all, and `Infinity`
+   * keeps all. A write is cut at an offset that is a multiple of four. The files use up this budget one after
+   * the other.
    */
   | { readonly firstBytes: number }
-  /** The bytes of the chosen sectors of 512 bytes. */
+  /**
+   * The writes to a sector of 512 bytes survive if this returns true for its number. Truncations are lost.
+   */
   | { readonly sectors: (sector: number) => boolean }
 
 type Change =
   | { readonly position: number; readonly bytes: Uint8Array }
   /** The file was truncated to this length. */
-  | { readonly cutAt: number }
+  | { readonly truncatedTo: number }
 
 export interface Inode {
+  /** What a read returns. */
   visible: Uint8Array
+  /** What is on the disk. */
   durable: Uint8Array
+  /** The changes since the last fsync, in order. */
   unsynced: Array<Change>
 }
 
 const sectorBytes = 512
 const wordBytes = 4
 
-/** A new file of zeros, not synced. */
+/** A new file of zeros. The zeros count as a write that has not been fsynced. */
 export const make = (bytes: number): Inode => {
   const zeros = new Uint8Array(bytes)
   return {
@@ -43,66 +51,81 @@ export const write = (inode: Inode, parts: ReadonlyArray<Uint8Array>, position: 
   inode.unsynced.push({ position, bytes })
 }
 
-export const cut = (inode: Inode, bytes: number): void => {
+export const truncate = (inode: Inode, bytes: number): void => {
   inode.visible = inode.visible.slice(0, bytes)
-  inode.unsynced.push({ cutAt: bytes })
+  inode.unsynced.push({ truncatedTo: bytes })
 }
 
 /**
- * Makes all bytes durable. After a failed fsync, as in the kernel, readers see the unsynced bytes, but no
- * later fsync writes them.
+ * Simulates an fsync, which makes the unsynced changes durable. One that fails forgets them instead, as a
+ * kernel may: readers still see them, but no later fsync writes them to the disk.
  */
 export const sync = (inode: Inode, hasFailed: boolean): void => {
   if (!hasFailed) keepFirst(inode, Infinity)
   inode.unsynced = []
 }
 
-/** Bytes that were written and are not durable. */
+/** How many bytes have been written since the last fsync. */
 export const unsyncedBytes = ({ unsynced }: Inode): number =>
-  unsynced.reduce((bytes, change) => bytes + ("cutAt" in change ? 0 : change.bytes.byteLength), 0)
+  unsynced.reduce((bytes, change) => bytes + ("truncatedTo" in change ? 0 : change.bytes.byteLength), 0)
 
-/** A power failure. Returns the rest of `budget`. */
-export const crash = (inode: Inode, kept: UnsyncedBytes, budget: number): number => {
-  if ("sectors" in kept) keepSectors(inode, kept.sectors)
-  const left = "sectors" in kept ? budget : keepFirst(inode, budget)
+/**
+ * Simulates a power failure, after which readers see only what is on the disk. `budget` is what the earlier
+ * files have left of `firstBytes`. Returns what this file leaves of it.
+ */
+export const crash = (inode: Inode, surviving: UnsyncedBytes, budget: number): number => {
+  let remainingBudget = budget
+  if ("sectors" in surviving) keepSectors(inode, surviving.sectors)
+  else remainingBudget = keepFirst(inode, budget)
   inode.unsynced = []
   inode.visible = inode.durable.slice()
-  return left
+  return remainingBudget
 }
 
-/** Keeps `budget` bytes of the unsynced writes, and returns the rest of it. */
+/**
+ * Applies the unsynced changes to the disk, in order, until `budget` bytes are written. Returns the unused
+ * budget.
+ */
 const keepFirst = (inode: Inode, budget: number): number => {
-  let left = budget
+  let remaining = budget
   for (const change of inode.unsynced) {
-    if ("cutAt" in change) {
-      if (left > 0) inode.durable = inode.durable.slice(0, change.cutAt)
+    if ("truncatedTo" in change) {
+      if (remaining > 0) inode.durable = inode.durable.slice(0, change.truncatedTo)
       continue
     }
-    const { byteLength } = change.bytes
-    const kept = left >= byteLength ? byteLength : toWord(change.position + left) - change.position
-    if (kept > 0) inode.durable = put(inode.durable, change.bytes.subarray(0, kept), change.position)
-    left = kept < byteLength ? 0 : left - byteLength
+    const { bytes, position } = change
+    const isTorn = remaining < bytes.byteLength
+    const keptBytes = isTorn ? roundDownToWord(position + remaining) - position : bytes.byteLength
+    if (keptBytes > 0) inode.durable = put(inode.durable, bytes.subarray(0, keptBytes), position)
+    remaining = isTorn ? 0 : remaining - bytes.byteLength
   }
-  return left
+  return remaining
 }
 
-/** Writes are torn between words of four bytes. Disks write whole sectors, so this is stricter. */
-const toWord = (position: number): number => Math.floor(position / wordBytes) * wordBytes
+/**
+ * A write can be torn between any two words of four bytes. Real disks write whole sectors, so this is a
+ * harder test for the log.
+ */
+const roundDownToWord = (position: number): number => Math.floor(position / wordBytes) * wordBytes
 
+/** Applies to the disk those pieces of the unsynced writes that lie in the chosen sectors. */
 const keepSectors = (inode: Inode, isKept: (sector: number) => boolean): void => {
   for (const change of inode.unsynced) {
-    if ("cutAt" in change) continue
+    if ("truncatedTo" in change) continue
     const { bytes, position } = change
-    for (let at = 0; at < bytes.byteLength;) {
+    let at = 0
+    while (at < bytes.byteLength) {
       const sector = Math.floor((position + at) / sectorBytes)
-      const to = Math.min(bytes.byteLength, (sector + 1) * sectorBytes - position)
-      if (isKept(sector)) inode.durable = put(inode.durable, bytes.subarray(at, to), position + at)
-      at = to
+      const pieceEnd = Math.min(bytes.byteLength, (sector + 1) * sectorBytes - position)
+      if (isKept(sector)) inode.durable = put(inode.durable, bytes.subarray(at, pieceEnd), position + at)
+      at = pieceEnd
     }
   }
 }
 
-/** Writes into `target`, or into a longer copy if it is too short. */
+/**
+ * Writes into `target` and returns it. If `target` is too short, writes into a longer copy and returns that.
+ */
 const put = (target: Uint8Array, bytes: Uint8Array, position: number): Uint8Array => {
   const end = position + bytes.byteLength
   const result = end <= target.byteLength ? target : new Uint8Array(end)

@@ -1,9 +1,14 @@
 /**
- * Files in memory that lose unsynced data in a power failure, for tests of the log and for the simulator. No
- * operation waits, so `Effect.runSync` can run all of them.
+ * A `LogFileSystem` in memory that simulates power failures and disk errors, for the tests of the log and for
+ * the simulator. No operation waits, so `Effect.runSync` can run all of them.
  *
- * `restart` simulates a power failure; the caller chooses which unsynced bytes and names survive. Operations
- * that change something are counted, and the n-th can fail or be the last one before a power failure.
+ * As on a real disk, the bytes of a file are durable only after an fsync of the file (`MemoryInode`), and a
+ * new, changed or removed name only after an fsync of its directory. `restart` simulates a power failure, and
+ * its caller chooses which of the other bytes and names survive.
+ *
+ * The operations that change the disk are counted: create, write, truncate, rename, remove and both kinds of
+ * fsync. A test can make any one of them fail (`failAfter`), or have the power fail during it
+ * (`powerOffAfter`).
  */
 import { join } from "node:path"
 import { StorageError, StoreLocked } from "@effect-raft/core/RaftStorage"
@@ -21,34 +26,56 @@ import type { Inode, UnsyncedBytes } from "./MemoryInode.ts"
 
 export interface RestartOptions {
   readonly bytes: UnsyncedBytes
-  /** Which unsynced changes of names survive. */
+  /**
+   * Which of the creations, renames and removals since the directory's last fsync survive. A function decides
+   * for each name, and is asked about a renamed file under its new name.
+   */
   readonly names: "Lost" | "Kept" | ((name: string) => boolean)
 }
 
 export interface MemoryLogFileSystem {
   readonly files: LogFileSystem["Service"]
   readonly layer: Layer.Layer<LogFileSystem>
-  /** The number of operations that changed something, or failed to. */
+  /** The number of counted operations so far, including those that failed. */
   readonly operations: () => number
-  /** After `count` more operations, the next one fails with this error. `onFailure` gets its name. */
+  /**
+   * Lets `count` more operations succeed, and makes the next one fail with this error code. `onFailure` is
+   * then called with the operation's name, such as "fsync".
+   */
   readonly failAfter: (count: number, code: "EIO" | "ENOSPC", onFailure?: (operation: string) => void) => void
-  /** Cancels a planned failure and power failure. */
+  /** Cancels what `failAfter` and `powerOffAfter` have planned. */
   readonly repair: () => void
-  /** Whether a power failure of `powerOffAfter` has happened, and `restart` was not called since. */
+  /**
+   * Whether the power failure that `powerOffAfter` planned has happened, and the host has not been restarted
+   * since.
+   */
   readonly isPowerOff: () => boolean
-  /** Bytes that a power failure could lose now. */
+  /** How many written bytes a power failure could lose now. */
   readonly unsyncedBytes: () => number
-  /** The power fails after `count` more operations, during the next one. */
+  /**
+   * Lets `count` more operations succeed, and cuts the power during the next one. From then on, reads fail
+   * too, until `restart`.
+   */
   readonly powerOffAfter: (count: number) => void
-  /** A power failure and a restart. Open files cannot be used any more, and locks are released. */
+  /**
+   * Simulates a power failure and a reboot. Open files and directories cannot be used any more, and locks are
+   * released.
+   */
   readonly restart: (options: RestartOptions) => void
   /**
-   * The process is killed, but the machine continues. Nothing is lost; open files cannot be used any more.
+   * Simulates a kill of the process, while the host keeps running. Open files and locks end as in `restart`,
+   * but no data is lost. Unsynced data stays unsynced.
    */
   readonly kill: () => void
-  /** A copy of the machine with its disk, to try several continuations. */
+  /**
+   * Copies the host with its disk, so that a test can try several continuations. A failure that `failAfter`
+   * has planned is not copied.
+   */
   readonly copy: () => MemoryLogFileSystem
-  /** The visible bytes of a file. Tests may change them. */
+  /**
+   * The visible bytes of a file, which a test may change in place; empty if there is no such file. This and
+   * the following functions bypass the count and the planned failures.
+   */
   readonly bytesOf: (directory: string, name: string) => Uint8Array
   readonly replace: (directory: string, name: string, bytes: Uint8Array) => void
   readonly remove: (directory: string, name: string) => void
@@ -56,96 +83,120 @@ export interface MemoryLogFileSystem {
 }
 
 interface Directory {
+  /** The files that a process sees. */
   names: Map<string, Inode>
+  /** The files that the disk has. An fsync of the directory copies `names` here. */
   durableNames: Map<string, Inode>
+  /** Who holds the directory's lock; `undefined` if it is free. */
   owner: string | undefined
 }
 
-interface Failure {
+interface PlannedFailure {
+  /** The number of the operation that fails, counted from 0. */
   readonly at: number
   readonly code: string
   readonly onFailure: (operation: string) => void
 }
 
-interface Machine {
+interface Host {
   readonly directories: Map<string, Directory>
-  /** Increases with each restart or kill. Open files belong to one value. */
-  life: number
+  /**
+   * Increases with each restart or kill. An open file or directory remembers the generation in which it was
+   * opened, and fails in any later one.
+   */
+  generation: number
+  /** How many counted operations have begun. */
   operations: number
-  failure: Failure | undefined
+  failure: PlannedFailure | undefined
+  /**
+   * The number of the operation during which the power fails, counted from 0; `Infinity` if none is planned.
+   */
   powerOffAt: number
 }
 
 export const make = (): MemoryLogFileSystem =>
-  toFileSystem({ directories: new Map(), life: 0, operations: 0, failure: undefined, powerOffAt: Infinity })
+  toFileSystem({
+    directories: new Map(),
+    generation: 0,
+    operations: 0,
+    failure: undefined,
+    powerOffAt: Infinity
+  })
 
-const toFileSystem = (machine: Machine): MemoryLogFileSystem => {
-  const namesIn = (directory: string) => directoryOf(machine, directory).names
+const toFileSystem = (host: Host): MemoryLogFileSystem => {
+  const namesIn = (directory: string) => getOrMakeDirectory(host, directory).names
   const files = LogFileSystem.of({
-    openDirectory: (path) => Effect.sync(() => toLogDirectory(machine, path)),
+    openDirectory: (path) => Effect.sync(() => toLogDirectory(host, path)),
     openReadOnly: (path) =>
-      machine.directories.has(path)
-        ? Effect.succeed(toReadableDirectory(machine, path))
+      host.directories.has(path)
+        ? Effect.succeed(toReadableDirectory(host, path))
         : Effect.fail(ioFailed("list", path)(new Errno("ENOENT", "no directory")))
   })
   return {
     files,
     layer: Layer.succeed(LogFileSystem, files),
-    operations: () => machine.operations,
+    operations: () => host.operations,
     failAfter: (count, code, onFailure = () => undefined) => {
-      machine.failure = { at: machine.operations + count, code, onFailure }
+      host.failure = { at: host.operations + count, code, onFailure }
     },
     repair: () => {
-      machine.failure = undefined
-      machine.powerOffAt = Infinity
+      host.failure = undefined
+      host.powerOffAt = Infinity
     },
-    isPowerOff: () => machine.operations > machine.powerOffAt,
-    unsyncedBytes: () => unsyncedBytes(machine),
+    isPowerOff: () => isPowerOff(host),
+    unsyncedBytes: () => unsyncedBytes(host),
     powerOffAfter: (count) => {
-      machine.powerOffAt = machine.operations + count
+      host.powerOffAt = host.operations + count
     },
-    restart: (options) => restart(machine, options),
-    kill: () => endLife(machine),
-    copy: () =>
-      toFileSystem({ ...machine, directories: structuredClone(machine.directories), failure: undefined }),
+    restart: (options) => restart(host, options),
+    kill: () => endProcess(host),
+    copy: () => toFileSystem({ ...host, directories: structuredClone(host.directories), failure: undefined }),
     bytesOf: (directory, name) => namesIn(directory).get(name)?.visible ?? new Uint8Array(0),
-    replace: (directory, name, bytes) =>
-      void namesIn(directory).set(name, { visible: bytes, durable: bytes.slice(), unsynced: [] }),
-    remove: (directory, name) => void namesIn(directory).delete(name),
+    replace: (directory, name, bytes) => {
+      namesIn(directory).set(name, { visible: bytes, durable: bytes.slice(), unsynced: [] })
+    },
+    remove: (directory, name) => {
+      namesIn(directory).delete(name)
+    },
     namesOf: (directory) => Array.from(namesIn(directory).keys())
   }
 }
 
-const directoryOf = (machine: Machine, path: string): Directory => {
-  const known = machine.directories.get(path)
+const getOrMakeDirectory = (host: Host, path: string): Directory => {
+  const known = host.directories.get(path)
   if (known !== undefined) return known
   const directory: Directory = { names: new Map(), durableNames: new Map(), owner: undefined }
-  machine.directories.set(path, directory)
+  host.directories.set(path, directory)
   return directory
 }
 
-const endLife = (machine: Machine): void => {
-  machine.life++
-  machine.powerOffAt = Infinity
-  machine.failure = undefined
-  for (const directory of machine.directories.values()) directory.owner = undefined
+/** Becomes true as soon as the operation during which the power fails has begun. */
+const isPowerOff = (host: Host): boolean => host.operations > host.powerOffAt
+
+/** Invalidates all open files and directories, releases the locks, and cancels planned failures. */
+const endProcess = (host: Host): void => {
+  host.generation++
+  host.powerOffAt = Infinity
+  host.failure = undefined
+  for (const directory of host.directories.values()) directory.owner = undefined
 }
 
+/** All files of a directory, including removed ones that a power failure could bring back. */
 const inodesOf = ({ durableNames, names }: Directory): ReadonlySet<Inode> =>
   new Set([...names.values(), ...durableNames.values()])
 
-const unsyncedBytes = (machine: Machine): number => {
+const unsyncedBytes = (host: Host): number => {
   let bytes = 0
-  for (const directory of machine.directories.values()) {
+  for (const directory of host.directories.values()) {
     for (const inode of inodesOf(directory)) bytes += MemoryInode.unsyncedBytes(inode)
   }
   return bytes
 }
 
-const restart = (machine: Machine, { bytes, names }: RestartOptions): void => {
-  endLife(machine)
+const restart = (host: Host, { bytes, names }: RestartOptions): void => {
+  endProcess(host)
   let budget = "firstBytes" in bytes ? bytes.firstBytes : Infinity
-  for (const directory of machine.directories.values()) {
+  for (const directory of host.directories.values()) {
     for (const inode of inodesOf(directory)) {
       budget = MemoryInode.crash(inode, bytes, budget)
     }
@@ -154,17 +205,21 @@ const restart = (machine: Machine, { bytes, names }: RestartOptions): void => {
   }
 }
 
+/** Makes the chosen changes of names durable. */
 const keepNames = (directory: Directory, isKept: (name: string) => boolean): void => {
   const { durableNames, names } = directory
+  // First the names that have disappeared, because their files were removed or renamed.
   for (const [name, inode] of Array.from(durableNames)) {
     if (names.has(name)) continue
-    // A renamed file has its old name or the new one.
+    // The new name decides about both halves of a rename, so that the file ends up with one of its two names.
     const newName = Array.from(names).find(([, other]) => other === inode)?.[0]
     if (isKept(newName ?? name)) durableNames.delete(name)
   }
+  // Then the names that exist now.
   for (const [name, inode] of names) if (isKept(name)) durableNames.set(name, inode)
 }
 
+/** An error with a `code`, like those of Node's `fs`. */
 class Errno extends Error {
   readonly code: string
   constructor(code: string, message: string) {
@@ -173,58 +228,73 @@ class Errno extends Error {
   }
 }
 
-/** An operation that changes something. It is counted, and may fail as planned. */
-const changing = <A>(
-  machine: Machine,
-  life: number,
+/**
+ * Runs an operation that changes the disk. `change` is called even if the operation is about to fail, or the
+ * power to go off, because each kind of operation decides for itself what it then leaves behind. It gets the
+ * code of the planned failure, if that is due.
+ */
+const runCounted = <A>(
+  host: Host,
+  generation: number,
   operation: string,
   location: string,
   change: (failure: string | undefined) => A
 ): Effect.Effect<A, StorageError> =>
   Effect.try({
     try: () => {
-      expectAlive(machine, life)
-      const position = machine.operations++
-      const failure = failureAt(machine, position, operation)
+      expectAlive(host, generation)
+      const operationNumber = host.operations
+      host.operations++
+      const failure = triggerFailure(host, operationNumber, operation)
       const result = change(failure)
       if (failure !== undefined) throw new Errno(failure, failure)
-      if (position >= machine.powerOffAt) throw new Errno("POWER", "the power went off")
+      if (operationNumber >= host.powerOffAt) throw new Errno("POWER", "the power went off")
       return result
     },
     catch: ioFailed(operation, location)
   })
 
-const failureAt = ({ failure }: Machine, position: number, operation: string): string | undefined => {
-  if (failure?.at !== position) return undefined
+/** If a failure is planned for this operation, reports it to `onFailure` and returns its error code. */
+const triggerFailure = (
+  { failure }: Host,
+  operationNumber: number,
+  operation: string
+): string | undefined => {
+  if (failure?.at !== operationNumber) return undefined
   failure.onFailure(operation)
   return failure.code
 }
 
-const looking = <A>(machine: Machine, life: number, operation: string, location: string, look: () => A) =>
+/**
+ * Runs an operation that does not change the disk, such as a read. No failure can be planned for it, but it
+ * fails if its process has ended or the power is off.
+ */
+const runUncounted = <A>(host: Host, generation: number, operation: string, location: string, run: () => A) =>
   Effect.try({
     try: () => {
-      expectAlive(machine, life)
-      return look()
+      expectAlive(host, generation)
+      return run()
     },
     catch: ioFailed(operation, location)
   })
 
-const expectAlive = (machine: Machine, life: number): void => {
-  if (machine.life !== life || machine.operations > machine.powerOffAt)
-    throw new Errno("POWER", "the power is off")
+const expectAlive = (host: Host, generation: number): void => {
+  if (host.generation !== generation || isPowerOff(host)) throw new Errno("POWER", "the power is off")
 }
 
-const toReadableDirectory = (machine: Machine, path: string): ReadableDirectory => {
-  const { life } = machine
-  const directory = directoryOf(machine, path)
+const toReadableDirectory = (host: Host, path: string): ReadableDirectory => {
+  const { generation } = host
+  const directory = getOrMakeDirectory(host, path)
   return {
     path,
-    list: looking(machine, life, "list", path, () => Array.from(directory.names.keys())),
+    list: runUncounted(host, generation, "list", path, () => Array.from(directory.names.keys())),
     read: (name) =>
-      looking(machine, life, "read", join(path, name), () => inodeOf(directory, name).visible.slice()),
+      runUncounted(host, generation, "read", join(path, name), () =>
+        inodeOf(directory, name).visible.slice()
+      ),
     openToRead: (name) =>
-      looking(machine, life, "open", join(path, name), () =>
-        toLogFile(machine, inodeOf(directory, name), join(path, name))
+      runUncounted(host, generation, "open", join(path, name), () =>
+        toLogFile(host, inodeOf(directory, name), join(path, name))
       )
   }
 }
@@ -235,42 +305,50 @@ const inodeOf = (directory: Directory, name: string): Inode => {
   return inode
 }
 
-const toLogDirectory = (machine: Machine, path: string): LogDirectory => {
-  const { life } = machine
-  const directory = directoryOf(machine, path)
-  /** A change of names has no effect if it fails or the power is off. */
-  const rename = (operation: string, name: string, change: () => void) =>
-    changing(machine, life, operation, join(path, name), (failure) => {
-      if (failure === undefined && machine.operations <= machine.powerOffAt) change()
+const toLogDirectory = (host: Host, path: string): LogDirectory => {
+  const { generation } = host
+  const directory = getOrMakeDirectory(host, path)
+  /**
+   * Runs a rename, a removal or an fsync of the directory. It has no effect if it fails, or if the power
+   * fails during it.
+   */
+  const changeNames = (operation: string, name: string, change: () => void) =>
+    runCounted(host, generation, operation, join(path, name), (failure) => {
+      if (failure === undefined && !isPowerOff(host)) change()
     })
 
   return {
-    ...toReadableDirectory(machine, path),
-    lock: Effect.asVoid(Effect.acquireRelease(lock(directory, path), unlock(machine, directory))),
-    sign: (owner) => looking(machine, life, "sign", path, () => void (directory.owner = owner)),
+    ...toReadableDirectory(host, path),
+    lock: Effect.asVoid(Effect.acquireRelease(lock(directory, path), unlock(host, directory))),
+    sign: (owner) =>
+      runUncounted(host, generation, "sign", path, () => {
+        directory.owner = owner
+      }),
     create: (name, bytes) =>
-      changing(machine, life, "open", join(path, name), (failure) => {
+      runCounted(host, generation, "open", join(path, name), (failure) => {
         if (directory.names.has(name)) throw new Errno("EEXIST", `${name} exists`)
+        // A creation that fails leaves an empty file behind.
         const inode = MemoryInode.make(failure === undefined ? bytes : 0)
         directory.names.set(name, inode)
-        return toLogFile(machine, inode, join(path, name))
+        return toLogFile(host, inode, join(path, name))
       }),
     open: (name) =>
-      looking(machine, life, "open", join(path, name), () =>
-        toLogFile(machine, inodeOf(directory, name), join(path, name))
+      runUncounted(host, generation, "open", join(path, name), () =>
+        toLogFile(host, inodeOf(directory, name), join(path, name))
       ),
     rename: (from, to) =>
-      rename("rename", from, () => {
+      changeNames("rename", from, () => {
         directory.names.set(to, inodeOf(directory, from))
         directory.names.delete(from)
       }),
     remove: (name) =>
-      rename("remove", name, () => {
+      changeNames("remove", name, () => {
+        // This throws if there is no such file.
         inodeOf(directory, name)
         directory.names.delete(name)
       }),
     space: Effect.succeed({ volumeBytes: 0, freeBytes: Infinity }),
-    sync: rename("sync", "", () => {
+    sync: changeNames("sync", "", () => {
       directory.durableNames = new Map(directory.names)
     })
   }
@@ -287,34 +365,39 @@ const lock = (directory: Directory, path: string) =>
     return Effect.void
   })
 
-const unlock = (machine: Machine, directory: Directory) => {
-  const { life } = machine
+/**
+ * Returns the finalizer of a lock. It does nothing after a restart or kill, because a new process may hold
+ * the lock by then.
+ */
+const unlock = (host: Host, directory: Directory) => {
+  const { generation } = host
   return () =>
     Effect.sync(() => {
-      if (machine.life === life) directory.owner = undefined
+      if (host.generation === generation) directory.owner = undefined
     })
 }
 
-const toLogFile = (machine: Machine, inode: Inode, path: string): LogFile => {
-  const { life } = machine
+const toLogFile = (host: Host, inode: Inode, path: string): LogFile => {
+  const { generation } = host
   return {
-    sizeBytes: looking(machine, life, "look at", path, () => inode.visible.byteLength),
+    sizeBytes: runUncounted(host, generation, "look at", path, () => inode.visible.byteLength),
     read: (position, bytes, into = new Uint8Array(bytes)) =>
-      looking(machine, life, "read", path, () => {
+      runUncounted(host, generation, "read", path, () => {
         const found = inode.visible.subarray(position, position + bytes)
         into.set(found)
         return into.subarray(0, found.byteLength)
       }),
     truncate: (bytes) =>
-      changing(machine, life, "truncate", path, (failure) => {
-        if (failure === undefined) MemoryInode.cut(inode, bytes)
+      runCounted(host, generation, "truncate", path, (failure) => {
+        if (failure === undefined) MemoryInode.truncate(inode, bytes)
       }),
     write: (parts, position) =>
-      changing(machine, life, "write", path, (failure) => {
+      runCounted(host, generation, "write", path, (failure) => {
         if (failure === undefined) MemoryInode.write(inode, parts, position)
       }),
-    sync: changing(machine, life, "fsync", path, (failure) => {
-      if (machine.operations > machine.powerOffAt) return
+    sync: runCounted(host, generation, "fsync", path, (failure) => {
+      // If the power fails during an fsync, the bytes stay unsynced, and `restart` decides which survive.
+      if (isPowerOff(host)) return
       MemoryInode.sync(inode, failure !== undefined)
     }),
     close: Effect.void
