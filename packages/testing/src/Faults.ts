@@ -1,6 +1,6 @@
 /**
- * Fault injection for tests: what links do to messages, what disks do in a crash, and the random numbers
- * behind both.
+ * Fault injection for tests: settings for network links that delay or lose messages, simulated disks that can
+ * fail or lose their power, and the seeded random numbers that make such faults repeatable.
  *
  * @since 0.1.0
  */

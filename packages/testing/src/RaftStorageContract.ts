@@ -9,8 +9,9 @@
  * }
  * ```
  *
- * The cases for retained entries need a store that is not short of space. If it deletes whole files, they
- * must be smaller than 64 MiB.
+ * Some cases test _retained entries_: compacted entries that a store keeps, so that a peer can catch up
+ * without a snapshot. They need a store that is not short of space. If the store deletes such entries a whole
+ * file at a time, its files must be smaller than 64 MiB.
  *
  * @since 0.1.0
  */
@@ -57,8 +58,11 @@ import {
  */
 export interface ContractOptions<R = never> {
   /**
-   * "Many": the service has a store for each owner. "One": its stores belong to the first node that opens
-   * one.
+   * Whose stores the service can hold. The owner of a store is a cluster name, a group and a node id.
+   *
+   * - "Many": the service keeps a separate store for each owner.
+   * - "One": its stores belong to the first node that opens one, as in a data directory. It must refuse another
+   *   node or cluster with `ForeignStore`.
    */
   readonly homes: "Many" | "One"
   /** Simulates a power failure: everything that was not durable is lost, and the open store is closed. */
@@ -79,11 +83,11 @@ const schema = OptionSchema.struct<ContractOptions>()({
 export const cases = <R = never>(options: ContractOptions<R>): ReadonlyArray<ContractCase<R>> => [
   ...[...shortScripts, ...LogBaseScripts.shortScripts].map((script) => ({
     name: script.name,
-    run: writeReopening(script)
+    run: checkAfterEachBatch(script)
   })),
   ...[...longScripts, ...LogBaseScripts.longScripts].map((script) => ({
     name: script.name,
-    run: writeThrough(script)
+    run: checkAfterLastBatch(script)
   })),
   ...sessionCases,
   ...IdentityContract.cases,
@@ -102,14 +106,24 @@ export const cases = <R = never>(options: ContractOptions<R>): ReadonlyArray<Con
       ])
 ]
 
-const writeThrough = ({ batches }: StorageScript) =>
+// The cases below are written with the helpers of `StorageContractKit` and `StorageScripts`:
+//
+// - `session(owner, use)` opens a store while `use` runs, and then closes it. `home` is the usual owner, n1.
+// - `block(firstIndex, term, count = 1)` makes log entries.
+// - `append(…)`, `truncate(fromIndex, …)` and `vote(term, votedFor, …)` each make a batch of such blocks.
+// - `knowing(commitIndex, batch)` adds a commit index to a batch.
+// - `sumOf(batches)` is what a correct store contains after those batches, according to `StorageModel`.
+// - A _script_ is a named list of batches.
+
+/** Writes a whole script in one session, and checks what the reopened store has recovered. */
+const checkAfterLastBatch = ({ batches }: StorageScript) =>
   Effect.andThen(
     session(home, (store) => writeAll(store, batches)),
     expectReopened(sumOf(batches))
   )
 
-/** Closes and reopens the store after each batch. */
-const writeReopening = ({ batches }: StorageScript) =>
+/** Closes and reopens the store after each batch of a script, and checks what it has recovered each time. */
+const checkAfterEachBatch = ({ batches }: StorageScript) =>
   Effect.gen(function* () {
     let expected = StorageModel.empty
     for (const batch of batches) {
@@ -121,15 +135,20 @@ const writeReopening = ({ batches }: StorageScript) =>
     yield* expectReopened(expected)
   })
 
-const expectRefused = (misfit: WriteBatch, what: string) =>
+/**
+ * Checks that the store refuses `invalidBatch` with a defect, and that the batch leaves no trace. Before that
+ * batch, the log has the entries 1 to 3 of term 1, and the commit index is 2.
+ */
+const expectRefused = (invalidBatch: WriteBatch, what: string) =>
   Effect.gen(function* () {
     const written = [knowing(2, append(block(1, 1, 3)))]
     yield* session(home, (store) =>
-      Effect.andThen(writeAll(store, written), expectDefect(store.write(misfit), what))
+      Effect.andThen(writeAll(store, written), expectDefect(store.write(invalidBatch), what))
     )
     yield* expectReopened(sumOf(written))
   })
 
+/** Opening, locking and closing a store, and the batches that it must refuse. */
 const sessionCases: ReadonlyArray<ContractCase> = [
   { name: "is empty when new: term 0, no vote, no entry", run: expectReopened(StorageModel.empty) },
   {
@@ -145,6 +164,7 @@ const sessionCases: ReadonlyArray<ContractCase> = [
     })
   },
   {
+    // `store.recovered` is what the store contained when it was opened, which here is nothing.
     name: "does not change the recovered state while it writes",
     run: session(home, (store) =>
       Effect.andThen(
@@ -167,10 +187,10 @@ const sessionCases: ReadonlyArray<ContractCase> = [
     name: "keeps its lock after a second open was refused",
     run: session(home, (store) =>
       Effect.gen(function* () {
-        const second = session(home, () => Effect.void)
-        yield* expectReason(second, "StoreLocked", "a second open")
+        const openAgain = session(home, () => Effect.void)
+        yield* expectReason(openAgain, "StoreLocked", "a second open")
         yield* store.write(append(block(1, 1)))
-        yield* expectReason(second, "StoreLocked", "a third open")
+        yield* expectReason(openAgain, "StoreLocked", "a third open")
       })
     )
   },
@@ -200,24 +220,27 @@ const sessionCases: ReadonlyArray<ContractCase> = [
   }
 ]
 
+/** For a service that keeps a separate store for each owner. */
 const manyHomesCases: ReadonlyArray<ContractCase> = [
   {
     name: "keeps the nodes, groups and clusters apart",
     run: Effect.gen(function* () {
+      // The other owners each differ from `home` in one part: the node, the group or the cluster.
       const owners = [
         home,
         ownerOf("n2"),
         ownerOf("n1", GroupId.make("other")),
         ownerOf("n1", defaultGroup, "another")
       ]
-      const batchesOf = (position: number) => [
-        vote(position + 1, `n${position}`, block(1, position + 1, position + 2))
+      // Each owner gets a different term, vote and number of entries, so that any mix-up shows.
+      const batchesOf = (ownerIndex: number) => [
+        vote(ownerIndex + 1, `n${ownerIndex}`, block(1, ownerIndex + 1, ownerIndex + 2))
       ]
-      for (const [position, owner] of owners.entries()) {
-        yield* session(owner, (store) => writeAll(store, batchesOf(position)))
+      for (const [ownerIndex, owner] of owners.entries()) {
+        yield* session(owner, (store) => writeAll(store, batchesOf(ownerIndex)))
       }
-      for (const [position, owner] of owners.entries()) {
-        yield* expectReopened(sumOf(batchesOf(position)), owner)
+      for (const [ownerIndex, owner] of owners.entries()) {
+        yield* expectReopened(sumOf(batchesOf(ownerIndex)), owner)
       }
     })
   },
@@ -238,7 +261,10 @@ const manyHomesCases: ReadonlyArray<ContractCase> = [
   }
 ]
 
-const foreign = (what: string, owner: StoreOwner): ContractCase => ({
+/**
+ * The case that `owner` cannot open a store that belongs to `home`. `what` says how the two owners differ.
+ */
+const foreignOwnerCase = (what: string, owner: StoreOwner): ContractCase => ({
   name: `refuses another ${what} and changes nothing`,
   run: Effect.gen(function* () {
     const batches = [vote(1, "n1", block(1, 1, 3))]
@@ -252,11 +278,13 @@ const foreign = (what: string, owner: StoreOwner): ContractCase => ({
   })
 })
 
+/** For a service whose stores belong to a single node. */
 const oneHomeCases: ReadonlyArray<ContractCase> = [
-  foreign("node", ownerOf("n2")),
-  foreign("cluster", ownerOf("n1", defaultGroup, "another"))
+  foreignOwnerCase("node", ownerOf("n2")),
+  foreignOwnerCase("cluster", ownerOf("n1", defaultGroup, "another"))
 ]
 
+/** For a service whose test can simulate a power failure. */
 const powerCases = <R>(
   losePower: (owner: StoreOwner) => Effect.Effect<void, never, R>
 ): ReadonlyArray<ContractCase<R>> => [
@@ -269,16 +297,18 @@ const powerCases = <R>(
         truncate(2, block(2, 2)),
         append(block(3, 2, 2))
       ]
-      for (let written = 0; written <= batches.length; written++) {
-        const before = sumOf(batches.slice(0, Math.max(0, written - 1)))
+      // Each round writes one more batch and then cuts the power. The first round writes nothing.
+      for (let countAfter = 0; countAfter <= batches.length; countAfter++) {
+        const countBefore = Math.max(0, countAfter - 1)
+        const before = sumOf(batches.slice(0, countBefore))
         yield* session(home, (store) =>
           Effect.gen(function* () {
             yield* expectStored(before, store, "after a power failure")
-            yield* writeAll(store, batches.slice(Math.max(0, written - 1), written))
+            yield* writeAll(store, batches.slice(countBefore, countAfter))
             yield* losePower(home)
           })
         )
-        yield* expectReopened(sumOf(batches.slice(0, written)))
+        yield* expectReopened(sumOf(batches.slice(0, countAfter)))
       }
     })
   },

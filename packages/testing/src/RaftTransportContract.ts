@@ -1,9 +1,11 @@
 /**
  * The requirements for every `RaftTransport`, as named effects for any test runner.
  *
- * A message arrives unchanged or not at all, messages on a working link arrive in order, messages from other
- * clusters do not arrive, and `send` never waits. The cases use only the port, and wait for events, never for
- * a fixed time. So if a message never arrives, the case ends with the timeout of your test runner.
+ * The main requirements are that a message arrives unchanged or not at all, that messages on a working link
+ * arrive in order, that messages from other clusters do not arrive, and that `send` never waits.
+ *
+ * The cases use only the `RaftTransport` interface. They wait for events, and never for a fixed time. So if a
+ * message never arrives, the case ends with the timeout of your test runner.
  *
  * ```ts
  * for (const { name, run } of RaftTransportContract.cases(myNetwork)) it.live(name, () => run)
@@ -40,7 +42,8 @@ import type { Case, ContractViolation } from "./Contract.ts"
 export type { Site } from "./internal/contracts/TransportContractNode.ts"
 
 /**
- * Creates a new network, and returns an effect that creates one site on it per node.
+ * Creates a new network, and returns an effect that adds a site to that network each time it runs. A site is
+ * what one node needs: a transport, and the address at which its peers reach it.
  *
  * @since 0.1.0
  * @category models
@@ -61,163 +64,186 @@ export const cases = (network: Network): ReadonlyArray<Case<TransportError>> =>
 
 interface Requirement {
   readonly name: string
-  readonly test: (site: Sites) => Effect.Effect<void, ContractViolation | TransportError, Scope.Scope>
+  readonly test: (newSite: Sites) => Effect.Effect<void, ContractViolation | TransportError, Scope.Scope>
 }
 
-// --- requirements --------------------------------------------------------------------------------------
-
+/**
+ * The cases are written with the helpers of `TransportContractNode`:
+ *
+ * - `a`, `b` and `c` are node ids. `open(site, id, peers)` opens a node, and `pair` opens and connects `a` and
+ *   `b`.
+ * - A _probe_ is a message that only tests whether a link works. `connect` sends probes until they arrive in
+ *   both directions. A node's `receive` and `waiting` ignore them, but its `hasReceivedFrom` counts them.
+ * - `node.send` is the transport's own method, which returns whether it has accepted the message. The function
+ *   `send` repeats it until the message is accepted.
+ * - `numbered(n)` is a small message, and `append(n, size)` one with a payload of `size` bytes. Both differ for
+ *   each `n`.
+ */
 const requirements: ReadonlyArray<Requirement> = [
   {
     name: "a message of any kind arrives unchanged",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, b: other } = yield* pair(site)
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, b: nodeB } = yield* pair(newSite)
       const messages = yield* Effect.orDie(Arbitrary.sampleEffect(raftMessage, { count: 300, seed: 7 }))
+      // Skip any message that looks like a probe, because `receive` would never return it.
       for (const message of messages.filter((message) => !isProbe(message))) {
-        yield* send(one, b, message)
-        yield* expectSame(yield* other.receive(a), message)
+        yield* send(nodeA, b, message)
+        yield* expectSame(yield* nodeB.receive(a), message)
       }
     })
   },
   {
     name: "all messages on a link arrive, in order",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, b: other } = yield* pair(site)
-      for (let round = 0; round < 3000; round++) {
-        yield* send(one, b, numbered(round))
-        yield* send(other, a, numbered(round))
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, b: nodeB } = yield* pair(newSite)
+      const messageCount = 3000
+      for (let round = 0; round < messageCount; round++) {
+        yield* send(nodeA, b, numbered(round))
+        yield* send(nodeB, a, numbered(round))
       }
-      for (let round = 0; round < 3000; round++) {
-        yield* expectSame(yield* other.receive(a), numbered(round))
-        yield* expectSame(yield* one.receive(b), numbered(round))
+      for (let round = 0; round < messageCount; round++) {
+        yield* expectSame(yield* nodeB.receive(a), numbered(round))
+        yield* expectSame(yield* nodeA.receive(b), numbered(round))
       }
     })
   },
   {
     name: "received bytes are not overwritten",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, b: other } = yield* pair(site)
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, b: nodeB } = yield* pair(newSite)
+      // A transport that reuses its read buffer would corrupt earlier messages, so compare them only after
+      // all have arrived. The prime factor scatters their sizes between 0 and 5000 bytes.
+      const messageCount = 400
       const sizeOf = (round: number) => (round * 7919) % 5000
       const received: Array<RaftMessage> = []
-      for (let round = 0; round < 400; round++) yield* send(one, b, append(round, sizeOf(round)))
-      for (let round = 0; round < 400; round++) received.push(yield* other.receive(a))
+      for (let round = 0; round < messageCount; round++) yield* send(nodeA, b, append(round, sizeOf(round)))
+      for (let round = 0; round < messageCount; round++) received.push(yield* nodeB.receive(a))
       for (const [round, message] of received.entries())
         yield* expectSame(message, append(round, sizeOf(round)))
     })
   },
   {
     name: "a two-megabyte message arrives, and so do small ones after it",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, b: other } = yield* pair(site)
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, b: nodeB } = yield* pair(newSite)
       const large = append(1, 2 * 1024 * 1024)
-      yield* send(one, b, large)
-      yield* send(one, b, numbered(2))
-      yield* expectSame(yield* other.receive(a), large)
-      yield* expectSame(yield* other.receive(a), numbered(2))
+      yield* send(nodeA, b, large)
+      yield* send(nodeA, b, numbered(2))
+      yield* expectSame(yield* nodeB.receive(a), large)
+      yield* expectSame(yield* nodeB.receive(a), numbered(2))
     })
   },
   {
     name: "nothing is sent to a node that is not a peer, or to the sender itself",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one } = yield* pair(site)
-      yield* expect(!one.send(c, numbered(1)), "a message to an unknown node was accepted")
-      yield* expect(!one.send(a, numbered(1)), "a message to the sender itself was accepted")
-      yield* expect(one.waiting() === 0, "a message to the sender itself arrived")
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA } = yield* pair(newSite)
+      yield* expect(!nodeA.send(c, numbered(1)), "a message to an unknown node was accepted")
+      yield* expect(!nodeA.send(a, numbered(1)), "a message to the sender itself was accepted")
+      yield* expect(nodeA.waiting() === 0, "a message to the sender itself arrived")
     })
   },
   {
     name: "an added peer is reached, a removed one is not",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, b: other, peers } = yield* pair(site)
-      const sites = { ...peers, c: yield* site }
-      const third = yield* open(sites.c, c, sites)
-      yield* one.setPeers(addresses({ a: sites.a, c: sites.c }))
-      yield* other.setPeers(new Map())
-      yield* connect(one, third)
-      yield* expect(!one.send(b, numbered(1)), "a message to a removed peer was accepted")
-      yield* send(one, c, numbered(2))
-      yield* expectSame(yield* third.receive(a), numbered(2))
-      yield* expect(other.waiting() === 0, "a message to a removed peer arrived")
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, b: nodeB, peers } = yield* pair(newSite)
+      const sites = { ...peers, c: yield* newSite }
+      const nodeC = yield* open(sites.c, c, sites)
+      // Node a replaces its peer b with c. Node b drops a too, because a node may answer one that connects to
+      // it.
+      yield* nodeA.setPeers(addresses({ a: sites.a, c: sites.c }))
+      yield* nodeB.setPeers(new Map())
+      yield* connect(nodeA, nodeC)
+      yield* expect(!nodeA.send(b, numbered(1)), "a message to a removed peer was accepted")
+      yield* send(nodeA, c, numbered(2))
+      yield* expectSame(yield* nodeC.receive(a), numbered(2))
+      yield* expect(nodeB.waiting() === 0, "a message to a removed peer arrived")
     })
   },
   {
     name: "a peer without this node in its configuration is reached and can answer",
-    test: Effect.fnUntraced(function* (site) {
-      const sites = { a: yield* site, b: yield* site }
-      const one = yield* open(sites.a, a, sites, { attributes: { zone: "1" } })
-      const other = yield* open(sites.b, b, {})
-      yield* connect(one, other)
-      yield* expect(other.attributesOf(a)["zone"] === "1", "b did not receive the attributes of a")
-      yield* send(one, b, numbered(1))
-      yield* expectSame(yield* other.receive(a), numbered(1))
-      yield* send(other, a, numbered(2))
-      yield* expectSame(yield* one.receive(b), numbered(2))
+    test: Effect.fnUntraced(function* (newSite) {
+      const sites = { a: yield* newSite, b: yield* newSite }
+      const nodeA = yield* open(sites.a, a, sites, { attributes: { zone: "1" } })
+      // Node b has no peers, like a new node that waits to be added to a cluster.
+      const nodeB = yield* open(sites.b, b, {})
+      yield* connect(nodeA, nodeB)
+      yield* expect(nodeB.attributesOf(a)["zone"] === "1", "b did not receive the attributes of a")
+      yield* send(nodeA, b, numbered(1))
+      yield* expectSame(yield* nodeB.receive(a), numbered(1))
+      yield* send(nodeB, a, numbered(2))
+      yield* expectSame(yield* nodeA.receive(b), numbered(2))
     })
   },
   {
     name: "a closed node sends and receives nothing, and its peers are notified",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, b: other } = yield* pair(site)
-      yield* one.close
-      yield* other.loses(a)
-      yield* expect(!one.send(b, numbered(1)), "a closed node could send")
-      other.send(a, numbered(2))
-      yield* expect(one.waiting() === 0 && other.waiting() === 0, "a closed node sent or received a message")
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, b: nodeB } = yield* pair(newSite)
+      yield* nodeA.close
+      yield* nodeB.loses(a)
+      yield* expect(!nodeA.send(b, numbered(1)), "a closed node could send")
+      nodeB.send(a, numbered(2))
+      yield* expect(
+        nodeA.waiting() === 0 && nodeB.waiting() === 0,
+        "a closed node sent or received a message"
+      )
     })
   },
   {
     name: "peers are notified of their connection, even after one of them has closed and reopened",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, b: other, peers } = yield* pair(site)
-      yield* Effect.all([one.finds(b), other.finds(a)])
-      yield* other.close
-      const again = yield* open(peers.b, b, peers)
-      yield* Effect.all([one.finds(b), again.finds(a)])
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, b: nodeB, peers } = yield* pair(newSite)
+      yield* Effect.all([nodeA.finds(b), nodeB.finds(a)])
+      yield* nodeB.close
+      const reopenedB = yield* open(peers.b, b, peers)
+      yield* Effect.all([nodeA.finds(b), reopenedB.finds(a)])
     })
   },
   {
     name: "a peer that has closed and reopened is reached again",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, b: other, peers } = yield* pair(site)
-      yield* other.close
-      yield* one.loses(b)
-      const again = yield* open(peers.b, b, peers)
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, b: nodeB, peers } = yield* pair(newSite)
+      yield* nodeB.close
+      yield* nodeA.loses(b)
+      const reopenedB = yield* open(peers.b, b, peers)
+      // Messages may be lost until a has reconnected, so send probes until one arrives.
       yield* Effect.repeat(
-        Effect.suspend(() => Effect.as(Effect.yieldNow, one.send(b, probe))),
-        { until: () => again.hasReceivedFrom(a) }
+        Effect.suspend(() => Effect.as(Effect.yieldNow, nodeA.send(b, probe))),
+        { until: () => reopenedB.hasReceivedFrom(a) }
       )
-      yield* send(one, b, numbered(1))
-      yield* expectSame(yield* again.receive(a), numbered(1))
-      yield* send(again, a, numbered(2))
-      yield* expectSame(yield* one.receive(b), numbered(2))
+      yield* send(nodeA, b, numbered(1))
+      yield* expectSame(yield* reopenedB.receive(a), numbered(1))
+      yield* send(reopenedB, a, numbered(2))
+      yield* expectSame(yield* nodeA.receive(b), numbered(2))
     })
   },
   {
     name: "peers receive each other's attributes",
-    test: Effect.fnUntraced(function* (site) {
-      const sites = { a: yield* site, b: yield* site }
-      const one = yield* open(sites.a, a, sites, {
+    test: Effect.fnUntraced(function* (newSite) {
+      const sites = { a: yield* newSite, b: yield* newSite }
+      const nodeA = yield* open(sites.a, a, sites, {
         attributes: { http: "http://127.0.0.1:8001/", zone: "é" }
       })
-      const other = yield* open(sites.b, b, sites)
-      yield* expect(Object.keys(one.attributesOf(c)).length === 0, "an unknown node has attributes")
-      yield* connect(one, other)
-      const { http, zone } = other.attributesOf(a)
+      const nodeB = yield* open(sites.b, b, sites)
+      yield* expect(Object.keys(nodeA.attributesOf(c)).length === 0, "an unknown node has attributes")
+      yield* connect(nodeA, nodeB)
+      const { http, zone } = nodeB.attributesOf(a)
       yield* expect(
         http === "http://127.0.0.1:8001/" && zone === "é",
         "b did not receive the attributes of a"
       )
-      yield* expect(Object.keys(one.attributesOf(b)).length === 0, "b has attributes that it did not set")
+      yield* expect(Object.keys(nodeA.attributesOf(b)).length === 0, "b has attributes that it did not set")
     })
   },
   {
-    // Bootstrap members learn each other's identity from introductions, so without them no cluster is ever
-    // created.
+    // An _introduction_ is what a node tells a peer about itself when they connect. Bootstrap members learn
+    // each other's identity from introductions, so without them no cluster is ever created.
     name: "peers receive each other's introductions before any message, and again after reintroduce",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, b: other } = yield* pair(site)
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, b: nodeB } = yield* pair(newSite)
+      // The introduction of a test node ends with the number of times that it has been changed.
       for (const [from, to] of [
-        [one, other],
-        [other, one]
+        [nodeA, nodeB],
+        [nodeB, nodeA]
       ] as const) {
         yield* expect(
           to.introductionOf(from.id) === `${from.id} to ${to.id}, number 0`,
@@ -235,61 +261,66 @@ const requirements: ReadonlyArray<Requirement> = [
   },
   {
     name: "no message arrives from a peer whose introduction is refused",
-    test: Effect.fnUntraced(function* (site) {
-      const sites = { a: yield* site, b: yield* site, c: yield* site }
-      const refused = yield* open(sites.a, a, sites)
-      const other = yield* open(sites.b, b, sites, { refuses: a })
-      const knock = Effect.suspend(() => Effect.as(Effect.yieldNow, refused.send(b, probe)))
-      yield* Effect.forkScoped(Effect.forever(knock))
-      while (other.introductionOf(a) === undefined && !other.hasReceivedFrom(a)) yield* Effect.yieldNow
-      // A new connection takes longer than a message on the refused one would.
-      yield* connect(other, yield* open(sites.c, c, sites))
+    test: Effect.fnUntraced(function* (newSite) {
+      const sites = { a: yield* newSite, b: yield* newSite, c: yield* newSite }
+      const nodeA = yield* open(sites.a, a, sites)
+      const nodeB = yield* open(sites.b, b, sites, { refuses: a })
+      const sendProbe = Effect.suspend(() => Effect.as(Effect.yieldNow, nodeA.send(b, probe)))
+      yield* Effect.forkScoped(Effect.forever(sendProbe))
+      // Wait until a has reached b, with its introduction or, wrongly, with a probe.
+      while (nodeB.introductionOf(a) === undefined && !nodeB.hasReceivedFrom(a)) yield* Effect.yieldNow
+      // Give a probe the time to get through, without waiting for a fixed time: connecting a third node takes
+      // longer than a message on the refused connection would.
+      const nodeC = yield* open(sites.c, c, sites)
+      yield* connect(nodeB, nodeC)
       yield* expect(
-        !other.hasReceivedFrom(a),
+        !nodeB.hasReceivedFrom(a),
         "a message arrived although onIntroduced had returned a refusal"
       )
     })
   },
   {
     name: "the address of a site is valid",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, peers } = yield* pair(site)
-      const problem = one.validateAddress(peers.b.address)
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, peers } = yield* pair(newSite)
+      const problem = nodeA.validateAddress(peers.b.address)
       yield* expect(problem === undefined, `validateAddress refuses "${peers.b.address}": ${problem}`)
     })
   },
   {
     name: "nodes of another cluster or group are not reached",
-    test: Effect.fnUntraced(function* (site) {
-      const elsewhere: ReadonlyArray<Partial<EndpointOptions>> = [
+    test: Effect.fnUntraced(function* (newSite) {
+      const foreignOptions: ReadonlyArray<Partial<EndpointOptions>> = [
         { clusterName: ClusterName.make("other") },
         { groupId: GroupId.make("other") }
       ]
-      for (const options of elsewhere) {
-        const sites = { a: yield* site, b: yield* site, c: yield* site }
-        const one = yield* open(sites.a, a, sites)
+      for (const options of foreignOptions) {
+        const sites = { a: yield* newSite, b: yield* newSite, c: yield* newSite }
+        const nodeA = yield* open(sites.a, a, sites)
         const foreign = yield* open(sites.b, b, sites, options)
-        const third = yield* open(sites.c, c, sites)
-        one.send(b, numbered(1))
+        const nodeC = yield* open(sites.c, c, sites)
+        nodeA.send(b, numbered(1))
         foreign.send(a, numbered(1))
-        yield* connect(one, third)
+        // Connecting a third node gives those two messages the time to arrive, if the transport lets them.
+        yield* connect(nodeA, nodeC)
         yield* expect(
-          !foreign.hasReceivedFrom(a) && !one.hasReceivedFrom(b),
+          !foreign.hasReceivedFrom(a) && !nodeA.hasReceivedFrom(b),
           "a message reached another cluster or group"
         )
-        yield* Effect.forEach([one, foreign, third], (node) => node.close, { discard: true })
+        yield* Effect.forEach([nodeA, foreign, nodeC], (node) => node.close, { discard: true })
       }
     })
   },
   {
     name: "sending many messages to an unreachable peer neither blocks nor delays the others",
-    test: Effect.fnUntraced(function* (site) {
-      const { a: one, b: other, peers } = yield* pair(site)
-      yield* one.setPeers(addresses({ ...peers, c: yield* site }))
+    test: Effect.fnUntraced(function* (newSite) {
+      const { a: nodeA, b: nodeB, peers } = yield* pair(newSite)
+      // No node is ever opened at the site of c, so the 20 MB that are sent to it cannot be delivered.
+      yield* nodeA.setPeers(addresses({ ...peers, c: yield* newSite }))
       const message = append(0, 1000)
-      for (let sent = 0; sent < 20_000; sent++) one.send(c, message)
-      yield* send(one, b, numbered(1))
-      yield* expectSame(yield* other.receive(a), numbered(1))
+      for (let sent = 0; sent < 20_000; sent++) nodeA.send(c, message)
+      yield* send(nodeA, b, numbered(1))
+      yield* expectSame(yield* nodeB.receive(a), numbered(1))
     })
   }
 ]

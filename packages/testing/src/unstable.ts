@@ -1,6 +1,6 @@
 /**
- * The internals that the command needs: `sim` runs seeds on threads of its own and takes leases, and `chaos`
- * reports operations as JSON.
+ * The internals that the `effect-raft` CLI needs. Its subcommand `sim` simulates seeds on threads of its own,
+ * with a workload that takes leases. Its subcommand `chaos` reports operations as JSON.
  *
  * **Not for applications or adapters.** Anything here may change in any release, even a patch release.
  *

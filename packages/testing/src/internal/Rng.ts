@@ -8,17 +8,23 @@ export const hashText = (text: string): number => {
 }
 
 /**
- * A small random number generator (mulberry32). The same seed gives the same numbers on every machine.
+ * A small random number generator (mulberry32). The same seed gives the same numbers on every host.
  *
  * @since 0.1.0
  * @category models
  */
 export class Rng {
+  /** A 32-bit counter. Each draw advances it by a constant, and scrambles its bits to get the result. */
   private state = 0
 
-  /** Sets the state for message `number` of the link with this seed. */
-  reset(linkSeed: number, number: number): void {
-    this.state = (linkSeed + Math.imul(number, 0x9e3779b1)) | 0
+  /**
+   * Restarts the generator on one of the many sequences of `seed`. For example, the simulated network uses
+   * one seed for each link and one sequence for each message, so that the faults of a message do not depend
+   * on how many numbers were drawn for other messages.
+   */
+  reset(seed: number, sequence: number): void {
+    // The factor is a prime near 2^32 divided by the golden ratio. It puts consecutive sequences far apart.
+    this.state = (seed + Math.imul(sequence, 0x9e3779b1)) | 0
     this.next()
   }
 
@@ -30,7 +36,7 @@ export class Rng {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 0x1_0000_0000
   }
 
-  /** True with this probability, from 0 to 1. */
+  /** True with this probability, from 0 to 1. A probability of 0 draws no number. */
   happens(probability: number): boolean {
     return probability > 0 && this.next() < probability
   }
@@ -40,7 +46,7 @@ export class Rng {
     return Math.floor(this.next() * bound)
   }
 
-  /** An integer in the range, both ends included. */
+  /** An integer in the range, both ends included. A range with a single value draws no number. */
   within([least, most]: readonly [number, number]): number {
     return least >= most ? least : least + this.below(most - least + 1)
   }

@@ -1,6 +1,13 @@
 /**
- * The application inside one run of a node: a Layer that is built with the node's services, and ends with the
- * node.
+ * Runs the user's application inside a node of a test cluster. The application is a Layer that is built with
+ * the node's services. `NodeLifecycle` starts it anew for each _run_ of the node, which lasts from a start of
+ * the node to its next stop or kill.
+ *
+ * An application ends in one of two ways:
+ *
+ * - Gracefully, with `stop`. Its finalizers run while the node still works.
+ * - As if its process had died, with `kill` and then `release`. A real process would run no finalizers. Here
+ *   they must run to end the application's fibers, so they run only after the node has closed.
  */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -17,31 +24,44 @@ import { afterEachSleep } from "../time/Time.ts"
 
 export interface Options {
   readonly layer: Layer.Layer<never, unknown, unknown>
-  /** The services of the test. */
+  /** The services of the test, which provide whatever else the layer requires. */
   readonly context: Context.Context<never>
   /**
-   * The services of the node. They are told whether this run has been killed, and get a seed that is its own.
+   * Makes the services that the node provides to the layer.
    */
   readonly services: (run: Run) => Effect.Effect<Context.Context<never>, never, Scope.Scope>
   readonly clock: Clock.Clock
   readonly seed: string
 }
 
+/** What the node's services need to know about the run that they are made for. */
 export interface Run {
+  /** Differs from one run to the next. */
   readonly seed: string
   readonly isKilled: () => boolean
 }
 
 export interface NodeApp {
-  /** Builds the layer. That may need a leader, and so other nodes and time. */
+  /**
+   * The fiber that builds the layer. `start` does not wait for it, because the layer may need a leader. The
+   * test must then start other nodes and advance the clock first.
+   */
   readonly building: Fiber.Fiber<Context.Context<never>, unknown>
+  /**
+   * Runs the handler of a call that has arrived over the simulated `Network`. Returns `undefined` unless the
+   * layer has been built. The effect yields the handler's exit, or `undefined` if the caller gets no reply:
+   * the handler has died or was interrupted, or the application was stopped or killed first.
+   */
   readonly serve: Host["serve"]
   /**
-   * Waits for the finalizers, while the node still runs. The wait ends if the application is killed
-   * meanwhile.
+   * Runs the application's finalizers and waits for them. Call it before the node closes. The wait ends early
+   * if the application is killed in the meantime.
    */
   readonly stop: Effect.Effect<void>
-  /** Stops its timers and its calls. Close the node next, so that the finalizers cannot reach the cluster. */
+  /**
+   * Stops the application's timers and its calls on the `Network`. Close the node next, and only then call
+   * `release`, so that the finalizers cannot reach the cluster.
+   */
   readonly kill: () => void
   /** Runs the finalizers of an application that was killed, and does not wait for them. */
   readonly release: Effect.Effect<void>
@@ -49,54 +69,57 @@ export interface NodeApp {
 
 export const start = Effect.fnUntraced(function* ({ clock, context, layer, seed, services }: Options) {
   const scope = yield* Scope.make()
+  /** Completed by both `stop` and `kill`. Its value is what `serve` yields for a call without a reply. */
   const ended = Deferred.makeUnsafe<undefined>()
   const killed = Deferred.makeUnsafe<void>()
   const isKilled = () => Deferred.isDoneUnsafe(killed)
-  // A finalizer that waits delays the interruption of other fibers. No timer may wake those in a dead
-  // process.
-  const mortalClock = afterEachSleep(
+
+  // After a kill, no sleep on this clock returns. Closing the scope would not be enough: a finalizer that
+  // waits delays the interruption of other fibers, and a timer could wake those although their process is
+  // dead.
+  const killableClock = afterEachSleep(
     clock,
     Effect.suspend(() => (isKilled() ? Effect.never : Effect.void))
   )
-  const own = context.pipe(
-    Context.add(Clock.Clock, mortalClock),
+  const appContext = context.pipe(
+    Context.add(Clock.Clock, killableClock),
     Context.add(IsRepeatable, true),
     Context.add(Random.Random, yield* Random.withSeed(Random.Random, seed))
   ) as Context.Context<unknown>
-  const inApp = Effect.provideContext(own)
+  const inApp = Effect.provideContext(appContext)
 
-  const whole = Layer.provideMerge(layer, Layer.effectContext(services({ seed, isKilled })))
-  const building = yield* Effect.forkDetach(inApp(Layer.buildWithScope(Layer.fresh(whole), scope)), {
-    startImmediately: true
-  })
-  const close = Effect.forkDetach(
-    inApp(Effect.andThen(Fiber.interrupt(building), Scope.close(scope, Exit.void))),
-    {
-      startImmediately: true
-    }
-  )
+  const withNodeServices = Layer.provideMerge(layer, Layer.effectContext(services({ seed, isKilled })))
+  const build = inApp(Layer.buildWithScope(Layer.fresh(withNodeServices), scope))
+  const building = yield* Effect.forkDetach(build, { startImmediately: true })
+
+  // The application closes in a fiber of its own, so that a kill need not wait for its finalizers.
+  const close = inApp(Effect.andThen(Fiber.interrupt(building), Scope.close(scope, Exit.void)))
+  const forkClose = Effect.forkDetach(close, { startImmediately: true })
+
   const app: NodeApp = {
     building,
     serve: (handler) => {
       const built = building.pollUnsafe()
       if (built?._tag !== "Success") return undefined
       return Effect.suspend(() => {
-        const running = Fiber.runIn(Effect.runForkWith(own)(handler(built.value)), scope)
-        const answered = Effect.map(Fiber.await(running), (exit) =>
+        // As on a real server, the handler's fiber belongs to the application, and not to the caller.
+        const handling = Fiber.runIn(Effect.runForkWith(appContext)(handler(built.value)), scope)
+        const reply = Effect.map(Fiber.await(handling), (exit) =>
           Exit.hasInterrupts(exit) || Exit.hasDies(exit) ? undefined : exit
         )
-        return Effect.raceFirst(Deferred.await(ended), answered)
+        return Effect.raceFirst(Deferred.await(ended), reply)
       })
     },
     stop: Effect.gen(function* () {
       yield* Deferred.succeed(ended, undefined)
-      yield* Effect.raceFirst(Deferred.await(killed), Fiber.join(yield* close))
+      const closing = yield* forkClose
+      yield* Effect.raceFirst(Deferred.await(killed), Fiber.join(closing))
     }),
     kill: () => {
       Deferred.doneUnsafe(killed, Effect.void)
       Deferred.doneUnsafe(ended, Effect.undefined)
     },
-    release: Effect.asVoid(close)
+    release: Effect.asVoid(forkClose)
   }
   return app
 })
