@@ -1,6 +1,9 @@
 /**
- * The expected content of a store, computed in the simplest way with an array of entries. The contract
- * compares each store with it, so it shares no code with the stores.
+ * The _model_ of a store: what it must contain after some batches, computed in the simplest way, with an
+ * array of single entries. The storage contract compares each store with the model. So the model applies
+ * batches with code of its own: if it shared `applyBatch` with the stores, a bug there would go unnoticed.
+ *
+ * `StorageWitness` uses only the comparison. Snapshots and the store's identity are not part of the model.
  */
 import * as Bytes from "effect/Bytes"
 import type { HardState, RecoveredState, WriteBatch } from "@effect-raft/core/RaftStorage"
@@ -10,8 +13,10 @@ import { LogEntry, LogIndex, Term } from "@effect-raft/core/unstable"
 /** The content of a store in a form that can be compared. */
 export interface StorageModel {
   readonly hardState: HardState
+  /** The entry just before the first of `entries`. */
   readonly base: EntryId
   readonly entries: ReadonlyArray<LogEntry.LogEntry>
+  /** The highest commit index that a batch has stored. */
   readonly committed: number
 }
 
@@ -25,7 +30,9 @@ export const empty: StorageModel = {
 /** The model after one more batch. */
 export const after = (model: StorageModel, batch: WriteBatch): StorageModel => afterAll(model, [batch])
 
-/** The model after these batches. */
+/**
+ * The model after these batches, which must be valid. A batch first truncates, then compacts, then appends.
+ */
 export const afterAll = (model: StorageModel, batches: ReadonlyArray<WriteBatch>): StorageModel => {
   let { base, committed, hardState } = model
   let entries = model.entries.slice()
@@ -33,7 +40,7 @@ export const afterAll = (model: StorageModel, batches: ReadonlyArray<WriteBatch>
     const { truncateFrom = Infinity } = batch
     hardState = batch.hardState ?? hardState
     committed = Math.max(committed, batch.committed ?? 0)
-    while ((entries.at(-1)?.index ?? 0) >= truncateFrom) entries.pop()
+    while (lastIndexOf(entries) >= truncateFrom) entries.pop()
     if (batch.base !== undefined && batch.base.index >= base.index) {
       base = batch.base
       entries = entries.filter(({ index }) => index > base.index)
@@ -43,18 +50,28 @@ export const afterAll = (model: StorageModel, batches: ReadonlyArray<WriteBatch>
   return { hardState, base, entries, committed }
 }
 
-/** All entries since the last gap, including the compacted ones. A leader's snapshot can leave a gap. */
+/**
+ * The entries that a store could still return after these batches if it retained all those that were
+ * compacted. They are consecutive, but need not begin at index 1: a leader's snapshot can move the base past
+ * the end of the log, and the entries before that gap are dropped.
+ */
 export const toHistory = (batches: ReadonlyArray<WriteBatch>): ReadonlyArray<LogEntry.LogEntry> => {
   const entries: Array<LogEntry.LogEntry> = []
   for (const { base = empty.base, blocks, truncateFrom = Infinity } of batches) {
-    while ((entries.at(-1)?.index ?? 0) >= truncateFrom) entries.pop()
-    if (base.index > (entries.at(-1)?.index ?? 0)) entries.length = 0
+    while (lastIndexOf(entries) >= truncateFrom) entries.pop()
+    const leavesGap = base.index > lastIndexOf(entries)
+    if (leavesGap) entries.length = 0
     entries.push(...blocks.flatMap(LogEntry.entries))
   }
   return entries
 }
 
-/** The model of a recovered state. */
+const lastIndexOf = (entries: ReadonlyArray<LogEntry.LogEntry>): number => entries.at(-1)?.index ?? 0
+
+/**
+ * Converts what a store has recovered into a model. Blocks are split into entries, so that it doesn't matter
+ * how the store has grouped them.
+ */
 export const ofRecovered = (
   recovered: Pick<RecoveredState, "hardState" | "base" | "blocks" | "committed">
 ): StorageModel => ({
@@ -92,6 +109,7 @@ export const difference = (expected: StorageModel, found: StorageModel): string 
 
 const showBase = ({ index, term }: EntryId): string => `index ${index} of term ${term}`
 
+/** Describes how `found` differs from `expected`, or returns `undefined` if it does not. */
 export const entryDifference = (
   expected: LogEntry.LogEntry,
   found: LogEntry.LogEntry

@@ -1,6 +1,13 @@
 /**
- * Write sequences for the storage contract. Each has a name, which states the requirement, and a list of
- * batches. A store passes if it returns what `StorageModel` computes from the batches.
+ * The _scripts_ of the storage contract, and the functions that build their batches, which many other tests
+ * of stores use too. A script has a name, which states a requirement, and a list of batches.
+ * `RaftStorageContract` writes the batches and reopens the store, which must then contain what `StorageModel`
+ * computes from them.
+ *
+ * For example, `[append(block(1, 1, 5)), truncate(3, block(3, 2))]` is two batches. The first appends the
+ * entries 1 to 5 of term 1. The second removes those from index 3 on, and appends one entry of term 2.
+ *
+ * The scripts about compaction are in `LogBaseScripts.ts`.
  */
 import type { HardState, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { LogEntry } from "@effect-raft/core/unstable"
@@ -13,11 +20,14 @@ export interface StorageScript {
   readonly batches: ReadonlyArray<WriteBatch>
 }
 
-/** A payload derived from its index and term, so that a wrong entry is detected. */
-const payloadOf = (index: number, term: number, bytes: number): Uint8Array =>
-  new Uint8Array(bytes).map((_, at) => (index * 31 + term * 101 + at * 7 + 1) & 0xff)
+/**
+ * A payload that depends on the index and term of its entry, so that a case notices if a store mixes up
+ * entries. The factors are arbitrary.
+ */
+const payloadOf = (index: number, term: number, sizeBytes: number): Uint8Array =>
+  new Uint8Array(sizeBytes).map((_, offset) => (index * 31 + term * 101 + offset * 7 + 1) & 0xff)
 
-/** `count` commands of one term, starting at `firstIndex`. */
+/** A block of `count` commands of one term, beginning at `firstIndex`. */
 export const block = (firstIndex: number, term: number, count = 1, payloadBytes = 24): EntryBlock =>
   LogEntry.encodeBlock(
     Array.from({ length: count }, (_, position) => ({
@@ -31,13 +41,16 @@ export const block = (firstIndex: number, term: number, count = 1, payloadBytes 
     }
   )
 
-/** Joins consecutive blocks, like a leader that sends missing entries to a follower. */
+/**
+ * Joins consecutive blocks into one, like a leader that sends missing entries to a follower. The result can
+ * have entries of several terms.
+ */
 export const joined = (...blocks: ReadonlyArray<EntryBlock>): EntryBlock => {
-  const bytes = new Uint8Array(blocks.reduce((total, one) => total + one.bytes.byteLength, 0))
-  let at = 0
-  for (const one of blocks) {
-    bytes.set(one.bytes, at)
-    at += one.bytes.byteLength
+  const bytes = new Uint8Array(blocks.reduce((total, part) => total + part.bytes.byteLength, 0))
+  let offset = 0
+  for (const part of blocks) {
+    bytes.set(part.bytes, offset)
+    offset += part.bytes.byteLength
   }
   const whole = LogEntry.decodeBlock(bytes, blocks[0]!.firstIndex)
   if (whole instanceof LogEntry.MalformedBlock) throw whole
@@ -46,11 +59,13 @@ export const joined = (...blocks: ReadonlyArray<EntryBlock>): EntryBlock => {
 
 export const append = (...blocks: ReadonlyArray<EntryBlock>): WriteBatch => ({ blocks })
 
+/** A batch that removes the entries from index `from` on, and then appends `blocks`. */
 export const truncate = (from: number, ...blocks: ReadonlyArray<EntryBlock>): WriteBatch => ({
   truncateFrom: from as LogIndex,
   blocks
 })
 
+/** A batch that stores a term and a vote, and appends `blocks`. */
 export const vote = (
   term: number,
   votedFor: string | null,
@@ -60,7 +75,10 @@ export const vote = (
   blocks
 })
 
-/** Moves the beginning of the log to after this entry. */
+/**
+ * A batch that compacts the log, so that it begins after the entry with this index and term, and then appends
+ * `blocks`.
+ */
 export const beginAfter = (
   index: number,
   term: number,
@@ -70,7 +88,7 @@ export const beginAfter = (
   blocks
 })
 
-/** Adds a commit index to `batch`. */
+/** The same batch, written by a node that knows that the entries up to `committed` are committed. */
 export const knowing = (committed: number, batch: WriteBatch): WriteBatch => ({
   ...batch,
   committed: committed as LogIndex
@@ -81,11 +99,12 @@ export const hardState = (term: number, votedFor: string | null): HardState => (
   votedFor: votedFor === null ? null : NodeId.make(votedFor)
 })
 
-/** The entries from `from` to `to` of a block. */
-export const cut = (from: number, to: number, of: EntryBlock) =>
-  LogEntry.slice(of, from as LogIndex, to as LogIndex)
+/** The part of a block from index `from` up to and including `to`. */
+export const cut = (from: number, to: number, whole: EntryBlock) =>
+  LogEntry.slice(whole, from as LogIndex, to as LogIndex)
 
-const mixedKinds = LogEntry.encodeBlock(
+/** Entries of three kinds, with a timestamp that is not an integer. */
+const mixedKindsBlock = LogEntry.encodeBlock(
   [
     { kind: "NoOp", payload: new Uint8Array(0) },
     { kind: "Configuration", payload: new TextEncoder().encode("{}") },
@@ -94,19 +113,19 @@ const mixedKinds = LogEntry.encodeBlock(
   { firstIndex: 1 as LogIndex, term: 1 as Term, timestampMillis: 0.5 }
 )
 
-const noOp = LogEntry.encodeBlock([{ kind: "NoOp", payload: new Uint8Array(0) }], {
+const noOpBlock = LogEntry.encodeBlock([{ kind: "NoOp", payload: new Uint8Array(0) }], {
   firstIndex: 1 as LogIndex,
   term: 1 as Term,
   timestampMillis: 0
 })
 
-const zeros = LogEntry.encodeBlock([{ kind: "Command", payload: new Uint8Array(5000) }], {
+const zerosBlock = LogEntry.encodeBlock([{ kind: "Command", payload: new Uint8Array(5000) }], {
   firstIndex: 1 as LogIndex,
   term: 1 as Term,
   timestampMillis: 0
 })
 
-const hardStates: ReadonlyArray<StorageScript> = [
+const hardStateScripts: ReadonlyArray<StorageScript> = [
   { name: "keeps a term without a vote", batches: [vote(1, null)] },
   { name: "keeps a term and a vote", batches: [vote(3, "n2")] },
   { name: "keeps the later of two votes", batches: [vote(1, "n1"), vote(2, "n3")] },
@@ -125,16 +144,18 @@ const hardStates: ReadonlyArray<StorageScript> = [
   { name: "keeps hard state and entries of one batch", batches: [vote(7, "n1", block(1, 7, 4))] }
 ]
 
-const appends: ReadonlyArray<StorageScript> = [
+const appendScripts: ReadonlyArray<StorageScript> = [
   { name: "keeps one entry", batches: [append(block(1, 1))] },
   { name: "keeps an entry without payload", batches: [append(block(1, 1, 1, 0))] },
-  { name: "keeps a no-op alone", batches: [append(noOp)] },
-  { name: "keeps every kind of entry and its timestamp", batches: [append(mixedKinds)] },
-  { name: "keeps a payload of zeros", batches: [append(zeros), append(block(2, 1))] },
+  { name: "keeps a no-op alone", batches: [append(noOpBlock)] },
+  { name: "keeps every kind of entry and its timestamp", batches: [append(mixedKindsBlock)] },
+  { name: "keeps a payload of zeros", batches: [append(zerosBlock), append(block(2, 1))] },
   { name: "keeps a block of a thousand entries", batches: [append(block(1, 1, 1000))] },
   {
     name: "keeps payloads of every length from 0 to 70",
-    batches: Array.from({ length: 71 }, (_, bytes) => append(block(bytes + 1, 1, 1, bytes)))
+    batches: Array.from({ length: 71 }, (_, payloadBytes) =>
+      append(block(payloadBytes + 1, 1, 1, payloadBytes))
+    )
   },
   {
     name: "keeps a 1 MiB entry",
@@ -164,7 +185,7 @@ const appends: ReadonlyArray<StorageScript> = [
   { name: "accepts an empty batch", batches: [append(), append(block(1, 1)), append()] }
 ]
 
-const truncations: ReadonlyArray<StorageScript> = [
+const truncationScripts: ReadonlyArray<StorageScript> = [
   { name: "removes the last entry", batches: [append(block(1, 1, 5)), truncate(5)] },
   { name: "removes from the middle of a block", batches: [append(block(1, 1, 5)), truncate(3)] },
   {
@@ -200,7 +221,7 @@ const truncations: ReadonlyArray<StorageScript> = [
   },
   {
     name: "votes, removes and appends in one batch",
-    batches: [append(block(1, 1, 5)), { ...truncate(4, block(4, 3)), ...{ hardState: hardState(3, "n2") } }]
+    batches: [append(block(1, 1, 5)), { ...truncate(4, block(4, 3)), hardState: hardState(3, "n2") }]
   },
   { name: "removes twice", batches: [append(block(1, 1, 9)), truncate(7), truncate(4), append(block(4, 2))] },
   {
@@ -219,15 +240,14 @@ const truncations: ReadonlyArray<StorageScript> = [
   },
   {
     name: "overwrites the same index many times",
-    batches: Array.from({ length: 40 }, (_, round) => truncate(2, block(2, round + 1))).toSpliced(
-      0,
-      0,
-      append(block(1, 1))
-    )
+    batches: [
+      append(block(1, 1)),
+      ...Array.from({ length: 40 }, (_, round) => truncate(2, block(2, round + 1)))
+    ]
   }
 ]
 
-const commits: ReadonlyArray<StorageScript> = [
+const commitIndexScripts: ReadonlyArray<StorageScript> = [
   {
     name: "keeps the commit index",
     batches: [append(block(1, 1, 3)), knowing(2, append(block(4, 1))), vote(2, "n1")]
@@ -256,36 +276,42 @@ const commits: ReadonlyArray<StorageScript> = [
 
 /** Short scripts: the store is closed and reopened after each batch. */
 export const shortScripts: ReadonlyArray<StorageScript> = [
-  ...hardStates,
-  ...appends,
-  ...truncations,
-  ...commits
+  ...hardStateScripts,
+  ...appendScripts,
+  ...truncationScripts,
+  ...commitIndexScripts
 ]
 
 /** Long scripts: the store is reopened only at the end. */
 export const longScripts: ReadonlyArray<StorageScript> = [
   {
     name: "keeps three thousand small batches in order",
-    batches: Array.from({ length: 3000 }, (_, position) =>
-      append(block(position + 1, 1 + (position >> 9), 1, 16))
-    )
+    batches: Array.from({ length: 3000 }, (_, round) => {
+      const term = 1 + Math.floor(round / 512)
+      return append(block(round + 1, term, 1, 16))
+    })
   },
   {
     name: "keeps a thousand batches with truncations",
-    batches: Array.from({ length: 1000 }, (_, round) =>
-      truncate(1 + round * 2, block(1 + round * 2, round + 1, 5))
-    )
+    // Each batch replaces the last three entries with five of a new term, so the log grows by two.
+    batches: Array.from({ length: 1000 }, (_, round) => {
+      const firstIndex = 1 + round * 2
+      return truncate(firstIndex, block(firstIndex, round + 1, 5))
+    })
   },
   {
     name: "keeps the last of a thousand terms",
-    batches: Array.from({ length: 1000 }, (_, position) =>
-      vote(position + 1, position % 3 === 0 ? null : `n${position % 3}`)
+    // The terms cycle through no vote, a vote for n1, and a vote for n2.
+    batches: Array.from({ length: 1000 }, (_, round) =>
+      vote(round + 1, round % 3 === 0 ? null : `n${round % 3}`)
     )
   },
   {
     name: "keeps batches of all sizes in order",
-    batches: Array.from({ length: 60 }, (_, position) =>
-      append(block(position + 1, 1, 1, (position * position * 97) % 200_000))
-    )
+    batches: Array.from({ length: 60 }, (_, round) => {
+      // Irregular sizes from 0 to nearly 200 kB.
+      const payloadBytes = (round * round * 97) % 200_000
+      return append(block(round + 1, 1, 1, payloadBytes))
+    })
   }
 ]

@@ -1,6 +1,13 @@
 /**
- * The nodes of the transport contract. Each opens an endpoint, records the calls of its handler, and lets a
- * case wait for them.
+ * The nodes and messages with which `RaftTransportContract` tests a transport. Such a node runs no Raft. It
+ * opens an endpoint, records what the transport reports to its handler, and lets a case wait for that.
+ *
+ * A transport may drop messages until it has connected. So a case first calls {@link connect}, which sends
+ * _probes_ until they get through. A node keeps probes out of its inbox, so that they don't mix with the
+ * messages that the case checks. An _introduction_ is a string in which a node describes itself, and which
+ * the transport delivers to a peer before any message.
+ *
+ * Nothing here has a timeout. If an awaited event never happens, the test runner's timeout ends the case.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -21,7 +28,8 @@ import { fingerprint } from "./RaftMessageArbitrary.ts"
 import { ContractViolation } from "../../Contract.ts"
 
 /**
- * A slot for one open node, and the address at which its peers reach it.
+ * The transport for one node, and the address at which its peers reach it. Only one node is open on a site at
+ * a time.
  *
  * @since 0.1.0
  * @category models
@@ -31,37 +39,54 @@ export interface Site {
   readonly address: PeerAddress
 }
 
-/** Makes the sites of one network. */
+/** Each run of this effect creates another site on the same network. */
 export type Sites = Effect.Effect<Site, TransportError, Scope.Scope>
 
+// The ids of the nodes. No case needs more than three at once.
 export const a = NodeId.make("a")
 export const b = NodeId.make("b")
 export const c = NodeId.make("c")
 
+/** An open endpoint, with a record of what has arrived at it. */
 export interface Node extends Endpoint {
   readonly id: NodeId
-  /** Waits for the next message except probes, and fails if it is not from `from`. */
+  /**
+   * Takes the next message from the inbox, waiting for one if necessary. Fails if its sender is not `from`.
+   */
   readonly receive: (from: NodeId) => Effect.Effect<RaftMessage.RaftMessage, ContractViolation>
-  /** Number of messages that have arrived and were not received, without probes. */
+  /** The number of messages in the inbox, which have arrived but have not been taken with `receive`. */
   readonly waiting: () => number
   /** Whether any message has arrived from `from`, including probes. */
   readonly hasReceivedFrom: (from: NodeId) => boolean
-  /** Waits until the peer is reported found. */
+  /**
+   * Waits for a call of `onPeerFound` for this peer, which may already have happened. It uses up that call,
+   * and the earlier ones for other peers.
+   */
   readonly finds: (peer: NodeId) => Effect.Effect<void>
-  /** Waits until the peer is reported lost. */
+  /** Like `finds`, for `onPeerLost`. */
   readonly loses: (peer: NodeId) => Effect.Effect<void>
   /** The last introduction that has arrived from `from`. */
   readonly introductionOf: (from: NodeId) => string | undefined
-  /** Makes another introduction, and asks the transport to send it. */
+  /**
+   * Increases the number in this node's introduction, and asks the transport to send the new one to its
+   * peers.
+   */
   readonly changeIntroduction: Effect.Effect<void>
+  /** Closes the endpoint before the case's Scope does. */
   readonly close: Effect.Effect<void>
 }
 
 /** The message that {@link connect} repeats until one arrives. */
 export const probe: RaftMessage.RaftMessage = { _tag: "ReadIndex", term: Term.make(0), requestId: 0 }
 
-const maxInbox = 65_536
+/** The capacity of the queues in which a node records events. It is far more than any case needs. */
+const queueCapacity = 65_536
 
+/**
+ * Opens the node `id` on a site. `peers` are the sites by node id, and may include the node's own. If
+ * `refuses` is given, the node refuses the introductions of that peer. The other options override those of
+ * the endpoint.
+ */
 export const open = Effect.fnUntraced(function* (
   site: Site,
   id: NodeId,
@@ -70,13 +95,13 @@ export const open = Effect.fnUntraced(function* (
 ) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   const inbox = yield* Queue.dropping<{ readonly from: NodeId; readonly message: RaftMessage.RaftMessage }>(
-    maxInbox
+    queueCapacity
   )
-  const finds = yield* Queue.dropping<NodeId>(maxInbox)
-  const losses = yield* Queue.dropping<NodeId>(maxInbox)
+  const foundPeers = yield* Queue.dropping<NodeId>(queueCapacity)
+  const lostPeers = yield* Queue.dropping<NodeId>(queueCapacity)
   const senders = new Set<NodeId>()
   const introductions = new Map<NodeId, string>()
-  let changes = 0
+  let introductionNumber = 0
   const endpoint = yield* site.transport
     .open({
       clusterName: ClusterName.make("contract"),
@@ -88,13 +113,13 @@ export const open = Effect.fnUntraced(function* (
           senders.add(from)
           if (!isProbe(message)) Queue.offerUnsafe(inbox, { from, message })
         },
-        introduce: (peer) => `${id} to ${peer}, number ${changes}`,
+        introduce: (peer) => `${id} to ${peer}, number ${introductionNumber}`,
         onIntroduced: (peer, introduction) => {
           introductions.set(peer, introduction)
           return peer === refuses ? { detail: "the contract refuses it", isTemporary: true } : undefined
         },
-        onPeerFound: (peer) => Queue.offerUnsafe(finds, peer),
-        onPeerLost: (peer) => Queue.offerUnsafe(losses, peer)
+        onPeerFound: (peer) => Queue.offerUnsafe(foundPeers, peer),
+        onPeerLost: (peer) => Queue.offerUnsafe(lostPeers, peer)
       },
       ...options
     })
@@ -110,11 +135,11 @@ export const open = Effect.fnUntraced(function* (
       ),
     waiting: () => Queue.sizeUnsafe(inbox),
     hasReceivedFrom: (from) => senders.has(from),
-    finds: (peer) => untilTaken(finds, peer),
-    loses: (peer) => untilTaken(losses, peer),
+    finds: (peer) => awaitNotification(foundPeers, peer),
+    loses: (peer) => awaitNotification(lostPeers, peer),
     introductionOf: (from) => introductions.get(from),
     changeIntroduction: Effect.suspend(() => {
-      changes += 1
+      introductionNumber += 1
       return endpoint.reintroduce
     }),
     close: Scope.close(scope, Exit.void)
@@ -122,7 +147,7 @@ export const open = Effect.fnUntraced(function* (
   return node
 })
 
-const untilTaken = (notifications: Queue.Dequeue<NodeId>, peer: NodeId): Effect.Effect<void> =>
+const awaitNotification = (notifications: Queue.Dequeue<NodeId>, peer: NodeId): Effect.Effect<void> =>
   Effect.asVoid(Effect.repeat(Queue.take(notifications), { until: (taken) => taken === peer }))
 
 export const isProbe = (message: RaftMessage.RaftMessage): boolean =>
@@ -131,15 +156,18 @@ export const isProbe = (message: RaftMessage.RaftMessage): boolean =>
 export const addresses = (peers: Readonly<Record<string, Site>>): ReadonlyMap<NodeId, PeerAddress> =>
   new Map(Object.entries(peers).map(([id, { address }]) => [NodeId.make(id), address]))
 
-/** Two connected nodes that have each other as peers. */
-export const pair = Effect.fnUntraced(function* (site: Sites) {
-  const peers = { a: yield* site, b: yield* site }
+/**
+ * Opens the nodes `a` and `b` with each other as peers, and waits until they are connected. Returns both
+ * nodes, and their sites as `peers`.
+ */
+export const pair = Effect.fnUntraced(function* (makeSite: Sites) {
+  const peers = { a: yield* makeSite, b: yield* makeSite }
   const nodes = { a: yield* open(peers.a, a, peers), b: yield* open(peers.b, b, peers), peers }
   yield* connect(nodes.a, nodes.b)
   return nodes
 })
 
-/** Waits until messages arrive in both directions. */
+/** Sends probes in both directions until each of the two nodes has received a message from the other. */
 export const connect = (one: Node, other: Node): Effect.Effect<void> =>
   Effect.gen(function* () {
     while (!other.hasReceivedFrom(one.id) || !one.hasReceivedFrom(other.id)) {
@@ -149,7 +177,10 @@ export const connect = (one: Node, other: Node): Effect.Effect<void> =>
     }
   })
 
-/** Sends a message, and retries while the send queue is full. */
+/**
+ * Sends a message, and retries until the transport accepts it. It may refuse, for example, while its queue is
+ * full.
+ */
 export const send = (from: Node, to: NodeId, message: RaftMessage.RaftMessage): Effect.Effect<void> =>
   Effect.suspend(() =>
     from.send(to, message) ? Effect.void : Effect.andThen(Effect.yieldNow, send(from, to, message))
@@ -160,16 +191,24 @@ const violated = (detail: string) => Effect.fail(new ContractViolation({ detail 
 export const expect = (holds: boolean, detail: string): Effect.Effect<void, ContractViolation> =>
   holds ? Effect.void : violated(detail)
 
+/** How much of a message a violation shows. A message can have megabytes. */
+const maxShownLength = 500
+
 export const expectSame = (
   received: RaftMessage.RaftMessage,
   sent: RaftMessage.RaftMessage
 ): Effect.Effect<void, ContractViolation> => {
-  const [one, other] = [fingerprint(received), fingerprint(sent)]
-  return expect(one === other, `sent ${other.slice(0, 500)}, received ${one.slice(0, 500)}`)
+  const receivedText = fingerprint(received)
+  const sentText = fingerprint(sent)
+  return expect(
+    receivedText === sentText,
+    `sent ${sentText.slice(0, maxShownLength)}, received ${receivedText.slice(0, maxShownLength)}`
+  )
 }
 
 // --- messages -----------------------------------------------------------------------------------------
 
+/** A small message that a case can tell from others by its `round`. The other fields are arbitrary. */
 export const numbered = (round: number): RaftMessage.RaftMessage => ({
   _tag: "AppendEntriesAccepted",
   term: Term.make(1),
@@ -180,9 +219,12 @@ export const numbered = (round: number): RaftMessage.RaftMessage => ({
   round
 })
 
-/** An append with a payload derived from `round`. */
+/**
+ * An `AppendEntries` with one entry. Its payload depends on `round`, so that a case notices if a transport
+ * overwrites the bytes of one message with those of another.
+ */
 export const append = (round: number, payloadBytes: number): RaftMessage.AppendEntries => {
-  const payload = new Uint8Array(payloadBytes).map((_, at) => (at * 7 + round * 31) & 0xff)
+  const payload = new Uint8Array(payloadBytes).map((_, offset) => (offset * 7 + round * 31) & 0xff)
   const options = {
     firstIndex: LogIndex.LogIndex.make(round + 1),
     term: Term.make(1),

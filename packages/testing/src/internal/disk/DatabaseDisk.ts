@@ -1,10 +1,21 @@
 /**
- * Simulated files of databases (the module `DatabasePort` of the core), in memory and on the `Clock`.
+ * Simulates the files of a database, in memory and on the `Clock`. It implements the core's `DatabasePort`,
+ * through which a node keeps a state in files of its own. `SimulatedDatabases.ts` connects it to a test
+ * cluster.
  *
- * Simulates the worst behaviour that `DatabasePort` permits: a power failure keeps any commit since the last
- * flush, an installation without its switch leaves either state, a copy has the last commit before it is
- * pinned, and a flush after a failed one makes nothing durable. They also report a node that breaks its side
- * of the port.
+ * A _commit_ here is a transaction of the database, and not Raft's commit. It stores the whole state with a
+ * _position_: bytes that tell the node how far it has applied the log. Commits become durable with a _flush_.
+ * A _copy_ of a commit is exported for a follower or a backup. An _installation_ replaces the state with a
+ * copy in two steps: it stores the bytes, and returns a function, the _switch_, that puts them into use.
+ *
+ * The files show the worst behaviour that `DatabasePort` permits:
+ *
+ * - A power failure goes back to any commit since the last flush.
+ * - A crash before the switch of an installation leaves either the old state or the new one.
+ * - An export _pins_ the commit that it copies only after a delay, so it takes any commit made until then.
+ * - After a failed flush, later flushes succeed, but make nothing durable.
+ *
+ * They also check the node's side of the port, and report forbidden calls to `onMisuse`.
  */
 import { type Copy, ErrorText, type Files, type DatabasePort } from "@effect-raft/core/unstable"
 import { IoFailed, StorageError } from "@effect-raft/core/RaftStorage"
@@ -23,36 +34,46 @@ import type { Fate } from "./FaultyDisk.ts"
  * @category models
  */
 export type StateEvent =
-  /** A node found a commit at startup. */
+  /** A node found a committed state in its database's files at startup. */
   | "statesRecovered"
   /** A crash or a failed flush lost commits. */
   | "statesRolledBack"
   | "statesFlushed"
   | "statesCopied"
   | "statesInstalled"
-  /** A node stopped during an installation. */
+  /** A node stopped while it was installing a copy of a state. */
   | "installsCutOff"
   /** A commit, flush, copy or installation reported an error. */
   | "stateFailures"
 
 export interface Options {
   readonly seed: string
-  /** The share of operations that take much longer, and of copies that fail, until `repair`. */
+  /**
+   * The probability that an operation takes much longer, and that a copy fails. `repair` sets it to 0 for one
+   * directory.
+   */
   readonly flakiness: number
   readonly onEvent: (event: StateEvent) => void
   /** Called with a description of a call that the port does not allow. */
   readonly onMisuse: (what: string) => void
 }
 
-/** What a state is to its files. */
+/** How a state is created, stored in a commit, and loaded again. */
 export interface Format<State> {
-  /** The state must call `beforeChange` before a command changes it. */
+  /**
+   * Creates the initial state. It must call `beforeChange` before a command changes it, so that the files can
+   * report a command that comes at a forbidden time.
+   */
   readonly initial: (beforeChange: () => void) => State
   readonly encode: (state: State) => Uint8Array
-  /** Throws if the bytes are invalid. The result replaces the contents of a state. */
+  /**
+   * Throws if the bytes are invalid. Otherwise it returns a function that replaces the contents of a state
+   * with them. These are two steps because an installation must refuse invalid bytes before its switch.
+   */
   readonly decode: (bytes: Uint8Array) => (state: State) => void
 }
 
+/** The database files of all nodes of a cluster. A directory is created when it is first used. */
 export class DatabaseDisk {
   private readonly directories = new Map<string, Directory>()
   private readonly options: Options
@@ -77,33 +98,52 @@ interface Commit {
   readonly position: Uint8Array
 }
 
-/** Files that are open. */
+/** The time from opening the files of a directory to closing them. */
 interface Session {
-  /** The commits of this session cannot become durable any more. */
+  /** Once a flush has failed, later flushes of this session make nothing durable. */
   hasFlushFailed: boolean
-  /** What forbids commands and commits now. */
-  waitsFor: "afterCommit" | "an installation" | undefined
+  /** The running operation, if any, during which the node must not apply commands, commit or install. */
+  exclusiveOperation: "afterCommit" | "an installation" | undefined
 }
 
-/** The files of one node, which outlive it, and their faults. */
+/** The most that each step takes in addition to the disk's latency, when `flakiness` makes it slow. */
+const maxDelayMillis = { afterCommit: 200, flush: 500, pin: 300, copy: 1_200, install: 1_000 }
+
+/**
+ * The probability that a commit is the operation that fails after `failsNext` has been set. Commits are so
+ * frequent that they would otherwise take nearly all requested failures.
+ */
+const commitFailureProbability = 0.2
+
+/** The probability that a read of a copy is cut to a random length, as the port allows. */
+const shortReadProbability = 0.1
+
+/** The files of one node, and their faults. They outlive the node, so that it finds them after a restart. */
 export class Directory {
   readonly name: string
   readonly options: Options
   readonly rng: Rng
-  /** The durable commit, which is `undefined` for the initial state, and the later ones. */
+  /**
+   * The states that a power failure can leave, oldest first. The first is durable, and the others have not
+   * been flushed. `undefined` stands for the initial state, before any commit.
+   */
   commits: Array<Commit | undefined> = [undefined]
-  /** Written by an installation whose switch has not been called. */
-  installed: Commit | undefined
+  /** The commit that an installation has stored, until its switch is called or the files are closed. */
+  pendingInstall: Commit | undefined
+  /** The session that has the files open. The operations of any earlier session fail. */
   session: Session | undefined
   /**
-   * False from a crash to the next start, so that a start that began before the crash cannot open the files.
+   * False from a crash until the node is started again. A start that began before the crash may still be
+   * running, and must not open the files.
    */
   hasPower = true
   latencyMillis = 0
   flakiness: number
+  /** Whether the test has asked for an upcoming operation to fail. That failure resets it. */
   failsNext = false
   private isHanging = false
-  private gate = Latch.makeUnsafe(true)
+  /** Closed while `isHanging`. See `wait`. */
+  private hangLatch = Latch.makeUnsafe(true)
 
   constructor(name: string, options: Options) {
     this.name = name
@@ -114,8 +154,8 @@ export class Directory {
 
   hang(isHanging: boolean): void {
     this.isHanging = isHanging
-    if (isHanging) this.gate.closeUnsafe()
-    else this.gate.openUnsafe()
+    if (isHanging) this.hangLatch.closeUnsafe()
+    else this.hangLatch.openUnsafe()
   }
 
   repair(): void {
@@ -125,13 +165,18 @@ export class Directory {
     this.failsNext = false
   }
 
+  /**
+   * With the fate "Lost" the power fails. With "Kept" only the process dies, and commits survive as in a
+   * `close`.
+   */
   crash(fate: Fate): void {
     this.close()
-    if (fate === "Lost") this.losePower()
+    if (fate === "Lost") this.rollBack()
     this.hasPower = false
-    const waiting = this.gate
-    this.gate = Latch.makeUnsafe(!this.isHanging)
-    waiting.openUnsafe()
+    // Wake the hanging operations, so that they end. A new latch keeps the disk hanging for the next session.
+    const oldLatch = this.hangLatch
+    this.hangLatch = Latch.makeUnsafe(!this.isHanging)
+    oldLatch.openUnsafe()
   }
 
   wipe(): void {
@@ -139,29 +184,39 @@ export class Directory {
     this.commits = [undefined]
   }
 
+  /** Ends the session, and decides what becomes of the writes that it has left in doubt. */
   close(): void {
-    if (this.session?.hasFlushFailed === true) this.losePower()
+    // After a failed flush, commits can be lost even without a power failure.
+    if (this.session?.hasFlushFailed === true) this.rollBack()
     this.session = undefined
-    if (this.installed === undefined) return
+    if (this.pendingInstall === undefined) return
+    // An installation has not reached its switch, so either the old or the new state remains.
     this.options.onEvent("installsCutOff")
-    if (this.rng.happens(0.5)) this.commits = [this.installed]
-    this.installed = undefined
+    if (this.rng.happens(0.5)) this.commits = [this.pendingInstall]
+    this.pendingInstall = undefined
   }
 
-  /** The time of one operation; with bad luck up to `slowMillis` more. */
-  wait(slowMillis: number): Effect.Effect<void> {
+  /**
+   * Lets the time of one step pass. It waits while the disk hangs, and then for the disk's latency. With the
+   * probability `flakiness`, it adds a random delay of up to `maxExtraMillis`. It yields even if there is no
+   * delay.
+   */
+  wait(maxExtraMillis: number): Effect.Effect<void> {
     return Effect.suspend(() => {
-      const millis =
-        this.latencyMillis + (this.rng.happens(this.flakiness) ? this.rng.within([1, slowMillis]) : 0)
-      return Effect.andThen(this.gate.await, millis === 0 ? Effect.yieldNow : Effect.sleep(millis))
+      const extraMillis = this.rng.happens(this.flakiness) ? this.rng.within([1, maxExtraMillis]) : 0
+      const millis = this.latencyMillis + extraMillis
+      return Effect.andThen(this.hangLatch.await, millis === 0 ? Effect.yieldNow : Effect.sleep(millis))
     })
   }
 
-  /** Why this operation fails, if it does. */
-  failureOf(session: Session, operation: string, probability = 0): StorageError | undefined {
+  /**
+   * Decides whether an operation fails, and returns its error if so. It fails if its session has ended, if it
+   * takes the failure that `failsNext` asks for, or else by chance, with `probability`.
+   */
+  drawFailure(session: Session, operation: string, probability = 0): StorageError | undefined {
     if (this.session !== session) return this.error(operation, "the files are closed")
-    // Commits are so frequent that they would take nearly all requested failures.
-    const isRequested = this.failsNext && (operation !== "commit" || this.rng.happens(0.2))
+    const isRequested =
+      this.failsNext && (operation !== "commit" || this.rng.happens(commitFailureProbability))
     if (!isRequested && !this.rng.happens(probability)) return undefined
     if (isRequested) this.failsNext = false
     this.options.onEvent("stateFailures")
@@ -172,140 +227,180 @@ export class Directory {
     return new StorageError({ reason: new IoFailed({ operation, location: this.name, detail }) })
   }
 
-  private losePower(): void {
-    const last = this.commits.length - 1
-    const kept = this.rng.happens(0.5) ? 0 : this.rng.within([0, last])
-    if (kept < last) this.options.onEvent("statesRolledBack")
-    this.commits = [this.commits[kept]]
+  /** Goes back to the durable commit half of the time, and otherwise to any of `commits`. */
+  private rollBack(): void {
+    const newestIndex = this.commits.length - 1
+    const keptIndex = this.rng.happens(0.5) ? 0 : this.rng.within([0, newestIndex])
+    if (keptIndex < newestIndex) this.options.onEvent("statesRolledBack")
+    this.commits = [this.commits[keptIndex]]
   }
 }
 
+/** Opens the files of a directory until the Scope closes. */
 const open = Effect.fnUntraced(function* <State>(
   directory: Directory,
   format: Format<State>
 ): Effect.fn.Return<Files<State>, StorageError, Scope.Scope> {
-  const session: Session = { hasFlushFailed: false, waitsFor: undefined }
-  const found = yield* Effect.acquireRelease(
+  const session: Session = { hasFlushFailed: false, exclusiveOperation: undefined }
+  const recovered = yield* Effect.acquireRelease(
     Effect.suspend(() => {
       if (!directory.hasPower) return Effect.fail(directory.error("open", "the machine lost power"))
       if (directory.session !== undefined) directory.options.onMisuse(`${directory.name} was opened twice`)
       directory.session = session
+      // The port requires `open` to make the commit that it finds durable.
       directory.commits = directory.commits.slice(-1)
       return Effect.succeed(directory.commits[0])
     }),
-    () => Effect.sync(() => directory.session === session && directory.close())
+    () =>
+      Effect.sync(() => {
+        // After a crash the session is already closed, and the files may be open in a new one.
+        if (directory.session === session) directory.close()
+      })
   )
-  if (found !== undefined) directory.options.onEvent("statesRecovered")
-  return filesOf(directory, session, format, found)
+  if (recovered !== undefined) directory.options.onEvent("statesRecovered")
+  return filesOf(directory, session, format, recovered)
 })
 
+/** The open files of one session. `recovered` is the commit that `open` has found, if any. */
 const filesOf = <State>(
   directory: Directory,
   session: Session,
   format: Format<State>,
-  found: Commit | undefined
+  recovered: Commit | undefined
 ): Files<State> => {
   const { rng, options } = directory
   const { onEvent } = options
-  const misuse = (what: string) => options.onMisuse(`${directory.name}: ${what}`)
+  const reportMisuse = (what: string) => options.onMisuse(`${directory.name}: ${what}`)
+  /**
+   * Reports `what` if an exclusive operation is running. Calls after the end of the session are not reported.
+   */
   const expectIdle = (what: string) => {
-    if (session.waitsFor !== undefined && directory.session === session)
-      misuse(`${what} during ${session.waitsFor}`)
+    if (session.exclusiveOperation !== undefined && directory.session === session)
+      reportMisuse(`${what} during ${session.exclusiveOperation}`)
   }
-  /** Runs `f` in the same step as the check, so that no crash comes between them. */
-  const attempt = <A>(operation: string, f: () => A, probability?: number) =>
+  const endExclusiveOperation = Effect.sync(() => {
+    session.exclusiveOperation = undefined
+  })
+  /**
+   * Runs `perform` unless the operation fails. The decision and `perform` are one synchronous step, so that
+   * no crash can come between them.
+   */
+  const attempt = <A>(operation: string, perform: () => A, failureProbability?: number) =>
     Effect.suspend(() => {
-      const failure = directory.failureOf(session, operation, probability)
-      return failure === undefined ? Effect.succeed(f()) : Effect.fail(failure)
+      const failure = directory.drawFailure(session, operation, failureProbability)
+      return failure === undefined ? Effect.succeed(perform()) : Effect.fail(failure)
     })
 
   const state = format.initial(() => expectIdle("a command"))
-  let last = found
-  if (found !== undefined) format.decode(found.bytes)(state)
+  if (recovered !== undefined) format.decode(recovered.bytes)(state)
+  /** The newest commit that this session has recovered, made or installed, whether or not it is durable. */
+  let lastCommit = recovered
 
   const copyOf = ({ bytes, position }: Commit, isOpen: () => boolean): Copy => ({
     position,
     sizeBytes: bytes.byteLength,
     read: (offset, maxBytes) =>
       Effect.suspend(() => {
-        if (!isOpen()) misuse("a copy was read after its Scope had closed")
-        if (offset >= bytes.byteLength) misuse(`a copy of ${bytes.byteLength} bytes was read at ${offset}`)
-        const length = rng.happens(0.1) ? rng.within([1, maxBytes]) : maxBytes
+        if (!isOpen()) reportMisuse("a copy was read after its Scope had closed")
+        if (offset >= bytes.byteLength)
+          reportMisuse(`a copy of ${bytes.byteLength} bytes was read at ${offset}`)
+        const length = rng.happens(shortReadProbability) ? rng.within([1, maxBytes]) : maxBytes
         return attempt("read", () => bytes.subarray(offset, offset + length))
       })
   })
 
-  const lastCommit = (operation: string) =>
+  const expectCommit = (operation: string) =>
     Effect.suspend(() => {
-      if (last !== undefined) return Effect.succeed(last)
-      misuse(`${operation} before the first commit`)
+      if (lastCommit !== undefined) return Effect.void
+      reportMisuse(`${operation} before the first commit`)
       return Effect.fail(directory.error(operation, "there is no commit"))
     })
 
+  /**
+   * Makes a commit durable, by dropping the earlier ones to which a power failure could go back. It does
+   * nothing if a later flush or an installation has already dropped this commit.
+   */
+  const makeDurable = (commit: Commit | undefined): void => {
+    const index = directory.commits.indexOf(commit)
+    if (index > 0) directory.commits.splice(0, index)
+  }
+
+  const markFlushFailed = Effect.sync(() => {
+    session.hasFlushFailed = true
+  })
+
   return {
     state,
-    recovered: found?.position,
-    sizeBytes: () => last?.bytes.byteLength ?? 0,
+    recovered: recovered?.position,
+    sizeBytes: () => lastCommit?.bytes.byteLength ?? 0,
     commit: (position) => {
       expectIdle("a commit")
-      const failure = directory.failureOf(session, "commit")
+      const failure = directory.drawFailure(session, "commit")
       if (failure !== undefined) throw failure
-      last = { bytes: format.encode(state), position }
-      directory.commits.push(last)
+      lastCommit = { bytes: format.encode(state), position }
+      directory.commits.push(lastCommit)
     },
+    // Sometimes holds up the node, as a real database does while its write-ahead log is too large.
     afterCommit: Effect.suspend(() => {
       if (!rng.happens(directory.flakiness)) return Effect.void
-      session.waitsFor = "afterCommit"
-      return Effect.ensuring(
-        directory.wait(200),
-        Effect.sync(() => (session.waitsFor = undefined))
-      )
+      session.exclusiveOperation = "afterCommit"
+      return Effect.ensuring(directory.wait(maxDelayMillis.afterCommit), endExclusiveOperation)
     }),
     flush: Effect.gen(function* () {
-      const flushed = last
-      yield* directory.wait(500)
+      // Commits that are made while the flush runs do not become durable.
+      const commitAtStart = lastCommit
+      yield* directory.wait(maxDelayMillis.flush)
       yield* attempt("flush", () => {
-        if (!session.hasFlushFailed)
-          directory.commits.splice(0, Math.max(0, directory.commits.indexOf(flushed)))
+        if (!session.hasFlushFailed) makeDurable(commitAtStart)
         onEvent("statesFlushed")
-      }).pipe(Effect.tapError(() => Effect.sync(() => (session.hasFlushFailed = true))))
+      }).pipe(Effect.tapError(() => markFlushFailed))
     }),
     export: Effect.fnUntraced(function* (onPinned) {
-      yield* lastCommit("export")
-      // A commit in this time would be in the copy.
-      yield* directory.wait(300)
-      const pinned = last!
+      yield* expectCommit("export")
+      // The node must not commit until `onPinned` has run. If it commits during this wait, the copy has that
+      // later commit.
+      yield* directory.wait(maxDelayMillis.pin)
+      const pinned = lastCommit!
       yield* onPinned
-      yield* directory.wait(1_200)
+      yield* directory.wait(maxDelayMillis.copy)
       const copied = yield* attempt("export", () => pinned, directory.flakiness)
       onEvent("statesCopied")
       let isOpen = true
-      yield* Effect.addFinalizer(() => Effect.sync(() => (isOpen = false)))
+      yield* Effect.addFinalizer(() =>
+        Effect.sync(() => {
+          isOpen = false
+        })
+      )
       return copyOf(copied, () => isOpen)
     }),
     install: Effect.fnUntraced(
       function* (chunks, position) {
         expectIdle("an installation")
-        session.waitsFor = "an installation"
+        session.exclusiveOperation = "an installation"
         const commit = { bytes: Bytes.concat(yield* Stream.runCollect(chunks)), position }
-        const replace = yield* Effect.try({
+        const replaceContents = yield* Effect.try({
           try: () => format.decode(commit.bytes),
           catch: (cause) => directory.error("install", ErrorText.messageOf(cause))
         })
-        yield* attempt("install", () => (directory.installed = commit))
-        yield* directory.wait(1_000)
+        // From here until the switch, a crash leaves either state.
+        yield* attempt("install", () => {
+          directory.pendingInstall = commit
+        })
+        yield* directory.wait(maxDelayMillis.install)
         if (directory.session !== session) return yield* directory.error("install", "the files are closed")
-        return () => {
-          session.waitsFor = undefined
-          replace(state)
-          last = commit
+        const switchToNewState = () => {
+          session.exclusiveOperation = undefined
+          replaceContents(state)
+          lastCommit = commit
+          // If the session has ended meanwhile, `close` has already decided which state the files keep.
           if (directory.session !== session) return
           directory.commits = [commit]
-          directory.installed = undefined
+          directory.pendingInstall = undefined
           onEvent("statesInstalled")
         }
+        return switchToNewState
       },
-      Effect.onError(() => Effect.sync(() => (session.waitsFor = undefined)))
+      Effect.onError(() => endExclusiveOperation)
     )
   }
 }

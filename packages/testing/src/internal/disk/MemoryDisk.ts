@@ -1,9 +1,13 @@
 /**
- * Simulated disks in memory. On request they lose unacknowledged writes, hang, fail or become slow.
+ * The default `FaultyDisk` of test clusters and simulations, which keeps each node's store in memory. On
+ * request, a disk loses unacknowledged writes, hangs, fails or becomes slow.
  *
  * One `MemoryDisk` holds the stores of many nodes, by owner, and outlives the nodes. So a test can stop a
- * node, crash its machine and restart it with what was stored. A slow write sleeps on the `Clock`. There are
- * no random numbers: the test decides what happens to a write in progress at a crash.
+ * node or crash its host, and restart it with what was stored.
+ *
+ * Each write is _pending_ at first. It waits while the disk hangs, sleeps on the `Clock` for the disk's
+ * latency, and is then _settled_: its change is either applied to the durable contents or dropped. A crash
+ * settles all pending writes with the fate that the test has chosen, so this file needs no random numbers.
  */
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
@@ -20,46 +24,61 @@ export class MemoryDisk extends Context.Service<MemoryDisk, FaultyDisk>()(
   "@effect-raft/testing/MemoryDisk"
 ) {}
 
-/** An open store. After it has ended, writes fail with the reason. */
+/** The use of a store from one `open` on. It can write until it has _ended_. */
 interface Session {
-  ended: RaftStorage.IoFailed | undefined
+  /**
+   * The error of all further writes, once the session has ended. That happens when the store is closed, when
+   * the node crashes, and when the write of a batch fails or is interrupted.
+   */
+  endReason: RaftStorage.IoFailed | undefined
 }
 
-/** A change that was requested but not acknowledged. */
-interface InFlight {
+/** A write that has been requested, but not settled. */
+interface PendingWrite {
   readonly kind: "Batch" | "Snapshot" | "Identity"
-  readonly change: () => void
+  /** Makes the write part of the disk's durable contents. */
+  readonly apply: () => void
 }
 
+/** The disk of one owner. */
 interface Disk {
+  /** Names the disk in errors. */
   readonly location: string
+  /** The durable term, vote and log. `entries.apply` changes them in place. */
   state: RaftStorage.StoredState
   entries: MemoryEntries.MemoryEntries
-  shelf: MemoryStorage.StoredBytes
+  /** The newest committed snapshot, and the unfinished ones. */
+  snapshots: MemoryStorage.StoredBytes
   identity: StoredIdentity | undefined
+  /**
+   * The session that holds the store's lock. It keeps the lock after a failed write, until a close or a
+   * crash.
+   */
   session: Session | undefined
-  /** In the order of the requests. */
-  readonly inFlight: Set<InFlight>
-  gate: Latch.Latch
+  /** In the order of their requests. They can outlast their session: see `lock`. */
+  readonly pendingWrites: Set<PendingWrite>
+  /** Closed while `isHanging`. Writes wait for it. */
+  hangLatch: Latch.Latch
   isHanging: boolean
   latencyMillis: number
+  /** Set by `failNextWrite`: the next write to finish reports an error, and its data has this fate. */
   nextFailure: Fate | undefined
-  acknowledged: number
+  acknowledgedBatches: number
 }
 
 const newDisk = (location: string, state = emptyState()): Disk => ({
   location,
   state,
   entries: MemoryEntries.make(state),
-  shelf: MemoryStorage.emptyStore(),
+  snapshots: MemoryStorage.emptyStore(),
   identity: undefined,
   session: undefined,
-  inFlight: new Set(),
-  gate: Latch.makeUnsafe(true),
+  pendingWrites: new Set(),
+  hangLatch: Latch.makeUnsafe(true),
   isHanging: false,
   latencyMillis: 0,
   nextFailure: undefined,
-  acknowledged: 0
+  acknowledgedBatches: 0
 })
 
 /**
@@ -69,77 +88,80 @@ const newDisk = (location: string, state = emptyState()): Disk => ({
  * @category constructors
  */
 export const make = (): MemoryDisk["Service"] => {
-  const disks = new Map<string, Disk>()
-  /** Faster look-up for callers that reuse the same object. */
+  const byLocation = new Map<string, Disk>()
+  /** A cache that saves building the location, for callers that pass the same `owner` object each time. */
   const byOwner = new WeakMap<StoreOwner, Disk>()
 
   const diskOf = (owner: StoreOwner): Disk => {
-    let disk = byOwner.get(owner)
-    if (disk === undefined) byOwner.set(owner, (disk = diskNamed(owner)))
+    const cached = byOwner.get(owner)
+    if (cached !== undefined) return cached
+    const disk = findOrCreate(owner)
+    byOwner.set(owner, disk)
     return disk
   }
 
-  const diskNamed = ({ clusterName, groupId, nodeId }: StoreOwner): Disk => {
+  const findOrCreate = ({ clusterName, groupId, nodeId }: StoreOwner): Disk => {
     const location = `disk:${clusterName}/${groupId}/${nodeId}`
-    const known = disks.get(location)
+    const known = byLocation.get(location)
     if (known !== undefined) return known
     const disk = newDisk(location)
-    disks.set(location, disk)
+    byLocation.set(location, disk)
     return disk
   }
 
-  const change = (owner: StoreOwner, f: (disk: Disk) => void) => Effect.sync(() => f(diskOf(owner)))
+  const changeDisk = (owner: StoreOwner, change: (disk: Disk) => void) =>
+    Effect.sync(() => change(diskOf(owner)))
 
   return MemoryDisk.of({
     storage: { open: (owner) => Effect.suspend(() => open(diskOf(owner))) },
-    crash: (owner, fate = "Lost") => change(owner, (disk) => crash(disk, fate)),
+    crash: (owner, fate = "Lost") => changeDisk(owner, (disk) => crash(disk, fate)),
     wipe: (owner) =>
-      change(owner, (disk) => {
+      changeDisk(owner, (disk) => {
         crash(disk, "Lost")
         disk.state = emptyState()
         disk.entries = MemoryEntries.make(disk.state)
-        disk.shelf = MemoryStorage.emptyStore()
+        disk.snapshots = MemoryStorage.emptyStore()
         disk.identity = undefined
       }),
     setWriteLatency: (owner, latency) =>
-      change(owner, (disk) => {
+      changeDisk(owner, (disk) => {
         disk.latencyMillis = Duration.toMillis(latency)
       }),
     hang: (owner) =>
-      change(owner, (disk) => {
+      changeDisk(owner, (disk) => {
         disk.isHanging = true
-        disk.gate.closeUnsafe()
+        disk.hangLatch.closeUnsafe()
       }),
-    release: (owner) => change(owner, release),
+    release: (owner) => changeDisk(owner, release),
     repair: (owner) =>
-      change(owner, (disk) => {
+      changeDisk(owner, (disk) => {
         release(disk)
         disk.latencyMillis = 0
         disk.nextFailure = undefined
       }),
     failNextWrite: (owner, fate = "Lost") =>
-      change(owner, (disk) => {
+      changeDisk(owner, (disk) => {
         disk.nextFailure = fate
       }),
     peek: (owner) => diskOf(owner).state,
-    durable: (owner) => Effect.sync(() => contents(diskOf(owner))),
-    acknowledgedWrites: (owner) => Effect.sync(() => diskOf(owner).acknowledged)
+    durable: (owner) => Effect.sync(() => durableContents(diskOf(owner))),
+    acknowledgedWrites: (owner) => Effect.sync(() => diskOf(owner).acknowledgedBatches)
   })
 }
 
-const contents = ({ identity, shelf, state }: Disk): RecoveredState => ({
+const durableContents = ({ identity, snapshots, state }: Disk): RecoveredState => ({
   hardState: state.hardState,
   base: state.base,
   blocks: state.blocks.slice(),
   committed: state.committed,
-  snapshot: shelf.newest?.meta,
+  snapshot: snapshots.newest?.meta,
   identity,
   notes: []
 })
 
 const open = (disk: Disk) => Effect.map(Effect.acquireRelease(lock(disk), unlock(disk)), toLogStore(disk))
 
-/** If only the process exited and not the machine, the kernel still writes its last writes. */
+/** Begins a session, or fails if the store is already open. */
 const lock = (disk: Disk) =>
   Effect.suspend(() => {
     if (disk.session !== undefined) {
@@ -147,8 +169,10 @@ const lock = (disk: Disk) =>
         new RaftStorage.StoreLocked({ location: disk.location, owner: "another node of this test" })
       )
     }
+    // Writes may still be pending if the previous session was closed without a crash. Only its process has
+    // exited then, so the kernel would still have completed them.
     settleAll(disk, "Kept")
-    disk.session = { ended: undefined }
+    disk.session = { endReason: undefined }
     return Effect.succeed(disk.session)
   })
 
@@ -158,7 +182,9 @@ const unlock = (disk: Disk) => (session: Session) =>
   })
 
 const endSession = (disk: Disk, session: Session, detail: string): void => {
-  session.ended ??= writeFailed(disk, detail)
+  session.endReason ??= writeFailed(disk, detail)
+  // A crashed node may close its Scope after the store has been opened again. It must not release the lock of
+  // that new session.
   if (disk.session !== session) return
   disk.session = undefined
   disk.entries.release()
@@ -166,99 +192,114 @@ const endSession = (disk: Disk, session: Session, detail: string): void => {
 
 const crash = (disk: Disk, fate: Fate): void => {
   settleAll(disk, fate)
-  if (fate === "Lost") disk.shelf.parts.clear()
+  // Unfinished snapshots are not durable.
+  if (fate === "Lost") disk.snapshots.parts.clear()
   if (disk.session !== undefined) endSession(disk, disk.session, "the machine lost power")
-  const waiting = disk.gate
-  disk.gate = Latch.makeUnsafe(!disk.isHanging)
-  waiting.openUnsafe()
+  // Wake the hanging writes, so that they fail. A new latch keeps the disk hanging for the next session.
+  const oldLatch = disk.hangLatch
+  disk.hangLatch = Latch.makeUnsafe(!disk.isHanging)
+  oldLatch.openUnsafe()
 }
 
 const release = (disk: Disk): void => {
   disk.isHanging = false
-  disk.gate.openUnsafe()
+  disk.hangLatch.openUnsafe()
 }
 
 const settleAll = (disk: Disk, fate: Fate): void => {
-  for (const written of disk.inFlight) settle(disk, written, fate)
+  for (const write of disk.pendingWrites) settle(disk, write, fate)
 }
 
-const settle = (disk: Disk, written: InFlight, fate: Fate): void => {
-  disk.inFlight.delete(written)
-  if (fate === "Kept") written.change()
+const settle = (disk: Disk, write: PendingWrite, fate: Fate): void => {
+  disk.pendingWrites.delete(write)
+  if (fate === "Kept") write.apply()
 }
 
 const toLogStore =
   (disk: Disk) =>
   (session: Session): RaftStorage.LogStore => ({
-    recovered: contents(disk),
+    recovered: durableContents(disk),
     entries: disk.entries,
     write: (batch) =>
       Effect.suspend(() => {
-        if (session.ended !== undefined) return fail(session.ended)
+        if (session.endReason !== undefined) return fail(session.endReason)
         const problem = checkBatch(disk, batch)
         if (problem !== undefined) return Effect.die(new Error(`Batch refused: ${problem}`))
         return persist(disk, session, {
           kind: "Batch",
-          change: () => disk.entries.apply(batch)
+          apply: () => disk.entries.apply(batch)
         })
       }),
     saveIdentity: (identity) =>
       Effect.suspend(() =>
-        session.ended === undefined
+        session.endReason === undefined
           ? persist(disk, session, {
               kind: "Identity",
-              change: () => {
+              apply: () => {
                 disk.identity = identity
               }
             })
-          : fail(session.ended)
+          : fail(session.endReason)
       ),
-    snapshots: MemoryStorage.open(disk.shelf, {
-      expectOpen: Effect.suspend(() => (session.ended === undefined ? Effect.void : fail(session.ended))),
-      persist: (change) => Effect.suspend(() => persist(disk, session, { kind: "Snapshot", change }))
+    snapshots: MemoryStorage.open(disk.snapshots, {
+      expectOpen: Effect.suspend(() =>
+        session.endReason === undefined ? Effect.void : fail(session.endReason)
+      ),
+      persist: (change) => Effect.suspend(() => persist(disk, session, { kind: "Snapshot", apply: change }))
     })
   })
 
+/**
+ * Why the node must not write this batch now, or `undefined` if it may. Any such reason is a bug in the node.
+ */
 const checkBatch = (disk: Disk, batch: WriteBatch): string | undefined => {
-  for (const { kind } of disk.inFlight) {
+  for (const { kind } of disk.pendingWrites) {
     if (kind === "Batch") return "the previous batch is still being written"
   }
   return (
     RaftStorage.validateBatch(RaftStorage.extentOf(disk.state), batch) ??
-    RaftStorage.validateBase(batch, disk.shelf.newest?.meta)
+    RaftStorage.validateBase(batch, disk.snapshots.newest?.meta)
   )
 }
 
-const isPrompt = (disk: Disk): boolean => !disk.isHanging && disk.latencyMillis === 0
-
-const persist = (disk: Disk, session: Session, written: InFlight) => {
-  disk.inFlight.add(written)
-  return isPrompt(disk) ? finish(disk, session, written) : finishLater(disk, session, written)
+/** Performs a write. On a disk that neither hangs nor is slow, it takes effect at once, without yielding. */
+const persist = (disk: Disk, session: Session, write: PendingWrite) => {
+  disk.pendingWrites.add(write)
+  const isImmediate = !disk.isHanging && disk.latencyMillis === 0
+  return isImmediate ? finish(disk, session, write) : finishLater(disk, session, write)
 }
 
-const finishLater = (disk: Disk, session: Session, written: InFlight) =>
-  disk.gate.await.pipe(
+/**
+ * If this wait is interrupted, the write stays pending until a crash or the next `open` settles it. For a
+ * batch, that also ends the session, because the node cannot know what its log now contains.
+ */
+const finishLater = (disk: Disk, session: Session, write: PendingWrite) =>
+  disk.hangLatch.await.pipe(
     Effect.andThen(Effect.suspend(() => Effect.sleep(disk.latencyMillis))),
-    Effect.andThen(Effect.suspend(() => finish(disk, session, written))),
+    Effect.andThen(Effect.suspend(() => finish(disk, session, write))),
     Effect.onInterrupt(() =>
       Effect.sync(() => {
-        if (written.kind !== "Batch") return
-        session.ended ??= writeFailed(disk, "an earlier write was interrupted, so its result is unknown")
+        if (write.kind !== "Batch") return
+        session.endReason ??= writeFailed(disk, "an earlier write was interrupted, so its result is unknown")
       })
     )
   )
 
-const finish = (disk: Disk, session: Session, written: InFlight) => {
-  if (session.ended !== undefined) return fail(session.ended)
-  const fate = disk.nextFailure
-  disk.nextFailure = undefined
-  settle(disk, written, fate ?? "Kept")
-  if (fate === undefined) {
-    if (written.kind === "Batch") disk.acknowledged++
+/** Settles a write whose wait is over, and returns its result. */
+const finish = (disk: Disk, session: Session, write: PendingWrite) => {
+  // If the session has ended during the wait, it is up to a crash or the next `open` to settle the write.
+  if (session.endReason !== undefined) return fail(session.endReason)
+  const failureFate = disk.nextFailure
+  if (failureFate === undefined) {
+    settle(disk, write, "Kept")
+    if (write.kind === "Batch") disk.acknowledgedBatches++
     return Effect.void
   }
+  disk.nextFailure = undefined
+  settle(disk, write, failureFate)
   const failure = writeFailed(disk, "the test requested a disk error")
-  if (written.kind === "Batch") session.ended = failure
+  // A failed snapshot or identity leaves the log usable, but a failed batch does not.
+  if (write.kind === "Batch") session.endReason = failure
   return fail(failure)
 }
 
@@ -268,7 +309,7 @@ const writeFailed = (disk: Disk, detail: string) =>
 const fail = (reason: RaftStorage.StorageError["reason"]) =>
   Effect.fail(new RaftStorage.StorageError({ reason }))
 
-/** The disks, and the nodes' storage on them. */
+/** Provides new disks, and the `RaftStorage` that keeps its stores on them. */
 export const layer: Layer.Layer<MemoryDisk | RaftStorage.RaftStorage> = Layer.effectContext(
   Effect.sync(() => {
     const disk = make()

@@ -1,6 +1,11 @@
 /**
- * The simulated disk on which a service or a storage engine keeps its own data. It crashes, and is wiped,
- * together with the log's disk.
+ * The simulated disk on which a user's service or storage engine keeps its own data in a test cluster. It is
+ * separate from the `FaultyDisk` that holds the node's log, but crashes and is wiped together with it.
+ *
+ * A `Volume` holds the rows of one disk, and outlives the node. Each start of the node opens a `Session` on
+ * the volume, whose `Disk` is what the user's code sees. After a crash, all further calls of that session
+ * fail. They must not succeed, because the dead process could then acknowledge a write that never happened.
+ * They must not hang either, because a finalizer that flushes would then block the restart.
  */
 import { IoFailed, StorageError, type StoreOwner } from "@effect-raft/core/RaftStorage"
 import { OptionSchema } from "@effect-raft/core/unstable"
@@ -80,33 +85,42 @@ export class Disk extends Context.Service<
 type Call = "Read" | "Scan" | "Write"
 
 /**
- * The wait before a read or a page of a scan, and both before and after the moment at which a write or a
- * flush takes effect.
+ * How long the calls of a disk take. The delay runs before a read and before each page of a scan. For a write
+ * or a flush, it runs both before and after the change, so that a crash can also come when the change has
+ * been made but the caller doesn't know it yet.
  */
 export type Delay = (call: Call) => Effect.Effect<void>
 
-/** One process's use of a volume. */
+/** One process's use of a volume. It ends with a crash, or when the volume is opened again. */
 export interface Session {
   readonly disk: Disk["Service"]
   /**
-   * The error with which a call was refused because the process is dead. Whatever fails in that process
-   * afterwards follows from it.
+   * The latest error with which a call was refused because the session had ended, if there was one. The test
+   * kit takes any later failure of that process for a consequence of this error.
    */
   readonly refusal: () => StorageError | undefined
-  /** The current rows, for the kit's own checks. */
+  /** The volume's current rows, without a delay and even after a crash. For the test kit's own checks. */
   readonly rows: () => ReadonlyMap<string, Uint8Array>
 }
 
 type Rows = Map<string, Uint8Array>
 
-const rowsPerRead = 8
+/**
+ * A scan reads this many rows at a time. It is small, so that writes can come between the pages of a short
+ * scan.
+ */
+const rowsPerPage = 8
 
 const rangeSchema = Schema.Struct({ gte: Schema.optional(Schema.String), lt: Schema.optional(Schema.String) })
 
 /** The contents of one disk, which outlive the processes that use it. */
 export class Volume {
   private readonly name: string
+  /**
+   * The rows that reads see. A value is never changed in place, so copies of this map can share the values.
+   */
   private current: Rows = new Map()
+  /** The rows at the last flush, to which a power failure goes back. */
   private flushed: Rows = new Map()
   /** Only this session may use the volume. */
   private session: Session | undefined
@@ -115,39 +129,35 @@ export class Volume {
     this.name = name
   }
 
+  /**
+   * Ends the session. The fate "Lost" is a power failure, which also loses the writes since the last flush.
+   */
   crash(fate: Fate): void {
     this.session = undefined
     if (fate === "Lost") this.current = new Map(this.flushed)
   }
 
-  /** Ends the previous session. */
+  /** Begins a session, which ends the previous one. */
   open(delay: Delay): Session {
     let refusal: StorageError | undefined
     const ifAlive = <A>(operation: string, run: () => A) =>
       Effect.suspend(() => {
         if (this.session === session) return Effect.succeed(run())
         const reason = new IoFailed({ operation, location: this.name, detail: "the process was killed" })
-        return Effect.fail((refusal = new StorageError({ reason })))
+        refusal = new StorageError({ reason })
+        return Effect.fail(refusal)
       })
-    // A dead process does not wait, because the timers of a killed service never fire.
+    // A dead process skips the delay. The timers of a killed service never fire, so its call would hang.
     const wait = (call: Call) => Effect.suspend(() => (this.session === session ? delay(call) : Effect.void))
     const read = <A>(call: Call, run: () => A) => Effect.andThen(wait(call), ifAlive("read", run))
     const change = (operation: string, run: () => void) =>
       wait("Write").pipe(Effect.andThen(ifAlive(operation, run)), Effect.andThen(wait("Write")))
 
-    const toReader = (rows: () => Rows): DiskReader => ({
-      get: (key) => read("Read", () => copy(rows().get(key))),
+    const toReader = (getRows: () => Rows): DiskReader => ({
+      get: (key) => read("Read", () => copy(getRows().get(key))),
       scan: (range) => {
         const { gte = "", lt } = OptionSchema.decodeOrThrow(rangeSchema, range)
-        return Stream.paginate(gte, (from) =>
-          read("Scan", () => {
-            const keys = Array.from(rows().keys())
-              .filter((key) => key >= from && (lt === undefined || key < lt))
-              .sort()
-            const page = keys.slice(0, rowsPerRead).map((key) => [key, copy(rows().get(key))!] as const)
-            return [page, Option.fromUndefinedOr(keys[rowsPerRead])] as const
-          })
-        )
+        return Stream.paginate(gte, (from) => read("Scan", () => readPage(getRows(), from, lt)))
       }
     })
 
@@ -166,7 +176,9 @@ export class Volume {
             }
           })
         },
-        flush: change("flush", () => (this.flushed = new Map(this.current))),
+        flush: change("flush", () => {
+          this.flushed = new Map(this.current)
+        }),
         snapshot: read("Read", () => {
           const pinned = new Map(this.current)
           return toReader(() => pinned)
@@ -178,25 +190,43 @@ export class Volume {
   }
 }
 
-/** A real disk shares no memory with its user. */
+/**
+ * One page of a scan: the first rows whose keys are at least `gte` and below `lt`. Also returns the key at
+ * which the next page begins, if there is one.
+ */
+const readPage = (rows: Rows, gte: string, lt: string | undefined) => {
+  const keys = Array.from(rows.keys())
+    .filter((key) => key >= gte && (lt === undefined || key < lt))
+    .sort()
+  const page = keys.slice(0, rowsPerPage).map((key) => [key, copy(rows.get(key))!] as const)
+  return [page, Option.fromUndefinedOr(keys[rowsPerPage])] as const
+}
+
+/**
+ * Values are copied on their way in and out, because a real disk shares no memory with its user. A caller
+ * that reuses a buffer must not change a stored row.
+ */
 const copy = (value: Uint8Array | undefined) => value && new Uint8Array(value)
 
 /**
- * Gives each of the disks in `logs` a volume. The returned `disk` passes its crashes and wipes on to that
- * volume.
+ * Adds a volume to each of the log disks in `logs`. The cluster must use the returned `disk` in place of
+ * `logs`, so that crashes and wipes reach the volumes too. Other faults, such as a hang, affect only the
+ * log.
  */
 export const beside = (logs: FaultyDisk) => {
   const volumes = new Map<string, Volume>()
-  const counts = new Map<string, number>()
+  /** How many volumes each node has had, so that a new one, as after a wipe, gets a new name. */
+  const volumeCounts = new Map<string, number>()
   const keyOf = ({ clusterName, nodeId }: StoreOwner) => `${clusterName}/${nodeId}`
 
   const volumeOf = (owner: StoreOwner): Volume => {
-    if (!volumes.has(keyOf(owner))) {
-      const count = (counts.get(owner.nodeId) ?? 0) + 1
-      counts.set(owner.nodeId, count)
-      volumes.set(keyOf(owner), new Volume(`${owner.groupId}-${owner.nodeId}-disk${count}`))
-    }
-    return volumes.get(keyOf(owner))!
+    const known = volumes.get(keyOf(owner))
+    if (known !== undefined) return known
+    const count = (volumeCounts.get(owner.nodeId) ?? 0) + 1
+    volumeCounts.set(owner.nodeId, count)
+    const volume = new Volume(`${owner.groupId}-${owner.nodeId}-disk${count}`)
+    volumes.set(keyOf(owner), volume)
+    return volume
   }
 
   const disk: FaultyDisk = {

@@ -1,10 +1,17 @@
 /**
  * Checks that a store keeps exactly what it has acknowledged, whatever happens before it is opened again.
+ * `SimulatedFiles` in `@effect-raft/storage-file` uses this to check the write-ahead log in simulations.
  *
- * The witness wraps a node's storage and records requests and acknowledgements. At each opening the store
- * must contain all acknowledged batches, and may contain the one batch whose result is unknown. It must also
- * have the newest committed snapshot, or one whose commit was in progress. So no acknowledged entry or vote
- * is lost, and no removed entry returns. A store that violates this dies with {@link StorageBroken}.
+ * The _witness_ wraps a storage, and records each write that is requested and each one that is acknowledged.
+ * A write that was requested but not acknowledged is _pending_: it is in progress, has failed or was
+ * interrupted, so the store may or may not contain it. Each time a store is opened, it must have:
+ *
+ * - all acknowledged batches, and nothing else except perhaps the one pending batch;
+ * - the newest committed snapshot, or a pending one that is not older;
+ * - the identity that was saved last, or a pending one.
+ *
+ * So no acknowledged entry or vote is lost, and no removed entry returns. Otherwise `open` dies with
+ * {@link StorageBroken}.
  */
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
@@ -38,11 +45,13 @@ export class StorageBroken extends Error {
  * @category models
  */
 export interface StorageWitness {
-  /** The wrapped storage. */
+  /** The checked storage, which the nodes must use in place of the original. */
   readonly storage: RaftStorage.RaftStorage["Service"]
-  /** The acknowledged state of this node. Not a copy. */
+  /** The term, vote and log that the store has acknowledged. It is not a copy, so later writes change it. */
   readonly acknowledged: (owner: StoreOwner) => Readonly<StoredState>
+  /** The newest snapshot whose commit the store has acknowledged. */
   readonly snapshot: (owner: StoreOwner) => SnapshotMeta | undefined
+  /** The identity that the store has acknowledged last. */
   readonly savedIdentity: (owner: StoreOwner) => StoredIdentity | undefined
   /** Number of acknowledged batches, including those from before the store was reopened. */
   readonly acknowledgedWrites: (owner: StoreOwner) => number
@@ -53,36 +62,38 @@ export interface StorageWitness {
   readonly forget: (owner: StoreOwner) => void
 }
 
-/** What one store has acknowledged. */
+/** What one store has acknowledged, and its pending writes. */
 interface StoreRecord {
   readonly nodeId: NodeId
+  /** The result of all acknowledged batches. */
   acknowledged: StoredState
-  /** Requested but not acknowledged: the next opening may find it or not. */
-  pending: WriteBatch | undefined
+  /** There is at most one, because a store writes one batch at a time, and none after a failure. */
+  pendingBatch: WriteBatch | undefined
+  /** The newest snapshot whose commit was acknowledged. */
   snapshot: SnapshotMeta | undefined
   identity: StoredIdentity | undefined
   /**
-   * Requested but not acknowledged. A node continues after some failed saves, so the store may contain any of
+   * There can be several, because a node continues after some failed saves. The store may contain any of
    * them.
    */
   pendingIdentities: Array<StoredIdentity>
   /**
-   * Snapshots whose commit did not finish, or that another of the same index replaced. The store may contain
-   * any of them.
+   * The snapshots that the store may report as its newest in place of `snapshot`: those whose commit is
+   * pending, and those that were replaced by another with the same index.
    */
   readonly pendingSnapshots: Set<SnapshotMeta>
-  writes: number
+  acknowledgedBatches: number
 }
 
 const newRecord = (nodeId: NodeId): StoreRecord => ({
   nodeId,
   acknowledged: emptyState(),
-  pending: undefined,
+  pendingBatch: undefined,
   snapshot: undefined,
   identity: undefined,
   pendingIdentities: [],
   pendingSnapshots: new Set(),
-  writes: 0
+  acknowledgedBatches: 0
 })
 
 /**
@@ -105,95 +116,116 @@ export const make = (storage: RaftStorage.RaftStorage["Service"]): StorageWitnes
 
   return {
     storage: {
-      open: (owner) => Effect.flatMap(storage.open(owner), (store) => check(recordOf(owner), store))
+      open: (owner) => Effect.flatMap(storage.open(owner), (store) => checkAndWrap(recordOf(owner), store))
     },
     acknowledged: (owner) => recordOf(owner).acknowledged,
     snapshot: (owner) => recordOf(owner).snapshot,
     savedIdentity: (owner) => recordOf(owner).identity,
-    acknowledgedWrites: (owner) => recordOf(owner).writes,
-    forget: (owner) => void records.delete(keyOf(owner))
+    acknowledgedWrites: (owner) => recordOf(owner).acknowledgedBatches,
+    forget: (owner) => {
+      records.delete(keyOf(owner))
+    }
   }
 }
 
-const check = (record: StoreRecord, store: LogStore): Effect.Effect<LogStore> =>
+/** Checks what a store has just recovered, and returns a wrapper that records its further writes. */
+const checkAndWrap = (record: StoreRecord, store: LogStore): Effect.Effect<LogStore> =>
   Effect.suspend(() => {
-    const { identity, snapshot } = store.recovered
+    const { recovered } = store
     const problem =
-      wrongLog(record, store.recovered) ?? wrongSnapshot(record, snapshot) ?? wrongIdentity(record, identity)
-    if (problem !== undefined) return broken(record, problem)
-    settle(record, store.recovered)
+      findLogProblem(record, recovered) ??
+      findSnapshotProblem(record, recovered.snapshot) ??
+      findIdentityProblem(record, recovered.identity)
+    if (problem !== undefined) return dieBroken(record, problem)
+    acceptRecovered(record, recovered)
     return Effect.succeed({
       ...store,
-      write: (batch) => write(record, store, batch),
-      saveIdentity: (saved) =>
-        Effect.suspend(() => {
-          record.pendingIdentities.push(saved)
-          return Effect.map(store.saveIdentity(saved), () => {
-            record.identity = saved
-            record.pendingIdentities = []
-          })
-        }),
+      write: (batch) => writeAndRecord(record, store, batch),
+      saveIdentity: (identity) => saveAndRecord(record, store, identity),
       snapshots: recordCommits(record, store.snapshots)
     })
   })
 
-const broken = ({ nodeId }: StoreRecord, detail: string) => Effect.die(new StorageBroken(nodeId, detail))
+const dieBroken = ({ nodeId }: StoreRecord, detail: string) => Effect.die(new StorageBroken(nodeId, detail))
 
-const wrongLog = (record: StoreRecord, recovered: RecoveredState): string | undefined => {
+/**
+ * The recovered state must equal the acknowledged one, either without the pending batch or with all of it.
+ */
+const findLogProblem = (
+  { acknowledged, pendingBatch }: StoreRecord,
+  recovered: RecoveredState
+): string | undefined => {
   const found = StorageModel.ofRecovered(recovered)
-  const problem = StorageModel.difference(StorageModel.ofRecovered(record.acknowledged), found)
-  if (problem === undefined || record.pending === undefined) return problem
-  const { acknowledged, pending } = record
+  const problem = StorageModel.difference(StorageModel.ofRecovered(acknowledged), found)
+  if (problem === undefined || pendingBatch === undefined) return problem
+  // `applyBatch` changes its argument, so it gets a copy.
   const withPending = { ...acknowledged, blocks: acknowledged.blocks.slice() }
-  applyBatch(withPending, pending)
-  const otherwise = StorageModel.difference(StorageModel.ofRecovered(withPending), found)
-  return otherwise && `${problem}; and if the last write counts, ${otherwise}`
+  applyBatch(withPending, pendingBatch)
+  const problemWithPending = StorageModel.difference(StorageModel.ofRecovered(withPending), found)
+  if (problemWithPending === undefined) return undefined
+  return `${problem}; and if the last write counts, ${problemWithPending}`
 }
 
-const wrongSnapshot = (
+const findSnapshotProblem = (
   { pendingSnapshots, snapshot }: StoreRecord,
   found: SnapshotMeta | undefined
 ): string | undefined => {
   if (found?.id === snapshot?.id) return undefined
-  const wanted = `the newest snapshot is ${describe(found)}, not ${describe(snapshot)}`
-  if (found === undefined || found.lastIndex < (snapshot?.lastIndex ?? 0)) return wanted
-  return Array.from(pendingSnapshots).some(({ id }) => id === found.id) ? undefined : wanted
+  const problem = `the newest snapshot is ${showSnapshot(found)}, not ${showSnapshot(snapshot)}`
+  // Even a pending snapshot must not take the place of a newer one that was acknowledged.
+  if (found === undefined || found.lastIndex < (snapshot?.lastIndex ?? 0)) return problem
+  const isPending = Array.from(pendingSnapshots).some(({ id }) => id === found.id)
+  return isPending ? undefined : problem
 }
 
-const wrongIdentity = (
+const findIdentityProblem = (
   { identity, pendingIdentities }: StoreRecord,
   found: StoredIdentity | undefined
 ): string | undefined => {
-  const show = (one: StoredIdentity | undefined) => JSON.stringify(one) ?? "none"
-  return [identity, ...pendingIdentities].some((one) => Equal.equals(one, found))
-    ? undefined
-    : `its identity is ${show(found)}, not ${show(identity)}`
+  const isAllowed = [identity, ...pendingIdentities].some((allowed) => Equal.equals(allowed, found))
+  return isAllowed ? undefined : `its identity is ${showIdentity(found)}, not ${showIdentity(identity)}`
 }
 
-const describe = (meta: SnapshotMeta | undefined): string =>
+const showSnapshot = (meta: SnapshotMeta | undefined): string =>
   meta === undefined ? "none" : `${meta.id}, up to index ${meta.lastIndex}`
 
-/** From now on the recovered state counts as acknowledged. */
-const settle = (record: StoreRecord, recovered: RecoveredState): void => {
+const showIdentity = (identity: StoredIdentity | undefined): string => JSON.stringify(identity) ?? "none"
+
+/**
+ * Counts the recovered state as acknowledged, because `open` promises that all of it is durable. This decides
+ * the pending writes: one that was recovered must stay, and one that was not must never appear.
+ */
+const acceptRecovered = (record: StoreRecord, recovered: RecoveredState): void => {
   const { base, blocks, committed, hardState, identity, snapshot } = recovered
   record.acknowledged = { hardState, base, blocks: blocks.slice(), committed }
-  record.pending = undefined
+  record.pendingBatch = undefined
   record.snapshot = snapshot
   record.identity = identity
   record.pendingIdentities = []
   record.pendingSnapshots.clear()
 }
 
-const write = (record: StoreRecord, store: LogStore, batch: WriteBatch) =>
+const writeAndRecord = (record: StoreRecord, store: LogStore, batch: WriteBatch) =>
   Effect.suspend(() => {
-    const isFirstToFail = record.pending === undefined
-    record.pending ??= batch
+    // If an earlier batch is still pending, the store must refuse this one. So the earlier batch remains the
+    // only one that the next `open` may find.
+    const mustBeRefused = record.pendingBatch !== undefined
+    record.pendingBatch ??= batch
     return Effect.flatMap(store.write(batch), () => {
-      if (!isFirstToFail) return broken(record, "it accepted a batch after one that had failed")
-      record.pending = undefined
+      if (mustBeRefused) return dieBroken(record, "it accepted a batch after one that had failed")
+      record.pendingBatch = undefined
       applyBatch(record.acknowledged, batch)
-      record.writes++
+      record.acknowledgedBatches++
       return Effect.void
+    })
+  })
+
+const saveAndRecord = (record: StoreRecord, store: LogStore, identity: StoredIdentity) =>
+  Effect.suspend(() => {
+    record.pendingIdentities.push(identity)
+    return Effect.map(store.saveIdentity(identity), () => {
+      record.identity = identity
+      record.pendingIdentities = []
     })
   })
 
@@ -204,14 +236,17 @@ const recordCommits = (record: StoreRecord, snapshots: SnapshotStore): SnapshotS
       ...writer,
       commit: Effect.suspend(() => {
         record.pendingSnapshots.add(options.meta)
-        return Effect.map(writer.commit, () => {
-          const { snapshot } = record
-          record.pendingSnapshots.delete(options.meta)
-          // The node's own snapshot and the leader's may cover the same entries and be committed at the same
-          // time. Either may be the newest.
-          if (snapshot?.lastIndex === options.meta.lastIndex) record.pendingSnapshots.add(snapshot)
-          if (options.meta.lastIndex >= (snapshot?.lastIndex ?? 0)) record.snapshot = options.meta
-        })
+        return Effect.map(writer.commit, () => acknowledgeSnapshot(record, options.meta))
       })
     }))
 })
+
+const acknowledgeSnapshot = (record: StoreRecord, committed: SnapshotMeta): void => {
+  const previous = record.snapshot
+  record.pendingSnapshots.delete(committed)
+  // The node's own snapshot and the leader's may cover the same entries and be committed at the same time.
+  // Either may then be the store's newest.
+  if (previous?.lastIndex === committed.lastIndex) record.pendingSnapshots.add(previous)
+  // A store acknowledges the commit of an older snapshot too, but drops that snapshot.
+  if (committed.lastIndex >= (previous?.lastIndex ?? 0)) record.snapshot = committed
+}

@@ -1,15 +1,16 @@
 /**
- * The interface of a safety property that is checked while a cluster runs.
+ * The interface of a safety property that is checked while a test cluster runs. `Invariants.ts` lists all
+ * such properties, and connects them to the nodes.
  *
- * An invariant receives each start and each turn of every node, stores what it needs, and throws a
- * {@link Violation} as soon as the property does not hold.
+ * One invariant sees what happens on all nodes of a cluster. It remembers what it needs, and throws a
+ * {@link Violation} as soon as its property does not hold.
  */
 import * as Bytes from "effect/Bytes"
 import type { NodeState, RaftTrace } from "@effect-raft/core/unstable"
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
 
-/** A property of Raft did not hold. */
+/** A safety property of Raft, or one of the user's state machine, did not hold on the node `nodeId`. */
 export class Violation extends Error {
   readonly property: string
   readonly nodeId: NodeId
@@ -22,13 +23,19 @@ export class Violation extends Error {
   }
 }
 
-/** Checks one property of one cluster from the cluster's start. */
+/**
+ * Checks one property of one cluster, which it must observe from the cluster's start. The callbacks
+ * correspond to those of a `RaftTracer`, with the id of the node added.
+ */
 export interface Invariant {
   readonly property: string
+  /** The node has started or restarted, with this state from its storage. */
   readonly onStart?: (nodeId: NodeId, state: NodeState.NodeState) => void
+  /** The node has completed a _turn_, in which it handles all the events that were waiting. */
   readonly onTurn?: (nodeId: NodeId, turn: RaftTrace.Turn) => void
-  /** One event of a turn. */
+  /** The node has handled one event of a turn. */
   readonly onStep?: (nodeId: NodeId, step: RaftTrace.Step) => void
+  /** The node's state machine was restored from a snapshot that ends at `index`. */
   readonly onRestored?: (nodeId: NodeId, index: LogIndex) => void
   readonly onApplied?: (nodeId: NodeId, entry: LogEntry) => void
 }
