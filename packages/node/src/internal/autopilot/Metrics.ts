@@ -1,4 +1,7 @@
-/** The metrics of the autopilot. Each series has the names of its node and group, like those of the core. */
+/**
+ * The metrics of the autopilot. Like the core's metrics, each series is labeled with its node and group. The
+ * autopilot's _source_ is the `MemberSource`, which declares the members that the cluster is meant to have.
+ */
 import * as Effect from "effect/Effect"
 import * as Metric from "effect/Metric"
 import type { Step } from "./Steps.ts"
@@ -21,24 +24,32 @@ export const metrics = {
 
 export type Metrics = Effect.Success<ReturnType<typeof make>>
 
+/** Creates the counters of one node, and returns the operations that update its metrics. */
 export const make = Effect.fnUntraced(function* (owner: {
   readonly nodeId: string
   readonly groupId: string
 }) {
   const attributes = { node: owner.nodeId, group: owner.groupId }
-  const count = (step: Step["kind"], by: number) =>
-    Metric.update(Metric.withAttributes(metrics.steps, { ...attributes, step }), by)
-  const set = (gauge: Metric.Gauge<number>, value: number) =>
+  const addSteps = (step: Step["kind"], count: number) =>
+    Metric.update(Metric.withAttributes(metrics.steps, { ...attributes, step }), count)
+  const setGauge = (gauge: Metric.Gauge<number>, value: number) =>
     Metric.update(Metric.withAttributes(gauge, attributes), value)
-  // Prometheus sees no increase in a series that begins with 1.
-  for (const step of ["rebuild", "add", "remove", "handOver"] as const) yield* count(step, 0)
-  yield* set(metrics.defect, 0)
+
+  // Start each counter at 0. If a series first appeared with the value 1, Prometheus would see no increase,
+  // and miss the first step.
+  for (const step of ["rebuild", "add", "remove", "handOver"] as const) yield* addSteps(step, 0)
+  yield* setGauge(metrics.defect, 0)
+
   return {
-    setDefect: set(metrics.defect, 1),
-    countStep: (step: Step["kind"]) => count(step, 1),
+    setDefect: setGauge(metrics.defect, 1),
+    countStep: (step: Step["kind"]) => addSteps(step, 1),
+    /**
+     * Records a read of the source. `size` is the number of declared members, or `undefined` if the read has
+     * failed, in which case the gauge `declared` keeps its last value.
+     */
     setDeclared: (size: number | undefined) =>
       size === undefined
-        ? set(metrics.sourceUp, 0)
-        : Effect.andThen(set(metrics.sourceUp, 1), set(metrics.declared, size))
+        ? setGauge(metrics.sourceUp, 0)
+        : Effect.andThen(setGauge(metrics.sourceUp, 1), setGauge(metrics.declared, size))
   }
 })

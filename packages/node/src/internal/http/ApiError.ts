@@ -1,6 +1,10 @@
 /**
- * The errors of the HTTP API: JSON with a name in `error` and a sentence in `message`. `outcome` says whether
- * a failed write may have taken effect: `none` or `unknown`.
+ * The error responses of a node's HTTP API, and the functions that turn a `RaftError` into one of them. The
+ * admin API uses them, and `NodeHttp` exports most of them for the routes of applications.
+ *
+ * Each is a JSON object with a name in `error` and a sentence in `message`. Most also have an `outcome`,
+ * which tells the client whether its write may have taken effect: `none` if it has not, and `unknown` if it
+ * may have.
  */
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
 import { type AccessDenied, type AnyRaftError, specificOf } from "@effect-raft/core/RaftError"
@@ -55,6 +59,7 @@ export const Forbidden = apiError(
   }
 )
 
+/** 401: the request needs credentials, or has wrong ones. */
 const Unauthenticated = Schema.Struct({
   error: Schema.Literals(["Unauthenticated", "InvalidCredentials"]),
   message: Schema.String,
@@ -63,6 +68,10 @@ const Unauthenticated = Schema.Struct({
   .annotate({ identifier: "Unauthenticated", description: "The credentials are missing, wrong or expired." })
   .pipe(HttpApiSchema.status(401))
 
+/**
+ * 403: the state machine's `allow` rules refuse the caller. `Forbidden` is about the certificate's role
+ * instead.
+ */
 const PermissionDenied = apiError(403, "PermissionDenied", "The user may not do this; nothing was changed.", {
   outcome: Schema.tag("none")
 })
@@ -98,7 +107,7 @@ const UnavailableBody = apiError(
   }
 )
 
-/** The pause before a client retries after a 503. */
+/** How long a client is asked to wait before it retries after a 503. */
 const retryAfterSeconds = "1"
 
 /**
@@ -154,18 +163,21 @@ export class RefuseBadRequests extends HttpApiMiddleware.Service<RefuseBadReques
   { error: [BadRequest, Unauthenticated, PermissionDenied, CallFailed] }
 ) {}
 
-const parts = { Params: "path", Query: "query", Headers: "headers", Payload: "body" } as const
+/** Maps Effect's names for the parts of a request to those in `BadRequest.in`. */
+const requestParts = { Params: "path", Query: "query", Headers: "headers", Payload: "body" } as const
 
-export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(RefuseBadRequests, (error) =>
-  // A response that does not fit its own schema is a defect of the server, not of the client.
-  error.kind === "Body" || error.kind === "ResponseHeaders"
-    ? Effect.fail(error)
-    : Effect.fail<typeof BadRequest.Type>({
-        error: "BadRequest",
-        message: error.cause.message.replaceAll(/\s*\n\s*/g, " "),
-        in: parts[error.kind]
-      })
-)
+/** Implements {@link RefuseBadRequests}. */
+export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(RefuseBadRequests, (error) => {
+  // These two kinds mean that the response does not match its schema. That is a bug in the server, and no
+  // fault of the client.
+  if (error.kind === "Body" || error.kind === "ResponseHeaders") return Effect.fail(error)
+  const messageOnOneLine = error.cause.message.replaceAll(/\s*\n\s*/g, " ")
+  return Effect.fail<typeof BadRequest.Type>({
+    error: "BadRequest",
+    message: messageOnOneLine,
+    in: requestParts[error.kind]
+  })
+})
 
 /**
  * The response to a failed call: 504 if it may have taken effect, 401 or 403 if the caller may not make it,
@@ -184,13 +196,16 @@ export const toFailure = (
   | typeof OutcomeUnknown.Type => {
   const { message, outcome } = error
   const reason = specificOf(error.reason)
+  // This comes first, because every other response tells the client that its call had no effect.
   if (outcome === "unknown") return outcomeUnknown(error)
   if (reason._tag === "AccessDenied") return toDenial(reason)
+  // `toStatus` distinguishes more statuses than this API declares, so we reduce them to 503, 400 and 500.
   const status = JsonCall.toStatus(error)
   if (error.isRetryable || status === 503) return unavailable(error)
-  return status < 500 || reason._tag === "InvalidQuery"
-    ? { error: "BadRequest", message, in: "body" }
-    : CallFailed.make({ message })
+  // `toStatus` blames the server for `InvalidQuery`, because it assumes that the payload has already been
+  // validated. This API counts it as an error of the client.
+  const isClientError = status < 500 || reason._tag === "InvalidQuery"
+  return isClientError ? { error: "BadRequest", message, in: "body" } : CallFailed.make({ message })
 }
 
 export const outcomeUnknown = ({ message }: AnyRaftError): typeof OutcomeUnknown.Type => ({
@@ -199,7 +214,7 @@ export const outcomeUnknown = ({ message }: AnyRaftError): typeof OutcomeUnknown
   outcome: "unknown"
 })
 
-/** The response to a failed read. */
+/** The 503 for an error. Use it only if the call has had no effect, as is always true of a read. */
 export const unavailable = ({ message, reason }: AnyRaftError): typeof Unavailable.Type => ({
   error: "Unavailable",
   message,
@@ -207,6 +222,10 @@ export const unavailable = ({ message, reason }: AnyRaftError): typeof Unavailab
   reason: specificOf(reason)._tag
 })
 
+/**
+ * The 503 for a request that arrives while the application's layers are still being built, and needs a route
+ * or an authenticator that they may yet add.
+ */
 export const starting: typeof Unavailable.Type = {
   error: "Unavailable",
   message: "the node is starting, and does not serve this path yet",
@@ -214,7 +233,7 @@ export const starting: typeof Unavailable.Type = {
   reason: "Starting"
 }
 
-/** 421: only the leader can do this. `leader` and `url` are `null` if unknown. */
+/** 421: only the leader can do this. `leader` is its node id and `url` its URL; each is `null` if unknown. */
 export const NotLeader = apiError(421, "NotLeader", "Only the leader can do this; nothing was changed.", {
   outcome: Schema.tag("none"),
   leader: Schema.NullOr(Schema.String),

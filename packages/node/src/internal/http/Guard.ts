@@ -1,14 +1,20 @@
 /**
- * Checks requests before the routes, and answers requests without a route.
+ * Finds the route of an HTTP request, and checks the request against that route's `Rules` before its handler
+ * runs. A request that fails a check or has no route is answered here, with a JSON error. `Serve.ts` sends
+ * the requests of a server through `make`.
  *
- * Pages of other sites can make a browser send requests to a node:
+ * Some of the checks defend against web pages of other sites, which can make a visitor's browser send
+ * requests to a node:
  *
- * - A page can send a POST. So a request that changes something must not come from a page of another site, and
- *   a POST must have a content type that such a page cannot set.
- * - A page can let its own host name point to the node's address (DNS rebinding), so that the browser takes the
- *   node for the same site. So the host of a request must be one of the node's names or an IP address.
+ * - Such a page can send a POST (cross-site request forgery). So by default, a request that changes something
+ *   must not come from a page of another site. Also, a POST to an API must have the content type of its
+ *   payload, such as JSON, which such a page cannot set.
+ * - Such a page can let its own host name resolve to the node's address (DNS rebinding), so that the browser
+ *   takes the node for the same site. So the `Host` of a request must be one of the node's names or an IP
+ *   address.
  *
- * Clients such as `curl` send neither `Origin` nor `Sec-Fetch-Site` and are accepted.
+ * Clients such as `curl` send neither `Origin` nor `Sec-Fetch-Site`, so their requests never count as
+ * cross-site.
  */
 import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
@@ -27,131 +33,152 @@ import * as Rules from "./Rules.ts"
 /** The headers of a request, with names in lower case. */
 type Headers = Readonly<Record<string, string | undefined>>
 
-const refusal = (status: 403 | 415, error: string, message: string) => ({
-  status,
-  body: { error, message, outcome: "none" }
-})
-
-/**
- * The refusal of a request; `undefined` if it is accepted. `ownNames` are the host names of the node, in
- * lower case.
- */
-export const checkRequest = (
-  headers: Headers,
-  { contentTypes, crossSite }: Rules.Rules,
-  ownNames: ReadonlyArray<string>
-): ReturnType<typeof refusal> | undefined => {
-  const { host } = headers
-  if (host !== undefined && !isOwnHost(host, ownNames)) {
-    return refusal(
-      403,
-      "HostNotAllowed",
-      `${JSON.stringify(host)} is not a host name of this node. If clients use this name, add it to http.allowedHosts (effect-raft serve --allowed-host NAME)`
-    )
-  }
-  if (!crossSite && isCrossSite(headers)) {
-    return refusal(
-      403,
-      "CrossSiteRequest",
-      `A page from another site (${headers["origin"] ?? "unknown"}) must not send this request. ` +
-        "Send it from another client, or from a page served by this node"
-    )
-  }
-  const [accepts] = contentTypes
-  return accepts === undefined || contentTypes.includes(typeOf(headers["content-type"]))
-    ? undefined
-    : refusal(
-        415,
-        "UnsupportedMediaType",
-        `The body must have the type ${accepts}: send the header "Content-Type: ${accepts}"`
-      )
-}
-
-/** The host name of a `Host` header or of a URL, in lower case, without port and last dot. */
-export const nameOf = (host: string): string => host.replace(/:\d*$/, "").replace(/\.$/, "").toLowerCase()
-
-const isOwnHost = (host: string, ownNames: ReadonlyArray<string>): boolean => {
-  const name = nameOf(host)
-  // Browsers resolve names below `localhost` to this machine, without a name server.
-  return name === "localhost" || name.endsWith(".localhost") || ownNames.includes(name) || isIpAddress(name)
-}
-
-const isIpAddress = (name: string): boolean =>
-  Result.isSuccess(NetAddress.ipFromString(name.replace(/^\[(.*)\]$/, "$1")))
-
-/**
- * Browsers send `Sec-Fetch-Site` only with HTTPS or to this machine. Otherwise `Origin` is compared with
- * `Host`.
- */
-const isCrossSite = ({ host, origin, "sec-fetch-site": site }: Headers): boolean => {
-  if (site !== undefined) return site !== "same-origin" && site !== "none"
-  return origin !== undefined && !(URL.canParse(origin) && new URL(origin).host === host?.toLowerCase())
-}
-
-/** A content type without its parameters. */
-const typeOf = (contentType = ""): string => contentType.replace(/;.*$/s, "").trim().toLowerCase()
-
-/** The largest body, unless a handler provides another `MaxBodySize`. */
+/** The largest body that a handler can read, unless it provides another `MaxBodySize`. */
 const maxBodyBytes = 64 * 1024
 
 export interface Options {
   readonly table: RouteTable.RouteTable
   /** The host names of the server, in lower case. */
   readonly ownNames: ReadonlyArray<string>
+  /** Finds the role in the certificate of a request's client. */
   readonly roleOf: ReturnType<typeof Permissions.roles>
+  /** Whether the application's layers are still being built, and so may yet add routes. */
   readonly isStarting: () => boolean
   readonly authorize: Callers.Authorize
 }
 
-/** Checks a request by the rules of its route, and then runs the route. */
+/** The handler of all requests. It checks a request by the rules of its route, and then runs the route. */
 export const make = ({ authorize, isStarting, ownNames, roleOf, table }: Options) =>
   Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) => {
     const { headers, method, url } = request
-    const raw = RouteTable.pathOf(url)
-    const path = table.canonical(raw)
-    const found = path === undefined ? undefined : table.find(method, path)
-    const rules = found ?? Rules.defaultsOf(method)
-    const refusal = checkRequest(headers, rules, ownNames)
+    const rawPath = RouteTable.pathOf(url)
+    const query = url.slice(rawPath.length)
+    const path = table.toCanonicalPath(rawPath)
+    const route = path === undefined ? undefined : table.find(method, path)
+
+    const refusal = checkRequest(headers, route ?? Rules.defaultsOf(method), ownNames)
     if (refusal !== undefined)
       return Effect.succeed(HttpServerResponse.jsonUnsafe(refusal.body, { status: refusal.status }))
-    if (found === undefined && isStarting()) return Effect.succeed(starting)
-    // A request without a route changes nothing.
-    const forbidden = Permissions.checkRole(request, roleOf(request), found?.role ?? "reader")
+    // The route may yet be added, so the client should retry, and not be told that the path does not exist.
+    if (route === undefined && isStarting()) return Effect.succeed(stillStarting)
+    // A request without a route changes nothing, whatever its method, so the lowest role is enough for it.
+    const forbidden = Permissions.checkRole(request, roleOf(request), route?.role ?? "reader")
     if (forbidden !== undefined) return Effect.succeed(forbidden)
-    if (path === undefined) return Effect.succeed(notUtf8("path", raw))
-    const query = url.slice(raw.length)
-    // Otherwise each invalid byte would become U+FFFD, which is after almost all keys: `GET /kv?to=%E9` would
-    // list them.
-    if (RouteTable.decode(query) === undefined) return Effect.succeed(notUtf8("query", query))
-    if (found === undefined) return Effect.succeed(notRouted(method, raw, table.methodsAt(path)))
-    const handle = authorize(request, found, withBodyLimit(found.handle))
-    return path === raw
-      ? handle
-      : Effect.provideService(
-          handle,
-          HttpServerRequest.HttpServerRequest,
-          request.modify({ url: path + query })
-        )
-  }).pipe(Effect.map(inNoFrame))
+
+    if (path === undefined) return Effect.succeed(notUtf8("path", rawPath))
+    // The parser of queries would silently turn each invalid byte into U+FFFD. That character sorts after
+    // almost all keys of the key-value store, so `GET /kv?to=%E9` would list nearly all of them.
+    if (RouteTable.percentDecode(query) === undefined) return Effect.succeed(notUtf8("query", query))
+    if (route === undefined) return Effect.succeed(noRoute(method, rawPath, table.methodsAt(path)))
+
+    const handle = authorize(request, route, withBodyLimit(route.handle))
+    if (path === rawPath) return handle
+    // The handler gets its parameters by matching the request's URL again, so it needs the canonical path
+    // too.
+    const canonicalRequest = request.modify({ url: path + query })
+    return Effect.provideService(handle, HttpServerRequest.HttpServerRequest, canonicalRequest)
+  }).pipe(Effect.map(forbidFraming))
+
+/**
+ * The checks against pages of other sites: of the host, the origin and the content type. Returns the refusal,
+ * or `undefined` if the request passes. `ownNames` are the host names of the node, in lower case.
+ */
+export const checkRequest = (
+  headers: Headers,
+  { contentTypes, crossSite: allowsCrossSite }: Rules.Rules,
+  ownNames: ReadonlyArray<string>
+): ReturnType<typeof refuse> | undefined => {
+  const { host } = headers
+  if (host !== undefined && !isOwnHost(host, ownNames)) {
+    return refuse(
+      403,
+      "HostNotAllowed",
+      `${JSON.stringify(host)} is not a host name of this node. If clients use this name, add it to http.allowedHosts (effect-raft serve --allowed-host NAME)`
+    )
+  }
+  if (!allowsCrossSite && isCrossSite(headers)) {
+    return refuse(
+      403,
+      "CrossSiteRequest",
+      `A page from another site (${headers["origin"] ?? "unknown"}) must not send this request. ` +
+        "Send it from another client, or from a page served by this node"
+    )
+  }
+  // An empty list allows any type.
+  if (contentTypes.length > 0 && !contentTypes.includes(mediaTypeOf(headers["content-type"]))) {
+    const [suggestedType] = contentTypes
+    return refuse(
+      415,
+      "UnsupportedMediaType",
+      `The body must have the type ${suggestedType}: send the header "Content-Type: ${suggestedType}"`
+    )
+  }
+  return undefined
+}
+
+const refuse = (status: 403 | 415, error: string, message: string) => ({
+  status,
+  body: { error, message, outcome: "none" }
+})
+
+/** The name in a `Host` header or in the host of a URL: in lower case, without a port or a trailing dot. */
+export const hostNameOf = (host: string): string => host.replace(/:\d*$/, "").replace(/\.$/, "").toLowerCase()
+
+/**
+ * Besides the node's own names, this accepts the hosts that DNS rebinding cannot use, because no name server
+ * is asked about them: IP addresses, and `localhost` with its subdomains, which browsers resolve themselves.
+ */
+const isOwnHost = (host: string, ownNames: ReadonlyArray<string>): boolean => {
+  const name = hostNameOf(host)
+  return name === "localhost" || name.endsWith(".localhost") || ownNames.includes(name) || isIpAddress(name)
+}
+
+const isIpAddress = (name: string): boolean => {
+  // A `Host` header has brackets around an IPv6 address.
+  const withoutBrackets = name.replace(/^\[(.*)\]$/, "$1")
+  return Result.isSuccess(NetAddress.ipFromString(withoutBrackets))
+}
+
+/**
+ * Whether a page of another origin has caused the request. `Sec-Fetch-Site` says so directly, but browsers
+ * send it only over HTTPS or to the local host. Without it, we compare `Origin` with `Host`.
+ */
+const isCrossSite = ({ host, origin, "sec-fetch-site": site }: Headers): boolean => {
+  // "none" means that the user has caused the request, for example by typing its URL.
+  if (site !== undefined) return site !== "same-origin" && site !== "none"
+  if (origin === undefined) return false
+  const isOwnOrigin = URL.canParse(origin) && new URL(origin).host === host?.toLowerCase()
+  return !isOwnOrigin
+}
+
+/** A content type in lower case, without parameters such as `; charset=utf-8`. */
+const mediaTypeOf = (contentType = ""): string => contentType.replace(/;.*$/s, "").trim().toLowerCase()
+
+const policyHeader = "content-security-policy"
+
+/**
+ * Forbids browsers to show the response in a frame, unless the route has set a policy of its own. Otherwise
+ * another site could embed one of the node's pages, and trick its visitors into pressing the buttons there
+ * (clickjacking).
+ */
+const forbidFraming = (
+  response: HttpServerResponse.HttpServerResponse
+): HttpServerResponse.HttpServerResponse =>
+  response.headers[policyHeader] === undefined
+    ? HttpServerResponse.setHeader(response, policyHeader, "frame-ancestors 'none'")
+    : response
 
 const bodyLimit = ByteSize.bytes(maxBodyBytes)
 
+/** Limits the body that a handler can read, and responds with 413 if the handler dies of a larger one. */
 const withBodyLimit = <E, R>(handle: Effect.Effect<HttpServerResponse.HttpServerResponse, E, R>) =>
   handle.pipe(
     Effect.provideService(HttpIncomingMessage.MaxBodySize, bodyLimit),
-    // `HttpApi` has no error of its own for a body that cannot be read.
+    // `HttpApi` has no error of its own for a body that cannot be read, so that arrives as a defect.
     Effect.catchDefect((defect) =>
       isBodyTooLarge(defect) ? Effect.succeed(bodyTooLarge) : Effect.die(defect)
     )
   )
-
-const policyHeader = "content-security-policy"
-
-/** A page of another site could let its visitors press the buttons of a page that it shows in a frame. */
-const inNoFrame = (response: HttpServerResponse.HttpServerResponse): HttpServerResponse.HttpServerResponse =>
-  response.headers[policyHeader] === undefined
-    ? HttpServerResponse.setHeader(response, policyHeader, "frame-ancestors 'none'")
-    : response
 
 /** Whether a body was not read because it is larger than `MaxBodySize`. */
 const isBodyTooLarge = (error: unknown): boolean =>
@@ -168,7 +195,7 @@ const bodyTooLarge = HttpServerResponse.jsonUnsafe(
   { status: 413 }
 )
 
-const starting = HttpServerResponse.jsonUnsafe(ApiError.starting, {
+const stillStarting = HttpServerResponse.jsonUnsafe(ApiError.starting, {
   status: 503,
   headers: { "retry-after": "1" }
 })
@@ -179,14 +206,16 @@ const notUtf8 = (part: "path" | "query", text: string) =>
     { status: 400 }
   )
 
-const notRouted = (method: string, path: string, methods: ReadonlyArray<string>) => {
+/** The response to a request without a route. `methods` are those for which its path does have a route. */
+const noRoute = (method: string, path: string, methods: ReadonlyArray<string>) => {
   const allow = methods.join(", ")
   if (methods.length > 0)
     return HttpServerResponse.jsonUnsafe(
       { error: "MethodNotAllowed", message: `${path} accepts ${allow}, not ${method}` },
       { status: 405, headers: { allow } }
     )
-  // Unless a layer has added a page there. Relative, because a proxy may serve the node below a path.
+  // No layer has added a home page, so send the visitor to the API's documentation. The location is relative,
+  // because a proxy may serve the node under a path prefix.
   if (path === "/" && method === "GET") return HttpServerResponse.redirect("./docs")
   return HttpServerResponse.jsonUnsafe(
     { error: "NoSuchPath", message: `${path} does not exist; /docs lists all paths` },

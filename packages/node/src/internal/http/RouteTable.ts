@@ -1,6 +1,12 @@
 /**
- * The routes of a server with their rules. One lookup returns the rules together with the handler, so no
- * spelling of a path can get the rules of one route and the handler of another.
+ * The routes of an HTTP server, each with its `Rules`, which say who may call it. `Serve.ts` adds the routes,
+ * and `Guard.ts` looks up the route of each request.
+ *
+ * If Effect's `HttpRouter` chose the handler and we looked the rules up separately, the two lookups might
+ * disagree about some path. A request could then get the lax rules of one route and the handler of another.
+ * So this table has a single lookup, which returns the rules together with the handler.
+ *
+ * Adding a route with invalid rules is a defect.
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -12,8 +18,9 @@ import type { HttpServerRequest } from "effect/http/HttpServerRequest"
 import type { HttpServerResponse } from "effect/http/HttpServerResponse"
 import * as Rules from "./Rules.ts"
 
+/** Paths must match exactly. The table and the routers use the same settings, so that they agree on that. */
 const config = {
-  // Node's limit for all headers, including the URL.
+  // This is Node's limit for all headers together, including the URL, so no parameter is too long.
   maxParamLength: 16 * 1024,
   caseSensitive: true,
   ignoreDuplicateSlashes: false,
@@ -25,6 +32,9 @@ const methods = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPTIONS"] as 
 
 const makeRouter = Effect.provideService(HttpRouter.make, HttpRouter.RouterConfig, config)
 
+/**
+ * What the table stores for a route. `find` fills in the missing rules, whose defaults depend on the method.
+ */
 export interface Entry extends Partial<Rules.Rules> {
   readonly handle: Effect.Effect<HttpServerResponse, unknown, HttpServerRequest | Scope.Scope>
 }
@@ -32,73 +42,97 @@ export interface Entry extends Partial<Rules.Rules> {
 export type RouteTable = Effect.Success<typeof make>
 
 export const make = Effect.gen(function* () {
-  const base = yield* makeRouter
+  /** Only supplies the members of `HttpRouter` that `routerFor` does not replace. It serves no requests. */
+  const baseRouter = yield* makeRouter
   const table = FindMyWay.make<Entry>(config)
-  /** The paths before parameters with `RestOfPath`. */
-  const prefixes: Array<string> = []
+  /**
+   * For each endpoint with `Rules.RestOfPath`, its path up to the parameter: `/files/` for `/files/:name`.
+   */
+  const restOfPathPrefixes: Array<string> = []
+  /** The APIs in the order in which they were added, for `/docs`. */
   const apis: Array<HttpApi.Top> = []
 
+  /**
+   * Adds one route. The route also gets an `HttpRouter` of its own, through which its handler runs. That
+   * router gives the handler its path parameters, and has no other route that it could choose instead.
+   */
   const add = (route: HttpRouter.Route<unknown>, rules: Partial<Rules.Rules> = {}): Effect.Effect<void> =>
     Effect.flatMap(makeRouter, (router) => {
       if (rules.role === "anyone" && rules.access !== "open") return Effect.die(mustBeOpen(keyOf(route)))
-      // A router of its own gives the handler its parameters.
       table.on(route.method === "*" ? methods : route.method, route.path, {
         ...rules,
         handle: router.asHttpEffect()
       })
-      // The requirement only tracks the route's errors, which the server turns into responses.
+      // The cast drops a requirement that exists only in the types. It tracks the route's errors, which the
+      // server turns into responses.
       return router.addAll([route]) as Effect.Effect<void>
     })
 
-  /** Records an API, and returns the router with which `HttpApiBuilder` adds its routes. */
+  /**
+   * Records an API, and returns the router to give to `HttpApiBuilder`. When the builder adds the API's
+   * routes to that router, they end up in this table, each with the rules from its endpoint's annotations.
+   */
   const routerFor = (api: HttpApi.Top): HttpRouter.HttpRouter => {
-    const rules = new Map<string, Rules.Rules>()
+    const rulesByKey = new Map<string, Rules.Rules>()
     HttpApi.reflect(api, {
       onGroup: () => undefined,
       onEndpoint: ({ endpoint, mergedAnnotations }) => {
-        rules.set(keyOf(endpoint), Rules.ofEndpoint(endpoint, mergedAnnotations))
+        rulesByKey.set(keyOf(endpoint), Rules.ofEndpoint(endpoint, mergedAnnotations))
         if (Context.getOrUndefined(mergedAnnotations, Rules.RestOfPath) === true)
-          prefixes.push(endpoint.path.slice(0, endpoint.path.indexOf(":")))
+          restOfPathPrefixes.push(endpoint.path.slice(0, endpoint.path.indexOf(":")))
       }
     })
     apis.push(api)
+
+    const addWithRules = (route: HttpRouter.Route<unknown>): Effect.Effect<void> => {
+      const key = keyOf(route)
+      const rules = rulesByKey.get(key)
+      if (rules === undefined)
+        return Effect.die(new Error(`${key} is not an endpoint of the API, so it has no rules`))
+      return add(route, rules)
+    }
     return {
-      ...base,
+      ...baseRouter,
       addAll: (routes) =>
         Effect.forEach(
           routes as ReadonlyArray<unknown> as ReadonlyArray<HttpRouter.Route<unknown>>,
-          (route) =>
-            rules.has(keyOf(route))
-              ? add(route, rules.get(keyOf(route)))
-              : Effect.die(new Error(`${keyOf(route)} is not an endpoint of the API, so it has no rules`)),
-          { discard: true }
+          addWithRules,
+          {
+            discard: true
+          }
         )
     }
   }
 
-  /** The path that the router gets; `undefined` if it is not percent-encoded UTF-8. */
-  const canonical = (path: string): string | undefined => {
-    const prefix = prefixes.find((candidate) => path.startsWith(candidate))
-    const decoded = decode(path.slice(prefix?.length))
-    if (decoded === undefined) return undefined
-    return prefix === undefined ? path : prefix + encodeURIComponent(decoded)
+  /**
+   * The path by which a request is routed, or `undefined` if the given one is not percent-encoded UTF-8.
+   *
+   * Only the paths of endpoints with `Rules.RestOfPath` change. A router ends a parameter at the next slash,
+   * so we percent-encode the rest of the path as one segment: `/files/a/b` becomes `/files/a%2Fb`.
+   */
+  const toCanonicalPath = (path: string): string | undefined => {
+    const prefix = restOfPathPrefixes.find((candidate) => path.startsWith(candidate))
+    if (prefix === undefined) return percentDecode(path) === undefined ? undefined : path
+    const rest = percentDecode(path.slice(prefix.length))
+    return rest === undefined ? undefined : prefix + encodeURIComponent(rest)
   }
 
-  /** The route for a canonical path; `undefined` if there is none. */
+  /**
+   * The rules and the handler for a canonical path; `undefined` if it has no route. A HEAD request without a
+   * route of its own gets the one for GET.
+   */
   const find = (method: string, path: string): (Entry & Rules.Rules) | undefined => {
-    const found = table.find(method, path) ?? (method === "HEAD" ? table.find("GET", path) : undefined)
-    return found && { ...Rules.defaultsOf(method), ...found.handler }
+    const match = table.find(method, path) ?? (method === "HEAD" ? table.find("GET", path) : undefined)
+    if (match === undefined) return undefined
+    const entry = match.handler
+    return { ...Rules.defaultsOf(method), ...entry }
   }
 
-  return {
-    add,
-    routerFor,
-    canonical,
-    find,
-    apis,
-    methodsAt: (path: string): ReadonlyArray<string> =>
-      methods.filter((method) => find(method, path) !== undefined)
-  }
+  /** The methods for which a canonical path has a route. */
+  const methodsAt = (path: string): ReadonlyArray<string> =>
+    methods.filter((method) => find(method, path) !== undefined)
+
+  return { add, routerFor, toCanonicalPath, find, methodsAt, apis }
 })
 
 const mustBeOpen = (route: string) =>
@@ -108,16 +142,19 @@ const mustBeOpen = (route: string) =>
   )
 
 /**
- * `HttpApiBuilder` doubles colons that do not begin a parameter, and ends a parameter before a suffix with a
- * pattern.
+ * A text such as `GET /files/:name`, which is the same for an endpoint and for the route that
+ * `HttpApiBuilder` makes of it. For that, it undoes two changes that the builder makes to the path. The
+ * builder doubles a colon that does not begin a parameter, and inserts `(.*?)` between a parameter and a
+ * suffix that follows it.
  */
 const keyOf = ({ method, path }: { readonly method: string; readonly path: string }): string =>
   `${method} ${path.replaceAll("::", ":").replaceAll("(.*?)", "")}`
 
+/** The part of a request's URL before its query or fragment. */
 export const pathOf = (url: string): string => url.slice(0, url.search(/[?#]|$/))
 
-/** `undefined` if the text is not percent-encoded UTF-8. */
-export const decode = (raw: string): string | undefined => {
+/** Decodes a text, or returns `undefined` if it is not percent-encoded UTF-8. */
+export const percentDecode = (raw: string): string | undefined => {
   try {
     return decodeURIComponent(raw)
   } catch {

@@ -1,5 +1,6 @@
 /**
- * The options of an HTTP server, checked before anything is started.
+ * The options of a node's HTTP server. `resolve` validates them and turns them into `Settings` before the
+ * server is started. An invalid option fails with `InvalidOptions`.
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { OptionSchema } from "@effect-raft/core/unstable"
@@ -33,12 +34,14 @@ export interface Options {
    */
   readonly allowedHosts?: ReadonlyArray<string> | undefined
   /**
-   * How long an idle connection stays open. Use more than the load balancer's timeout. Default: 75 seconds.
+   * How long an idle connection stays open. Make it longer than the load balancer's idle timeout. Default: 75
+   * seconds.
    */
   readonly keepAliveTimeout?: Duration.Input | undefined
   /**
-   * At the limit, a new connection evicts one that has been idle for 5 seconds, or gets 503. Default: an
-   * eighth of the process's open file limit, at most 10,000.
+   * How many connections may be open. At the limit, a new connection evicts one that has been idle for 5
+   * seconds, or gets 503 if there is none. Default: an eighth of the process's open file limit, at most
+   * 10,000.
    */
   readonly maxConnections?: number | undefined
   /**
@@ -60,7 +63,7 @@ export interface Security {
    * encrypted.
    */
   readonly tls?: Tls.TlsFiles | undefined
-  /** Whether connections without `tls` may leave this machine. Default: false. */
+  /** Whether connections without `tls` may leave this host. Default: false. */
   readonly insecure?: boolean | undefined
 }
 
@@ -68,6 +71,9 @@ const isHttpUrl = (text: string): boolean => /^https?:$/.test(URL.parse(text)?.p
 
 const expectedUrl = 'the URL at which clients reach this node, such as "https://db-1:7101"'
 
+/**
+ * Validates `Options`. `tls` and `insecure` are separate, because a node shares them between all its ports.
+ */
 export const schema = OptionSchema.struct<Options>()({
   listen: OptionSchema.string('an address such as "127.0.0.1:7101"', (text) =>
     Result.isSuccess(Host.hostPortFromString(text))
@@ -79,26 +85,32 @@ export const schema = OptionSchema.struct<Options>()({
   maxHeldBytes: Schema.optional(OptionSchema.Bytes)
 })
 
-const withSecurity = OptionSchema.struct<Options & Security>()({ ...schema.fields, ...securityFields })
+const schemaWithSecurity = OptionSchema.struct<Options & Security>()({ ...schema.fields, ...securityFields })
 
 export type Settings = Effect.Success<ReturnType<typeof resolve>>
 
+/**
+ * Validates each option, and then the two rules that involve several: a server without TLS must be local
+ * unless `insecure` is set, and one on a wildcard address needs a `url`.
+ */
 export const resolve = Effect.fnUntraced(function* (given: Options & Security) {
-  const { insecure = false, url, ...options } = yield* OptionSchema.decode(withSecurity, given, "http")
+  const { insecure = false, url, ...options } = yield* OptionSchema.decode(schemaWithSecurity, given, "http")
   const { tls } = options
   const listen = Host.hostPortFromStringUnsafe(options.listen)
   if (tls === undefined && !insecure && !isLoopback(listen.host)) {
     const detail = `invalid value "${options.listen}": expected a loopback address. Set tls, or insecure if the network can be trusted`
     return yield* new InvalidOptions({ option: "http.listen", detail })
   }
-  if (url === undefined && NetAddress.isIpAddress(listen.host) && NetAddress.isUnspecified(listen.host))
+  // A wildcard such as 0.0.0.0 does not say at which address clients can reach the server.
+  const isWildcard = NetAddress.isIpAddress(listen.host) && NetAddress.isUnspecified(listen.host)
+  if (url === undefined && isWildcard)
     return yield* new InvalidOptions({ option: "http.url", detail: `missing; expected ${expectedUrl}` })
+  const scheme = tls === undefined ? "http" : "https"
   return {
     ...options,
     listen,
-    /** The URL, given the actual port. */
+    /** The server's URL. It takes the actual port, because the system picks one if `listen` has port 0. */
     urlAt: (port: number): string =>
-      url ??
-      `${tls === undefined ? "http" : "https"}://${Host.formatHostPort(Host.hostPortUnsafe(listen.host, port))}`
+      url ?? `${scheme}://${Host.formatHostPort(Host.hostPortUnsafe(listen.host, port))}`
   }
 })
