@@ -1,35 +1,44 @@
 /**
- * The invariants that limit a leader: when it may answer reads, and how long a transfer may block commands.
+ * The invariants that limit a leader: when it may answer reads, and how long a leadership transfer may block
+ * commands.
+ *
+ * `Invariants` creates each of them once for a test cluster, and shows it every _turn_ of every node. A turn
+ * is the handling of one batch of events. An invariant throws a `Violation` as soon as its property does not
+ * hold.
  */
 import { LogIndex } from "@effect-raft/core/unstable"
 import { type Invariant, Violation } from "./Invariant.ts"
 
 /**
- * Lease Safety: a lease read sees everything that any leader has committed before (thesis, section 6.4.1). So
- * the lease must end before another leader can be elected.
+ * Lease Safety: a read that a leader answers under its lease, without asking the other nodes, sees everything
+ * that any leader has committed before (Raft thesis, section 6.4.1). This holds only if the lease ends before
+ * another leader can be elected.
  */
 export const leaseSafety = (): Invariant => {
   const property = "Lease Safety"
-  let committed = LogIndex.zero
+  /** The highest commit index that any leader has had at the end of a turn. */
+  let committedIndex = LogIndex.zero
   return {
     property,
     onTurn: (nodeId, { after, actions }) => {
-      // A read may precede what the same turn commits, so it is compared with what was committed before.
+      // A turn may confirm a read first and commit more entries afterwards. So the reads are checked before
+      // `committedIndex` advances.
       for (const action of actions) {
         if (action._tag !== "ReadsConfirmed" || action.byLease !== true) continue
-        if (action.readIndex >= committed) continue
-        const detail = `its lease read of term ${after.currentTerm} uses index ${action.readIndex}, but index ${committed} is committed`
+        if (action.readIndex >= committedIndex) continue
+        const detail = `its lease read of term ${after.currentTerm} uses index ${action.readIndex}, but index ${committedIndex} is committed`
         throw new Violation(property, nodeId, detail)
       }
-      if (after.role._tag === "Leader") committed = LogIndex.max(committed, after.commitIndex)
+      if (after.role._tag === "Leader") committedIndex = LogIndex.max(committedIndex, after.commitIndex)
     }
   }
 }
 
 /**
- * Read Rounds: a leader confirms its leadership with a round of heartbeats, and counts only replies to a
- * round that it has started in this term (paper, section 8; thesis, section 6.4). Otherwise it would answer
- * reads without a confirmation, which clients notice only in rare cases.
+ * Read Rounds: before a leader answers a read, it confirms its leadership with a numbered round of heartbeats
+ * (Raft paper, section 8; thesis, section 6.4). It may count only replies to a round that it has started in
+ * this term, so no peer's confirmed round may be higher than the leader's current one. Otherwise the next
+ * rounds would count as confirmed before anybody has answered them, which clients notice only in rare cases.
  */
 export const readRounds = (): Invariant => {
   const property = "Read Rounds"
@@ -47,8 +56,9 @@ export const readRounds = (): Invariant => {
 }
 
 /**
- * Transfer Bound: during a leadership transfer a leader accepts no commands, so it cancels the transfer after
- * a timeout (thesis, section 3.10). No transfer may remain at the first heartbeat after the deadline.
+ * Transfer Bound: a leader accepts no commands during a leadership transfer, so it must cancel a transfer
+ * that takes too long (Raft thesis, section 3.10). The leader checks the deadline when a heartbeat is due, so
+ * the transfer must be over after the first heartbeat at or after the deadline.
  */
 export const transferBound = (): Invariant => {
   const property = "Transfer Bound"
@@ -57,12 +67,14 @@ export const transferBound = (): Invariant => {
     onTurn: (nodeId, { after: { role }, events, nowMillis }) => {
       if (role._tag !== "Leader" || role.transfer === undefined) return
       const { to, deadlineMillis } = role.transfer
-      if (nowMillis < deadlineMillis || !events.some(({ _tag }) => _tag === "HeartbeatDue")) return
-      const late = nowMillis - deadlineMillis
+      if (nowMillis < deadlineMillis) return
+      const wasHeartbeatDue = events.some(({ _tag }) => _tag === "HeartbeatDue")
+      if (!wasHeartbeatDue) return
+      const lateMillis = nowMillis - deadlineMillis
       throw new Violation(
         property,
         nodeId,
-        `it is still transferring leadership to ${to}, ${late} ms after the deadline`
+        `it is still transferring leadership to ${to}, ${lateMillis} ms after the deadline`
       )
     }
   }

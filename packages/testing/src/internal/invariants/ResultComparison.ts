@@ -1,23 +1,32 @@
 /**
- * Compares the results that storage engines return for each command. Only the leader's result reaches a
- * client, so without this check a follower whose state is wrong would go unnoticed until it leads.
+ * Compares the results that the storage engines of different nodes return for each command, in a test cluster
+ * of `OnDiskRaft` (see `OnDiskCluster`). Only the leader's result reaches a client. Without this check, a
+ * follower whose state is wrong would therefore go unnoticed until it becomes the leader.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftTrace } from "@effect-raft/core/unstable"
 import * as Bytes from "effect/Bytes"
 import { Violation } from "./Invariant.ts"
 
-/** Returns the function that makes the tracer for a run of a node. */
+/**
+ * Makes the comparison for one cluster, as a function that creates a node's tracer each time the node starts.
+ * If two results differ, the tracer calls `violate`, which fails the test.
+ */
 export const make = (
   describeCommand: (command: Uint8Array) => string,
   violate: (violation: Violation) => never
 ) => {
-  const firsts = new Map<number, { readonly nodeId: NodeId; readonly result: Uint8Array }>()
+  /** For each log index, the first result that any node has returned. */
+  const firstResults = new Map<number, { readonly nodeId: NodeId; readonly result: Uint8Array }>()
   return (nodeId: NodeId): RaftTrace.RaftTracer => ({
     onApplied: ({ index, payload }, result) => {
+      // An entry that is not a command has no result.
       if (!(result instanceof Uint8Array)) return
-      const first = firsts.get(index)
-      if (first === undefined) return void firsts.set(index, { nodeId, result })
+      const first = firstResults.get(index)
+      if (first === undefined) {
+        firstResults.set(index, { nodeId, result })
+        return
+      }
       if (Bytes.Equivalence(first.result, result)) return
       const detail =
         `its result for the command ${describeCommand(payload)} at index ${index} is ${show(result)}, but ${first.nodeId} returned ` +
@@ -27,4 +36,8 @@ export const make = (
   })
 }
 
-const show = (result: Uint8Array): string => JSON.stringify(new TextDecoder().decode(result.subarray(0, 200)))
+/** How many bytes of a result a message shows. */
+const shownBytes = 200
+
+const show = (result: Uint8Array): string =>
+  JSON.stringify(new TextDecoder().decode(result.subarray(0, shownBytes)))

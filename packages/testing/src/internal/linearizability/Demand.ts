@@ -1,213 +1,282 @@
 /**
- * Tracks which states are still needed, and whether they can still occur.
+ * Lets `Search` abandon a hopeless order early. It tracks which states the remaining operations still need,
+ * and whether those states can still occur.
  *
- * A read needs the state with the value that it returned. While it has no place in the order, the search must
- * not leave that state if no remaining operation can restore it. Without this rule a wrong order is detected
- * only when the read has returned, after all orders of the operations in between were tried.
+ * For example, a read that has returned "a" needs the state "a". If the search overwrites "a" before it has
+ * _placed_ that read (appended it to the order), and no remaining operation can write "a" again, the state is
+ * _lost_. Without this check, the search would notice only at the read's return, after it has tried all
+ * orders of the operations in between.
  *
- * "Lost" is certain. States for which the model does not say how they occur count as reachable.
+ * A state counts as lost only if that is certain. If the model's hints leave any doubt, it counts as
+ * reachable.
+ *
+ * Successful operations are _required_, and have ids. Those with an unknown outcome are _optional_, and come
+ * in groups with the same effect (see `SearchInput`). An operation of either kind that changes the state is
+ * one of:
+ *
+ * - A _setter_, such as a put. The model's `result` says which state it leads to.
+ * - A _modifier_, such as an append. It has no `result`, so only the model's `canGrow` and `canComplete` say
+ *   where it can lead.
  */
 import type { Model } from "./Model.ts"
 import { type BitSet, hasBit } from "./SearchState.ts"
-import type { Optional, SearchInput } from "./SearchInput.ts"
+import type { OptionalGroup, SearchInput } from "./SearchInput.ts"
 
-/** Number of operations that are checked in each step, in the order of their returns. */
+/**
+ * After each move of the search, the needs of this many unplaced operations are checked: those that return
+ * first. The limit keeps the number of checks independent of the length of the history.
+ */
 const lookahead = 8
 
-/** One needed state. */
-interface Wanted<State> {
+/** A state that at least one required operation needs. */
+interface NeededState<State> {
   readonly state: State
+  /** The model's key for `state`. */
   readonly key: string
-  /** The operations that need it. */
-  readonly by: Array<number>
-  /** Number of those operations without a place in the order. */
-  open: number
-  /** The operations that can produce it; computed when first needed. */
-  sources: Sources | undefined
+  /** The ids of the operations that need it. */
+  readonly neededBy: Array<number>
+  /** How many of those operations are not placed at the moment. */
+  unplacedCount: number
+  /** Computed on first use, by `producersOf`. */
+  producers: Producers | undefined
 }
 
-interface Sources {
-  /** Operations whose result is this state. */
-  readonly direct: Operations
-  /** Operations that can be the last of several steps to it. */
-  readonly last: Operations
-  /** Operations from whose result further steps can lead to it; computed when first needed. */
-  bases: Operations | undefined
+/** The operations that can bring about a needed state. */
+interface Producers {
+  /** The setters whose result is this state. */
+  readonly setters: OperationSet
+  /** The modifiers that can be the last step to it. */
+  readonly lastModifiers: OperationSet
+  /** The setters from whose result modifiers can lead to it. Computed on first use, by `baseSettersOf`. */
+  baseSetters: OperationSet | undefined
 }
 
-interface Operations {
-  readonly required: Array<number>
-  /** The last bit of each group. While it is unset, the group has an unused operation. */
-  readonly optionalBits: Array<number>
+interface OperationSet {
+  readonly requiredIds: Array<number>
+  /**
+   * For each group of optional operations, the bit of its last operation in the search's set of used ones. A
+   * group is used up from first to last, so it has an unused operation as long as this bit is not set.
+   */
+  readonly lastBits: Array<number>
 }
 
-const noOperations: Operations = { required: [], optionalBits: [] }
+const noOperations: OperationSet = { requiredIds: [], lastBits: [] }
 
-/** A state that only one operation can produce, and that operation if it must be placed. */
-export interface Unique {
-  readonly origin: number | undefined
+/** A needed state that only one operation can produce, so that it occurs at most once (see `Zones`). */
+export interface UniqueState {
+  /** The id of that operation, or `undefined` if it is optional. */
+  readonly producerId: number | undefined
+  /** The ids of the operations that need the state. */
   readonly neededBy: ReadonlyArray<number>
 }
 
+/**
+ * Belongs to one search, which must call `place` and `takeBack` for each required operation that it moves.
+ */
 export class Demand<State, Input, Output> {
   private readonly model: Model<State, Input, Output>
-  private readonly optional: ReadonlyArray<Optional<State, Input, Output>>
-  private readonly wanted = new Map<string, Wanted<State>>()
-  private readonly wantedBy: ReadonlyArray<Wanted<State> | undefined>
+  private readonly optional: ReadonlyArray<OptionalGroup<State, Input, Output>>
+
+  /** All states that required operations need, by the model's key. */
+  private readonly neededStates = new Map<string, NeededState<State>>()
+  /** By id: the state that a required operation needs, if it needs one in particular. */
+  private readonly neededStateOf: ReadonlyArray<NeededState<State> | undefined>
+  /** The ids of the operations that need a state, in the order of their returns. */
+  private readonly idsByReturn: ReadonlyArray<number>
+  /** By id: an operation's index in `idsByReturn`, which is called its _rank_. */
+  private readonly rankOf: Int32Array
+
+  /** The setters, by the key of their result. */
+  private readonly settersByResult = new Map<
+    string,
+    { readonly result: State; readonly operations: OperationSet }
+  >()
+  /** Each has one required operation, or one group of optional ones. */
+  private readonly modifiers: Array<{ readonly input: Input; readonly operations: OperationSet }> = []
+  /**
+   * True if there are modifiers, but the model does not say where they can lead. Then any state may occur.
+   */
+  private readonly lacksHints: boolean
+
+  /** By id: 1 while a required operation is placed. */
   private readonly isPlaced: Uint8Array
-  /** The operations that need a state, by return time. All before `firstOpen` are placed. */
-  private readonly byReturn: ReadonlyArray<number>
-  private readonly rank: Int32Array
-  private firstOpen = 0
-  /** Whether the model does not say how some states occur, so that none counts as lost. */
-  private readonly isIncomplete: boolean
-  private readonly byResult = new Map<string, { readonly result: State; readonly operations: Operations }>()
-  private readonly steppers: Array<{ readonly input: Input; readonly operations: Operations }> = []
+  /** All operations of a lower rank are placed. `skipPlaced` raises this, and `takeBack` lowers it. */
+  private scanFromRank = 0
 
   constructor(model: Model<State, Input, Output>, { required, optional }: SearchInput<State, Input, Output>) {
     this.model = model
     this.optional = optional
     this.isPlaced = new Uint8Array(required.length)
-    this.wantedBy = required.map(({ need }, id) =>
-      need._tag === "State" ? this.want(need.state, id) : undefined
+
+    // Index who needs which state.
+    this.neededStateOf = required.map(({ need }, id) =>
+      need._tag === "State" ? this.addNeed(need.state, id) : undefined
     )
-    this.byReturn = required
-      .flatMap((_, id) => (this.wantedBy[id] === undefined ? [] : [id]))
+    this.idsByReturn = required
+      .flatMap((_, id) => (this.neededStateOf[id] === undefined ? [] : [id]))
       .sort((a, b) => required[a]!.operation.returnNanos - required[b]!.operation.returnNanos)
-    this.rank = new Int32Array(required.length)
-    for (const [rank, id] of this.byReturn.entries()) this.rank[id] = rank
-    for (const [id, operation] of required.entries()) {
-      this.addSource(operation.operation.input, operation, { required: [id], optionalBits: [] })
+    this.rankOf = new Int32Array(required.length)
+    for (const [rank, id] of this.idsByReturn.entries()) this.rankOf[id] = rank
+
+    // Index who can produce which state.
+    for (const [id, each] of required.entries()) {
+      this.addProducer(each.operation.input, each, { requiredIds: [id], lastBits: [] })
     }
     for (const group of optional) {
       const lastBit = group.firstBit + group.operations.length - 1
-      this.addSource(group.operations[0]!.input, group, { required: [], optionalBits: [lastBit] })
+      this.addProducer(group.operations[0]!.input, group, { requiredIds: [], lastBits: [lastBit] })
     }
     const { canComplete, canGrow } = model
-    this.isIncomplete = this.steppers.length > 0 && (canGrow === undefined || canComplete === undefined)
+    this.lacksHints = this.modifiers.length > 0 && (canGrow === undefined || canComplete === undefined)
   }
 
-  place(id: number): void {
-    this.isPlaced[id] = 1
-    const wanted = this.wantedBy[id]
-    if (wanted !== undefined) wanted.open--
-  }
-
-  takeBack(id: number): void {
-    this.isPlaced[id] = 0
-    const wanted = this.wantedBy[id]
-    if (wanted === undefined) return
-    wanted.open++
-    this.firstOpen = Math.min(this.firstOpen, this.rank[id]!)
-  }
-
-  /** Whether a needed state can certainly not occur any more: the one just left or those needed next. */
-  isLost(left: State | undefined, state: State, used: BitSet): boolean {
-    if (this.isIncomplete) return false
+  /**
+   * Whether a state that is still needed is lost, after a move from `previousState` to `state`. `used` has
+   * the optional operations that are placed. This checks only the state that was just left, and those that
+   * are needed soonest, so false does not prove that all is well.
+   */
+  isNeededStateLost(previousState: State, state: State, used: BitSet): boolean {
+    if (this.lacksHints) return false
     const key = this.model.key(state)
-    if (left !== undefined && this.isUnreachable(this.wanted.get(this.model.key(left)), state, key, used))
-      return true
+    const justLeft = this.neededStates.get(this.model.key(previousState))
+    if (this.isLost(justLeft, state, key, used)) return true
     this.skipPlaced()
-    let looked = 0
-    for (let rank = this.firstOpen; rank < this.byReturn.length && looked < lookahead; rank++) {
-      const id = this.byReturn[rank]!
+    let checkedCount = 0
+    for (let rank = this.scanFromRank; rank < this.idsByReturn.length && checkedCount < lookahead; rank++) {
+      const id = this.idsByReturn[rank]!
       if (this.isPlaced[id]) continue
-      looked++
-      if (this.isUnreachable(this.wantedBy[id], state, key, used)) return true
+      checkedCount++
+      if (this.isLost(this.neededStateOf[id], state, key, used)) return true
     }
     return false
   }
 
-  /** The operations without a place that need a state. */
-  openFor(state: State): Array<number> {
-    const wanted = this.wanted.get(this.model.key(state))
-    return wanted === undefined ? [] : wanted.by.filter((id) => !this.isPlaced[id])
+  place(id: number): void {
+    this.isPlaced[id] = 1
+    const needed = this.neededStateOf[id]
+    if (needed !== undefined) needed.unplacedCount--
   }
 
-  /** The needed states that only one operation can produce. */
-  unique(): Array<Unique> {
-    if (this.isIncomplete) return []
+  /** Undoes `place`, when the search backtracks. */
+  takeBack(id: number): void {
+    this.isPlaced[id] = 0
+    const needed = this.neededStateOf[id]
+    if (needed === undefined) return
+    needed.unplacedCount++
+    this.scanFromRank = Math.min(this.scanFromRank, this.rankOf[id]!)
+  }
+
+  /** The ids of the unplaced operations that need this state. */
+  unplacedNeeding(state: State): Array<number> {
+    const needed = this.neededStates.get(this.model.key(state))
+    return needed === undefined ? [] : needed.neededBy.filter((id) => !this.isPlaced[id])
+  }
+
+  /**
+   * The needed states that exactly one operation can produce. The initial state is never among them, because
+   * it also occurs without an operation.
+   */
+  uniqueStates(): Array<UniqueState> {
+    if (this.lacksHints) return []
     const initialKey = this.model.key(this.model.initial)
-    return [...this.wanted.values()].flatMap((wanted) => {
-      const { direct, last } = (wanted.sources ??= this.sourcesOf(wanted))
-      const required = [...direct.required, ...last.required]
-      const optional = [...direct.optionalBits, ...last.optionalBits]
-      const isUnique = required.length + optional.length === 1 && this.isSingle(optional[0])
-      if (wanted.key === initialKey || !isUnique) return []
-      return [{ origin: required[0], neededBy: wanted.by }]
+    return [...this.neededStates.values()].flatMap((needed) => {
+      const { setters, lastModifiers } = this.producersOf(needed)
+      const requiredIds = [...setters.requiredIds, ...lastModifiers.requiredIds]
+      const lastBits = [...setters.lastBits, ...lastModifiers.lastBits]
+      if (needed.key === initialKey || requiredIds.length + lastBits.length !== 1) return []
+      // A single group may still have several operations, each of which can produce the state.
+      const lastBit = lastBits[0]
+      if (lastBit !== undefined && !this.isGroupOfOne(lastBit)) return []
+      return [{ producerId: requiredIds[0], neededBy: needed.neededBy }]
     })
   }
 
-  private want(state: State, id: number): Wanted<State> {
-    const key = this.model.key(state)
-    let wanted = this.wanted.get(key)
-    if (wanted === undefined)
-      this.wanted.set(key, (wanted = { state, key, by: [], open: 0, sources: undefined }))
-    wanted.by.push(id)
-    wanted.open++
-    return wanted
+  /** Whether `needed` is still needed, but cannot be reached from the current state. */
+  private isLost(
+    needed: NeededState<State> | undefined,
+    current: State,
+    currentKey: string,
+    used: BitSet
+  ): boolean {
+    if (needed === undefined || needed.unplacedCount === 0 || needed.key === currentKey) return false
+    const { setters, lastModifiers } = this.producersOf(needed)
+    if (this.hasUnplaced(setters, used)) return false
+    // Only a series of modifiers can still lead there. It needs a last step, and a state to start from:
+    // either the current one, or the result of a remaining setter.
+    if (!this.hasUnplaced(lastModifiers, used)) return true
+    if (this.model.canGrow!(current, needed.state)) return false
+    return !this.hasUnplaced(this.baseSettersOf(needed), used)
+  }
+
+  private hasUnplaced({ requiredIds, lastBits }: OperationSet, used: BitSet): boolean {
+    return requiredIds.some((id) => !this.isPlaced[id]) || lastBits.some((bit) => !hasBit(used, bit))
   }
 
   private skipPlaced(): void {
-    while (this.firstOpen < this.byReturn.length && this.isPlaced[this.byReturn[this.firstOpen]!])
-      this.firstOpen++
+    while (this.scanFromRank < this.idsByReturn.length && this.isPlaced[this.idsByReturn[this.scanFromRank]!])
+      this.scanFromRank++
   }
 
-  private isUnreachable(wanted: Wanted<State> | undefined, state: State, key: string, used: BitSet): boolean {
-    if (wanted === undefined || wanted.open === 0 || wanted.key === key) return false
-    const { direct, last } = (wanted.sources ??= this.sourcesOf(wanted))
-    if (this.hasLeft(direct, used)) return false
-    if (!this.hasLeft(last, used)) return true
-    return (
-      !this.model.canGrow!(state, wanted.state) && !this.hasLeft(this.basesOf(wanted, wanted.sources), used)
-    )
-  }
-
-  private hasLeft({ required, optionalBits }: Operations, used: BitSet): boolean {
-    return required.some((id) => !this.isPlaced[id]) || optionalBits.some((bit) => !hasBit(used, bit))
-  }
-
-  private sourcesOf({ state, key }: Wanted<State>): Sources {
-    return {
-      direct: this.byResult.get(key)?.operations ?? noOperations,
-      last: union(this.steppers.filter(({ input }) => this.model.canComplete!(input, state))),
-      bases: undefined
+  private producersOf(needed: NeededState<State>): Producers {
+    needed.producers ??= {
+      setters: this.settersByResult.get(needed.key)?.operations ?? noOperations,
+      lastModifiers: union(
+        this.modifiers.filter(({ input }) => this.model.canComplete!(input, needed.state))
+      ),
+      baseSetters: undefined
     }
+    return needed.producers
   }
 
-  private basesOf({ state }: Wanted<State>, sources: Sources): Operations {
-    return (sources.bases ??= union(
-      [...this.byResult.values()].filter(({ result }) => this.model.canGrow!(result, state))
-    ))
+  private baseSettersOf(needed: NeededState<State>): OperationSet {
+    const producers = this.producersOf(needed)
+    producers.baseSetters ??= union(
+      [...this.settersByResult.values()].filter(({ result }) => this.model.canGrow!(result, needed.state))
+    )
+    return producers.baseSetters
   }
 
-  private addSource(
+  /** Records that the required operation `id` needs `state`. */
+  private addNeed(state: State, id: number): NeededState<State> {
+    const key = this.model.key(state)
+    let needed = this.neededStates.get(key)
+    if (needed === undefined) {
+      needed = { state, key, neededBy: [], unplacedCount: 0, producers: undefined }
+      this.neededStates.set(key, needed)
+    }
+    needed.neededBy.push(id)
+    needed.unplacedCount++
+    return needed
+  }
+
+  /**
+   * Files a required operation or an optional group under the setters or the modifiers, unless it is
+   * read-only.
+   */
+  private addProducer(
     input: Input,
     { isReadOnly, result }: { readonly isReadOnly: boolean; readonly result: State | undefined },
-    operations: Operations
+    operations: OperationSet
   ): void {
     if (isReadOnly) return
     if (result === undefined) {
-      this.steppers.push({ input, operations })
+      this.modifiers.push({ input, operations })
       return
     }
     const key = this.model.key(result)
-    const known = this.byResult.get(key)?.operations ?? { required: [], optionalBits: [] }
-    known.required.push(...operations.required)
-    known.optionalBits.push(...operations.optionalBits)
-    this.byResult.set(key, { result, operations: known })
+    const setters = this.settersByResult.get(key)?.operations ?? { requiredIds: [], lastBits: [] }
+    setters.requiredIds.push(...operations.requiredIds)
+    setters.lastBits.push(...operations.lastBits)
+    this.settersByResult.set(key, { result, operations: setters })
   }
 
   /** Whether the group with this last bit has only one operation. */
-  private isSingle(lastBit: number | undefined): boolean {
-    return (
-      lastBit === undefined ||
-      this.optional.some((group) => group.firstBit === lastBit && group.operations.length === 1)
-    )
+  private isGroupOfOne(lastBit: number): boolean {
+    return this.optional.some((group) => group.firstBit === lastBit && group.operations.length === 1)
   }
 }
 
-const union = (sources: ReadonlyArray<{ readonly operations: Operations }>): Operations => ({
-  required: sources.flatMap(({ operations }) => operations.required),
-  optionalBits: sources.flatMap(({ operations }) => operations.optionalBits)
+const union = (producers: ReadonlyArray<{ readonly operations: OperationSet }>): OperationSet => ({
+  requiredIds: producers.flatMap(({ operations }) => operations.requiredIds),
+  lastBits: producers.flatMap(({ operations }) => operations.lastBits)
 })

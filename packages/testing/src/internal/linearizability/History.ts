@@ -1,14 +1,13 @@
 /**
- * Records client operations with their times and results, for checks that know nothing of the cluster's
- * internals.
+ * Records what the clients of a system have seen, for checks that know nothing of the cluster's internals.
  *
- * A history has one record for each client operation, with the times between which it took effect, if it did.
- * A recorder writes it while a workload runs, `Linearizability` checks it, and `KvModel` converts it to and
- * from text.
+ * An operation _history_ has one record for each operation of a client: its input, its outcome, and the times
+ * of its call and its return. A `Recorder` writes the history while a workload runs, `Linearizability` checks
+ * it, and `KvModel` converts the history of a key-value store to and from text.
  *
- * Times are nanoseconds since the start of the recorder, or under a `TestClock` since the start of that, like
- * those of a trace. No two times of a recorder are equal, so the order of events is preserved even if the
- * clock does not move, as in a test between two steps.
+ * Times are nanoseconds since the recorder was made. Under a `TestClock` they count from that clock's start
+ * instead, so that they match the times in the test's trace. A recorder never uses the same time twice. The
+ * order of events is therefore preserved even while the clock stands still, as a test's clock often does.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -39,11 +38,13 @@ export interface Operation<Input, Output> {
   readonly outcome: Outcome<Output>
 }
 
-/** An operation, and the functions that interpret its result. */
+/** An operation that is about to be recorded, and how to turn the result of its Effect into an `Outcome`. */
 export interface Asked<Input, Output, A, E> {
   readonly client: number
   readonly input: Input
+  /** Converts the value of a successful operation to the output that is recorded. */
   readonly output: (value: A) => Output
+  /** Whether this error proves that the operation has had no effect, and never will. */
   readonly didNotHappen: (error: E) => boolean
 }
 
@@ -71,7 +72,10 @@ export interface Recorder<Input, Output> {
   readonly operations: Effect.Effect<ReadonlyArray<Operation<Input, Output>>>
 }
 
-/** A recorded operation. It is updated in place when it ends, because there are many. */
+/**
+ * A mutable `Operation`. Histories are long, so the record is updated in place when the operation ends,
+ * instead of being copied.
+ */
 interface Recorded<Input, Output> {
   readonly client: number
   readonly input: Input
@@ -80,10 +84,10 @@ interface Recorded<Input, Output> {
   outcome: Outcome<Output>
 }
 
-/** The return time of an operation that still runs. */
+/** The `returnNanos` of an operation that has not ended yet. */
 const stillRunning = -1
 
-const unknown: Outcome<never> = { _tag: "Unknown" }
+const unknownOutcome: Outcome<never> = { _tag: "Unknown" }
 
 /**
  * Makes a recorder that uses the current `Clock` and stores all operations.
@@ -94,19 +98,19 @@ const unknown: Outcome<never> = { _tag: "Unknown" }
 export const make = <Input, Output>(): Effect.Effect<Recorder<Input, Output>> =>
   Clock.clockWith((clock) =>
     Effect.sync(() => {
-      const stamp = makeStamp(clock)
-      const begun: Array<Recorded<Input, Output>> = []
+      const nextTimestamp = makeTimestamps(clock)
+      const history: Array<Recorded<Input, Output>> = []
       const begin: Recorder<Input, Output>["begin"] = ({ client, input, output, didNotHappen }) => {
         const recorded: Recorded<Input, Output> = {
           client,
           input,
-          callNanos: stamp(),
+          callNanos: nextTimestamp(),
           returnNanos: stillRunning,
-          outcome: unknown
+          outcome: unknownOutcome
         }
-        begun.push(recorded)
+        history.push(recorded)
         return (exit) => {
-          recorded.returnNanos = stamp()
+          recorded.returnNanos = nextTimestamp()
           recorded.outcome = Exit.isSuccess(exit)
             ? { _tag: "Ok", output: output(exit.value) }
             : { _tag: isSureFailure(exit.cause, didNotHappen) ? "Fail" : "Unknown" }
@@ -120,30 +124,46 @@ export const make = <Input, Output>(): Effect.Effect<Recorder<Input, Output>> =>
             const end = begin(asked)
             return Effect.onExit(effect, (exit) => Effect.sync(() => void end(exit)))
           }),
+        // An operation that is still running is reported as if its client gave up now.
         operations: Effect.sync(() =>
-          begun.map((recorded) =>
-            recorded.returnNanos === stillRunning ? { ...recorded, returnNanos: stamp() } : recorded
+          history.map((recorded) =>
+            recorded.returnNanos === stillRunning ? { ...recorded, returnNanos: nextTimestamp() } : recorded
           )
         )
       }
     })
   )
 
-/** Returns the clock's time, or one nanosecond after the last result if the clock has not moved. */
-const makeStamp = (clock: Clock.Clock): (() => number) => {
+/**
+ * About 52 days. A `number` can tell one nanosecond from the next only up to twice this time. So if a test's
+ * clock is already past it, the recorder counts from its own start after all.
+ */
+const maxTestClockStartNanos = 2n ** 52n
+
+/**
+ * Makes the source of a recorder's timestamps, which strictly increase. Each is the clock's time, or one
+ * nanosecond after the previous timestamp if that is later.
+ */
+const makeTimestamps = (clock: Clock.Clock): (() => number) => {
   const startNanos = clock.monotonicTimeNanosUnsafe()
-  // After 52 days of virtual time, too few numbers are left that can tell one nanosecond from the next.
-  const origin = isTestClock(clock) && startNanos < 2n ** 52n ? 0n : startNanos
-  let last = -1
-  // Creating big integers is expensive, and a simulated clock rarely moves.
-  let [knownNanos, knownSince] = [startNanos, Number(startNanos - origin)]
+  const originNanos = isTestClock(clock) && startNanos < maxTestClockStartNanos ? 0n : startNanos
+  let lastTimestamp = -1
+  // The clock's latest reading, and its distance from the origin. The distance is computed only when the
+  // reading changes, because creating a `bigint` is expensive, and a simulated clock rarely moves.
+  let lastReadingNanos = startNanos
+  let elapsedNanos = Number(startNanos - originNanos)
   return () => {
-    const nanos = clock.monotonicTimeNanosUnsafe()
-    if (nanos !== knownNanos) [knownNanos, knownSince] = [nanos, Number(nanos - origin)]
-    return (last = Math.max(knownSince, last + 1))
+    const readingNanos = clock.monotonicTimeNanosUnsafe()
+    if (readingNanos !== lastReadingNanos) {
+      lastReadingNanos = readingNanos
+      elapsedNanos = Number(readingNanos - originNanos)
+    }
+    lastTimestamp = Math.max(elapsedNanos, lastTimestamp + 1)
+    return lastTimestamp
   }
 }
 
+/** Whether the operation certainly had no effect. After a defect or an interruption, nobody can be sure. */
 const isSureFailure = <E>(cause: Cause.Cause<E>, didNotHappen: (error: E) => boolean): boolean =>
   cause.reasons.length > 0 &&
   cause.reasons.every((reason) => Cause.isFailReason(reason) && didNotHappen(reason.error))

@@ -1,11 +1,10 @@
 /**
- * The model of a key-value store for the linearizability checker. Each key is an independent object with a
- * text as its value.
+ * The model of a key-value store for the linearizability checker (see `Model`), and the text format of such a
+ * store's operation histories.
  *
- * The narrowed model makes long histories feasible. Only an append changes a value without replacing it, and
- * it adds at the end. So a value that is not the beginning of any value in a result can never be observed,
- * and all such values are combined into one state, `Unseen`. An unknown write that leads to it is ignored,
- * unless the result of some operation only says what the value is _not_.
+ * Each key is an independent object whose state is its value, so the checker searches each key's operations
+ * separately. Before it does, it calls `narrow` to get a model that is tailored to those operations, which is
+ * what makes long histories feasible.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -31,8 +30,12 @@ export type KvInput =
   | { readonly op: "delete"; readonly key: string }
 
 /**
- * `get`: the value, or `null` if there is none. `cas`: whether the value was replaced. `delete`: whether the
- * key existed, or `null` if unknown. `put` and `append`: ignored.
+ * What an operation on one key has returned.
+ *
+ * - `get`: the value, or `null` if there is none.
+ * - `cas`: whether the value was replaced.
+ * - `delete`: whether the key existed, or `null` if the store does not say.
+ * - `put` and `append`: the output is ignored.
  *
  * @since 0.1.0
  * @category models
@@ -47,7 +50,9 @@ export type KvOutput = string | boolean | null
  */
 export type KvOperation = Operation<KvInput, KvOutput>
 
-/** An existing value that no operation of the history can distinguish from others of its kind. */
+/**
+ * Stands for any value that no operation of the history reads or expects, even after appends (see `narrow`).
+ */
 const Unseen: unique symbol = Symbol("Unseen")
 
 /**
@@ -59,55 +64,75 @@ const Unseen: unique symbol = Symbol("Unseen")
 export type KvState = string | null | typeof Unseen
 
 /**
- * One model for every key; `check` splits the history by key.
+ * The model of a key-value store. It describes a single key, and `check` splits the history by key.
  *
  * @since 0.1.0
  * @category models
  */
 export const KvModel: Model<KvState, KvInput, KvOutput> = {
   initial: null,
-  step: (state, input, output) => step(state, input, output, (text) => text),
-  key: (state) => (typeof state === "string" ? `"${state}` : state === null ? "null" : "unseen"),
-  partition: (operations) => byKey(operations),
+  step: (state, input, output) => step(state, input, output, exactState),
+  key: (state) => keyOfState(state),
+  partition: (operations) => partitionByKey(operations),
   narrow: (operations) => narrow(operations),
   isReadOnly: (input, output) => isReadOnly(input, output),
   needs: (input, output) => needs(input, output),
-  result: (input) => result(input, (text) => text),
+  result: (input) => result(input, exactState),
+  // Appends can turn a missing key into any value, and a value into one that begins with it.
   canGrow: (from, to) =>
     typeof to === "string" && (from === null || (typeof from === "string" && to.startsWith(from))),
   canComplete: (input, to) => input.op === "append" && typeof to === "string" && to.endsWith(input.value),
   inputKey: (input) => JSON.stringify(input),
   describe: (input, output) => describe(input, output),
-  describeState: (state) =>
-    state === Unseen ? "a value that was never read" : state === null ? "absent" : JSON.stringify(state)
+  describeState: (state) => describeState(state)
 }
 
+/** Converts a value that was just written to a state. Only the narrowed model ever returns `Unseen`. */
+type ToState = (value: string) => KvState
+
+const exactState: ToState = (value) => value
+
+const keyOfState = (state: KvState): string => {
+  // The quotation mark keeps the values "null" and "unseen" apart from the two special states.
+  if (typeof state === "string") return `"${state}`
+  return state === null ? "null" : "unseen"
+}
+
+/** Returns the state after the operation, or `undefined` if it cannot have this output in this state. */
 const step = (
   state: KvState,
   input: KvInput,
   output: KvOutput | Unknown,
-  stateOf: (text: string) => KvState
+  toState: ToState
 ): KvState | undefined => {
   switch (input.op) {
     case "get":
       return output === Unknown || output === state ? state : undefined
     case "put":
-      return stateOf(input.value)
+      return toState(input.value)
     case "append":
-      return state === Unseen ? Unseen : stateOf((state ?? "") + input.value)
+      return state === Unseen ? Unseen : toState((state ?? "") + input.value)
     case "cas": {
       const swaps = state === input.expected
-      if (output !== Unknown && (output !== false) !== swaps) return undefined
-      return swaps ? stateOf(input.value) : state
+      const claimsSwap = output !== false
+      if (output !== Unknown && claimsSwap !== swaps) return undefined
+      return swaps ? toState(input.value) : state
     }
-    case "delete":
-      return typeof output === "boolean" && output !== (state !== null) ? undefined : null
+    case "delete": {
+      const exists = state !== null
+      if (typeof output === "boolean" && output !== exists) return undefined
+      return null
+    }
   }
 }
 
 const isReadOnly = (input: KvInput, output: KvOutput | Unknown): boolean =>
   input.op === "get" || ((input.op === "cas" || input.op === "delete") && output === false)
 
+/**
+ * What an operation requires of the state. `anything` means that no single state can be named. For example, a
+ * `cas` that has not swapped fits every value but one.
+ */
 const needs = (input: KvInput, output: KvOutput | Unknown): Need<KvState> => {
   switch (input.op) {
     case "get":
@@ -124,48 +149,68 @@ const needs = (input: KvInput, output: KvOutput | Unknown): Need<KvState> => {
   }
 }
 
-const result = (input: KvInput, stateOf: (text: string) => KvState): KvState | undefined => {
-  if (input.op === "put" || input.op === "cas") return stateOf(input.value)
+/** The state after an operation that takes effect, or `undefined` if that depends on the state before it. */
+const result = (input: KvInput, toState: ToState): KvState | undefined => {
+  if (input.op === "put" || input.op === "cas") return toState(input.value)
   return input.op === "delete" ? null : undefined
 }
 
 const anything: Need<never> = { _tag: "Anything" }
 
-const byKey = (operations: ReadonlyArray<KvOperation>): Array<Part<KvInput, KvOutput>> =>
+const partitionByKey = (operations: ReadonlyArray<KvOperation>): Array<Part<KvInput, KvOutput>> =>
   [...Map.groupBy(operations, ({ input }) => input.key)].map(([key, operations]) => ({
     name: `key ${JSON.stringify(key)}`,
     operations
   }))
 
+/**
+ * Returns a model with fewer states, which gives the same verdict for these operations.
+ *
+ * A value is _seen_ if a `get` has returned it or a `cas` expects it. Only an append changes a value without
+ * replacing it, and it adds at the end. So a value that is not a prefix of a seen value can never become one.
+ * The operations cannot tell such values apart, and the model combines them into the one state `Unseen`.
+ *
+ * An operation with an unknown outcome that leads to `Unseen` cannot explain what any `get` has returned. The
+ * model rejects it, so that the search assumes that it did not happen. The exception is a history with an
+ * output that `Unseen` can explain.
+ */
 const narrow = (operations: ReadonlyArray<KvOperation>): Model<KvState, KvInput, KvOutput> => {
-  const seen = new SeenTexts(operations)
-  const stateOf = (text: string): KvState => (seen.hasWithBeginning(text) ? text : Unseen)
-  const keepsUnseen = operations.some(toleratesAny)
+  const seen = new SeenValues(operations)
+  const toState: ToState = (value) => (seen.someStartsWith(value) ? value : Unseen)
+  const mayNeedUnseen = operations.some(isExplainedByUnseen)
   return {
     ...KvModel,
     step: (state, input, output) => {
-      const after = step(state, input, output, stateOf)
-      return after === Unseen && output === Unknown && !keepsUnseen ? undefined : after
+      const after = step(state, input, output, toState)
+      const isPointless = after === Unseen && output === Unknown && !mayNeedUnseen
+      return isPointless ? undefined : after
     },
-    result: (input) => result(input, stateOf),
+    result: (input) => result(input, toState),
+    // Writes that lead to `Unseen` from every state all have the same effect.
     inputKey: (input) => {
-      const leadsNowhere =
-        (input.op === "put" && !seen.hasWithBeginning(input.value)) ||
-        (input.op === "append" && !seen.hasWithin(input.value))
-      return leadsNowhere ? "unseen" : JSON.stringify(input)
+      const alwaysLeadsToUnseen =
+        (input.op === "put" && !seen.someStartsWith(input.value)) ||
+        (input.op === "append" && !seen.someIncludes(input.value))
+      return alwaysLeadsToUnseen ? "unseen" : JSON.stringify(input)
     }
   }
 }
 
-/** Whether the result of an operation only says what the value is not. */
-const toleratesAny = ({ input, outcome }: KvOperation): boolean =>
+/**
+ * Whether the output only says what the value was _not_: a `cas` has not found the value that it expected, or
+ * a `delete` has not found the key missing. The cause may be an unknown write of a value that nobody has
+ * seen.
+ */
+const isExplainedByUnseen = ({ input, outcome }: KvOperation): boolean =>
   outcome._tag === "Ok" &&
   ((input.op === "cas" && outcome.output === false) || (input.op === "delete" && outcome.output === true))
 
-/** All values that operations returned or expected. */
-class SeenTexts {
-  /** Sorted, without values that are the beginning of another. */
-  private readonly texts: ReadonlyArray<string>
+/** All values that a `get` has returned or a `cas` has expected. Failed operations do not count. */
+class SeenValues {
+  /**
+   * Sorted. A value that is a prefix of another is left out, because it changes the answer of neither method.
+   */
+  private readonly values: ReadonlyArray<string>
 
   constructor(operations: ReadonlyArray<KvOperation>) {
     const all = new Set<string>()
@@ -175,35 +220,45 @@ class SeenTexts {
         all.add(outcome.output)
       }
     }
-    this.texts = [...all].sort().filter((text, at, sorted) => sorted[at + 1]?.startsWith(text) !== true)
+    // In sorted order, the values that begin with a given one come directly after it.
+    const sorted = [...all].sort()
+    this.values = sorted.filter((value, at) => sorted[at + 1]?.startsWith(value) !== true)
   }
 
-  hasWithBeginning(beginning: string): boolean {
-    let [low, high] = [0, this.texts.length]
+  someStartsWith(prefix: string): boolean {
+    // A binary search for the first value that is not less than `prefix`. If any value matches, that one
+    // does.
+    let low = 0
+    let high = this.values.length
     while (low < high) {
       const middle = (low + high) >>> 1
-      if (this.texts[middle]! < beginning) low = middle + 1
+      if (this.values[middle]! < prefix) low = middle + 1
       else high = middle
     }
-    return this.texts[low]?.startsWith(beginning) === true
+    return this.values[low]?.startsWith(prefix) === true
   }
 
-  hasWithin(part: string): boolean {
-    return this.texts.some((text) => text.includes(part))
+  someIncludes(part: string): boolean {
+    return this.values.some((value) => value.includes(part))
   }
 }
 
+const describeState = (state: KvState): string => {
+  if (state === Unseen) return "a value that was never read"
+  return state === null ? "absent" : JSON.stringify(state)
+}
+
 const describe = (input: KvInput, output: KvOutput | Unknown): string => {
-  const known = output !== Unknown
+  const isKnown = output !== Unknown
   switch (input.op) {
     case "get":
-      return known ? `get → ${JSON.stringify(output)}` : "get"
+      return isKnown ? `get → ${JSON.stringify(output)}` : "get"
     case "put":
     case "append":
       return `${input.op} ${JSON.stringify(input.value)}`
     case "cas": {
       const swap = `cas ${JSON.stringify(input.expected)} to ${JSON.stringify(input.value)}`
-      return known ? `${swap} → ${output === false ? "not swapped" : "swapped"}` : swap
+      return isKnown ? `${swap} → ${output === false ? "not swapped" : "swapped"}` : swap
     }
     case "delete":
       return typeof output === "boolean" ? `delete → ${output ? "deleted" : "nothing there"}` : "delete"
@@ -212,14 +267,7 @@ const describe = (input: KvInput, output: KvOutput | Unknown): string => {
 
 // --- histories as text ---------------------------------------------------------------------------------
 
-/**
- * A history as text has one JSON object per line for each operation. `docs/concepts/linearizability.md`
- * describes the fields.
- *
- * ```text
- * {"client":1,"op":"cas","key":"k","value":"v","expected":"e","output":true,"call_ns":1,"return_ns":2,"status":"ok"}
- * ```
- */
+/** The fields of a `Line` that `findLineProblem` reads. */
 interface LineFields {
   readonly op: KvInput["op"]
   readonly value?: string
@@ -229,10 +277,18 @@ interface LineFields {
   readonly status: "ok" | "fail" | "unknown"
 }
 
-const validateLine = ({ op, value, output, call_ns, return_ns, status }: LineFields): string | undefined => {
+/** Returns a message if the fields of a line do not fit together. */
+const findLineProblem = ({
+  op,
+  value,
+  output,
+  call_ns,
+  return_ns,
+  status
+}: LineFields): string | undefined => {
   if (return_ns < call_ns) return "return_ns must not be before call_ns"
-  const writes = op === "put" || op === "append" || op === "cas"
-  if (writes && value === undefined) return `a ${op} needs a value`
+  const needsValue = op === "put" || op === "append" || op === "cas"
+  if (needsValue && value === undefined) return `a ${op} needs a value`
   if (status !== "ok") return undefined
   if (op === "get" && (output === undefined || typeof output === "boolean")) {
     return "a successful get needs an output: a string or null"
@@ -243,7 +299,14 @@ const validateLine = ({ op, value, output, call_ns, return_ns, status }: LineFie
     : undefined
 }
 
-/** One line of the file. */
+/**
+ * A history as text has one line for each operation, with a JSON object like the following.
+ * `docs/concepts/linearizability.md` describes the fields.
+ *
+ * ```text
+ * {"client":1,"op":"cas","key":"k","value":"v","expected":"e","output":true,"call_ns":1,"return_ns":2,"status":"ok"}
+ * ```
+ */
 const Line = Schema.Struct({
   client: Schema.Int,
   op: Schema.Literals(["get", "put", "append", "cas", "delete"]),
@@ -260,7 +323,7 @@ const Line = Schema.Struct({
   call_ns: Schema.Finite,
   return_ns: Schema.Finite,
   status: Schema.Literals(["ok", "fail", "unknown"])
-}).check(Schema.makeFilter(validateLine))
+}).check(Schema.makeFilter(findLineProblem))
 type Line = typeof Line.Type
 
 const fromLine = (line: Line): KvOperation => ({
@@ -301,7 +364,7 @@ const toLine = ({ client, input, outcome, callNanos, returnNanos }: KvOperation)
 })
 
 /**
- * Converts a line to an operation and back.
+ * Decodes the JSON object of one line to an operation, and encodes it again.
  */
 export const FromLine = Line.pipe(
   Schema.decodeTo(
@@ -349,18 +412,19 @@ export const encode = (operations: ReadonlyArray<KvOperation>): Effect.Effect<st
  */
 export const decode = (text: string): Effect.Effect<ReadonlyArray<KvOperation>, MalformedLine> =>
   Effect.suspend(() => {
-    let line = 0
+    let parsedLines = 0
     return Stream.make(text).pipe(
       Stream.pipeThroughChannel(Ndjson.decodeString()),
       Stream.mapEffect((value) => {
-        line++
+        parsedLines++
         return Schema.decodeUnknownEffect(FromLine)(value)
       }),
       Stream.runCollect,
       Effect.catchTags({
-        // The lines before the invalid one were already processed.
-        NdjsonError: () => Effect.fail(new MalformedLine({ line: line + 1, detail: "it is not JSON" })),
-        SchemaError: (error) => Effect.fail(new MalformedLine({ line, detail: error.message }))
+        // A line that is not JSON has not been counted, but all lines before it have.
+        NdjsonError: () =>
+          Effect.fail(new MalformedLine({ line: parsedLines + 1, detail: "it is not JSON" })),
+        SchemaError: (error) => Effect.fail(new MalformedLine({ line: parsedLines, detail: error.message }))
       })
     )
   })

@@ -1,9 +1,17 @@
 /**
- * Checks whether a history is linearizable: whether each operation could have taken effect at one moment
- * between its call and its return (Herlihy and Wing, 1990).
+ * Checks whether a history of client operations is linearizable: whether each operation could have taken
+ * effect at one moment between its call and its return (Herlihy and Wing, 1990). `History` records the
+ * operations, and a `Model`, such as `KvModel`, says how the object behaves.
  *
- * The problem is NP-complete, so the number of steps is limited, and the verdict is `TooHard` at the limit.
- * `linearizability/Search` describes the search; a `Model`, such as `KvModel`, describes the object.
+ * The model splits the history into independent _parts_, such as keys. For each part, `check` tries three
+ * things, from the cheapest to the most expensive:
+ *
+ * 1. `Witness` checks the order that the caller has proposed, if there is one.
+ * 2. `Zones` looks for a quick proof that no valid order exists.
+ * 3. `Search` looks for a valid order.
+ *
+ * The problem is NP-complete, so the search has a limit on its _steps_, which are calls of the model's
+ * `step`. If it reaches that limit, the verdict is `TooHard`.
  */
 import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Schema from "effect/Schema"
@@ -11,7 +19,7 @@ import { type Counterexample, renderCounterexample, toCounterexample } from "./C
 import { Demand } from "./Demand.ts"
 import type { Operation } from "./History.ts"
 import type { Model, Part } from "./Model.ts"
-import { type DeadEnd, type Found, search } from "./Search.ts"
+import { type DeadEnd, search, type SearchResult } from "./Search.ts"
 import * as SearchInput from "./SearchInput.ts"
 import { isWitness } from "./Witness.ts"
 import { findContradiction } from "./Zones.ts"
@@ -44,8 +52,8 @@ export type Verdict<State, Input, Output> =
 
 export interface Options<Input = never, Output = never> {
   /**
-   * A proposed order of the operations that took effect. If it is valid, no search is needed; otherwise it
-   * has no influence on the verdict (see `isWitness`).
+   * A proposed order of the operations that took effect, made of the same objects as the history. If it is
+   * valid, no search is needed. Otherwise it has no influence on the verdict.
    */
   readonly order?: ReadonlyArray<Operation<Input, Output>>
   /**
@@ -91,25 +99,28 @@ export const check = <State, Input, Output>(
   const { maxSteps } = OptionSchema.decodeOrThrow(schema, options)
   checkTimes(operations)
   let steps = 0
-  let tooHard: string | undefined
-  const orders = new Map(partsOf(model, options?.order ?? []).map((part) => [part.name, part.operations]))
+  let firstTooHardPart: string | undefined
+  const proposedOrders = new Map(
+    partsOf(model, options?.order ?? []).map((part) => [part.name, part.operations])
+  )
   for (const part of partsOf(model, operations)) {
-    const order = orders.get(part.name)
+    const order = proposedOrders.get(part.name)
     if (order !== undefined && isWitness(model, part.operations, order)) {
       steps += order.length
       continue
     }
-    const found = decide(model, part.operations, maxSteps)
-    steps += found.steps
-    if (found._tag === "NoOrder") {
-      const counterexample = toCounterexample(found.longest, part.operations)
+    const result = findOrder(model, part.operations, maxSteps)
+    steps += result.steps
+    if (result._tag === "NoOrder") {
+      const counterexample = toCounterexample(result.longest, part.operations)
       return { _tag: "NotLinearizable", partition: part.name, counterexample, steps }
     }
-    if (found._tag === "OutOfSteps") tooHard ??= part.name
+    // Go on with the other parts, because one of them may prove that the history is not linearizable.
+    if (result._tag === "OutOfSteps") firstTooHardPart ??= part.name
   }
-  return tooHard === undefined
+  return firstTooHardPart === undefined
     ? { _tag: "Linearizable", steps }
-    : { _tag: "TooHard", partition: tooHard, steps }
+    : { _tag: "TooHard", partition: firstTooHardPart, steps }
 }
 
 /**
@@ -139,6 +150,7 @@ const partsOf = <State, Input, Output>(
 
 const checkTimes = (operations: ReadonlyArray<Operation<unknown, unknown>>): void => {
   for (const { client, callNanos, returnNanos } of operations) {
+    // The negated comparison also rejects `NaN`.
     if (!(callNanos <= returnNanos)) {
       throw new RangeError(
         `An operation of client ${client} is called at ${callNanos} ns and returns at ${returnNanos} ns`
@@ -147,54 +159,60 @@ const checkTimes = (operations: ReadonlyArray<Operation<unknown, unknown>>): voi
   }
 }
 
-/** Decides one part of a history: first tries the fast proof that no order exists, then searches for one. */
-const decide = <State, Input, Output>(
+/** Looks for a valid order of one part of a history, unless a quick proof shows that there is none. */
+const findOrder = <State, Input, Output>(
   model: Model<State, Input, Output>,
   operations: ReadonlyArray<Operation<Input, Output>>,
   maxSteps: number
-): Found<State, Input, Output> => {
+): SearchResult<State, Input, Output> => {
   const narrowed = model.narrow?.(operations) ?? model
   const searchInput = SearchInput.make(narrowed, operations)
   const demand = new Demand(narrowed, searchInput)
-  const contradiction = findContradiction(searchInput, demand.unique())
-  if (contradiction === undefined) return search(narrowed, searchInput, demand, maxSteps)
-  const { operation } = searchInput.required[contradiction]!
-  const { steps, longest } = upTo(model, operations, operation, maxSteps)
+  const impossibleId = findContradiction(searchInput, demand.uniqueStates())
+  if (impossibleId === undefined) return search(narrowed, searchInput, demand, maxSteps)
+  const { operation } = searchInput.required[impossibleId]!
+  const { steps, longest } = findDeadEndBefore(model, operations, operation, maxSteps)
   return { _tag: "NoOrder", steps, longest }
 }
 
 /**
- * Describes the failure at an operation that fits nowhere: finds an order of all operations called before it,
- * where those that had not returned may have taken effect or not. If there is no such order, that is the
- * failure.
+ * The quick proof only names an operation that fits nowhere, but a counterexample should also show what led
+ * up to it. So this orders the operations that were called before the `impossible` one. The verdict is
+ * already certain, and does not depend on the result.
  */
-const upTo = <State, Input, Output>(
+const findDeadEndBefore = <State, Input, Output>(
   model: Model<State, Input, Output>,
   operations: ReadonlyArray<Operation<Input, Output>>,
-  last: Operation<Input, Output>,
+  impossible: Operation<Input, Output>,
   maxSteps: number
 ): { readonly steps: number; readonly longest: DeadEnd<State, Input, Output> } => {
-  const originals = new Map<Operation<Input, Output>, Operation<Input, Output>>()
-  const before = operations
-    .filter(({ callNanos }) => callNanos < last.callNanos)
+  // An operation that was still running at that call may or may not have taken effect by then. It is
+  // therefore replaced by a copy with an unknown outcome. The counterexample shows the original again.
+  const originalOf = new Map<Operation<Input, Output>, Operation<Input, Output>>()
+  const earlier = operations
+    .filter(({ callNanos }) => callNanos < impossible.callNanos)
     .map((operation) => {
-      if (operation.outcome._tag !== "Ok" || operation.returnNanos < last.callNanos) return operation
-      const open: Operation<Input, Output> = { ...operation, outcome: { _tag: "Unknown" } }
-      originals.set(open, operation)
-      return open
+      if (operation.outcome._tag !== "Ok" || operation.returnNanos < impossible.callNanos) return operation
+      const copy: Operation<Input, Output> = { ...operation, outcome: { _tag: "Unknown" } }
+      originalOf.set(copy, operation)
+      return copy
     })
-  const found = decide(model, before, maxSteps)
-  const asRecorded = (placed: ReadonlyArray<Operation<Input, Output>>) =>
-    placed.map((operation) => originals.get(operation) ?? operation)
-  if (found._tag === "NoOrder") {
-    return { steps: found.steps, longest: { ...found.longest, placed: asRecorded(found.longest.placed) } }
-  }
-  const end = { unplaced: [last], overdue: last, needLater: [] }
-  return {
-    steps: found.steps,
-    longest:
-      found._tag === "Order"
-        ? { ...end, placed: asRecorded(found.order), state: found.state }
-        : { ...end, placed: [], state: model.initial }
+  const toOriginals = (placed: ReadonlyArray<Operation<Input, Output>>) =>
+    placed.map((operation) => originalOf.get(operation) ?? operation)
+
+  const result = findOrder(model, earlier, maxSteps)
+  const { steps } = result
+  const stuckAtImpossible = { unplaced: [impossible], overdue: impossible, needLater: [] }
+  switch (result._tag) {
+    case "Order":
+      return {
+        steps,
+        longest: { ...stuckAtImpossible, placed: toOriginals(result.order), state: result.state }
+      }
+    case "NoOrder":
+      // The earlier operations have a violation of their own, which is reported instead.
+      return { steps, longest: { ...result.longest, placed: toOriginals(result.longest.placed) } }
+    case "OutOfSteps":
+      return { steps, longest: { ...stuckAtImpossible, placed: [], state: model.initial } }
   }
 }

@@ -1,85 +1,125 @@
 /**
- * Searches for a valid order: the algorithm of Wing and Gong with Lowe's cache, and five rules that avoid
- * unnecessary work.
+ * Searches for an order of a history's operations that agrees with their times and that the model accepts.
+ * `Linearizability.check` runs it for each part of a history. This is the algorithm of Wing and Gong with
+ * Lowe's cache, and five rules that avoid unnecessary work.
  *
- * A configuration consists of the operations without a place, the object's state, and the unknown operations
- * already used. The next operation to take effect can be any that was called before the first remaining
- * return. The search is depth-first with its own stack, and goes back when an operation has returned without
- * a place.
+ * The search builds the order from its start. To _place_ an operation is to append it to the order.
+ * Successful operations are _required_: all of them must be placed. Those with an unknown outcome are
+ * _optional_ (see `SearchInput`). The _candidates_ for the next place are the remaining required operations
+ * that were called before the first of them returned. An optional operation that was called by then may be
+ * placed too.
  *
- * 1. An operation that changes nothing is placed as soon as it fits, because a later place has no advantage.
- * 2. Unknown operations are tried after all others, and only if they matter to the next operation.
- * 3. Of unknown operations with the same effect, only the first is tried.
- * 4. A configuration is skipped if one that used fewer unknown operations has failed (see `Visited`).
+ * A _configuration_ is a point in the search. It consists of the remaining required operations, the object's
+ * state, and the optional operations that have been used. A _move_ places one operation, and so leads to
+ * another configuration. The search is depth-first, and backtracks when a configuration has no move left. It
+ * has a stack of its own, because a long history would overflow the call stack.
+ *
+ * The rules are:
+ *
+ * 1. A read-only operation is placed as soon as it fits, because a later place has no advantage.
+ * 2. Optional operations are tried after the required ones, and only if they matter to an operation that could
+ *    come next.
+ * 3. Of the unused optional operations with the same effect, only the one that was called first is tried.
+ * 4. A configuration is skipped if the search has already entered one that is the same, except that it may have
+ *    used only some of the optional operations (see `Visited`).
  * 5. A configuration is skipped if a state that is still needed can no longer occur (see `Demand`).
  *
- * Each rule is sound: an order that breaks it can be rewritten into one that follows it. The operations
- * without a place are determined by the few candidates, so the size of a configuration's key depends on the
- * concurrency and not on the length of the history.
+ * No rule changes the verdict: if a valid order breaks a rule, it can be rewritten into one that follows it.
  *
  * Wing, Gong: "Testing and verifying concurrent objects" (1993). Lowe: "Testing for linearizability" (2016).
  */
 import type { Demand } from "./Demand.ts"
 import type { Operation } from "./History.ts"
 import { type Model, type Need, Unknown } from "./Model.ts"
-import { type BitSet, emptyBits, EntryList, hasBit, Visited, withBit } from "./SearchState.ts"
-import type { Optional, SearchInput } from "./SearchInput.ts"
+import {
+  type BitSet,
+  type Candidates,
+  emptyBits,
+  hasBit,
+  RemainingOperations,
+  Visited,
+  withBit
+} from "./SearchState.ts"
+import type { OptionalGroup, SearchInput } from "./SearchInput.ts"
 
-/** The longest order found, which cannot be completed. */
+/** An order that cannot be completed. The search reports the one with the most successful operations. */
 export interface DeadEnd<State, Input, Output> {
-  /** In the order in which they took effect, including unknown operations. */
+  /** The order itself, including the operations with an unknown outcome that it uses. */
   readonly placed: ReadonlyArray<Operation<Input, Output>>
+  /** The state at the end of the order. */
   readonly state: State
-  /** The operations that could come next by their times but do not fit. */
+  /**
+   * The successful operations that could come next according to their times. Each of them either does not fit
+   * the state, or leaves a rest that cannot be ordered.
+   */
   readonly unplaced: ReadonlyArray<Operation<Input, Output>>
   /** The one of `unplaced` that returns first. */
   readonly overdue: Operation<Input, Output>
-  /** Later operations that need this state. */
+  /** The successful operations that are not in the order, and need exactly this state. */
   readonly needLater: ReadonlyArray<Operation<Input, Output>>
 }
 
-export type Found<State, Input, Output> =
+/** `steps` is the number of times that the search has called the model's `step`. */
+export type SearchResult<State, Input, Output> =
   | {
       readonly _tag: "Order"
       readonly steps: number
       readonly order: ReadonlyArray<Operation<Input, Output>>
-      /** The state at its end. */
+      /** The state at the end of the order. */
       readonly state: State
     }
   | { readonly _tag: "NoOrder"; readonly steps: number; readonly longest: DeadEnd<State, Input, Output> }
   | { readonly _tag: "OutOfSteps"; readonly steps: number }
 
-interface Entered<State> {
-  /** The previous state; undefined at the start. */
-  readonly left: State | undefined
+/** A required operation's id is its index in `SearchInput.required`. All optional ones have this instead. */
+const optionalId = -1
+
+/** The arrival at a configuration. Its remaining operations are in `Search.remaining`. */
+interface Arrival<State> {
+  /** The state before the move that leads here, or `undefined` at the start of the search. */
+  readonly previousState: State | undefined
   readonly state: State
+  /** The optional operations that have been placed. */
   readonly used: BitSet
 }
 
-interface Move<State, Input, Output> extends Entered<State> {
-  /** The required operation that is placed, or -1. */
+/** An operation to place, and the configuration at which the search then arrives. */
+interface Move<State, Input, Output> extends Arrival<State> {
   readonly id: number
   readonly operation: Operation<Input, Output>
 }
 
+/** A configuration on the search's stack. */
 interface Frame<State, Input, Output> {
   readonly state: State
   readonly used: BitSet
-  /** Number of placed operations when the configuration was entered. */
-  readonly depth: number
-  readonly candidates: ReadonlyArray<number>
-  readonly returnsFirst: number
+  /** The length of the order in this configuration. Backtracking cuts the order to it. */
+  readonly placedCount: number
+  readonly candidates: Candidates
+  /** Which operations `moves` has. The optional ones replace the required ones once those have all failed. */
+  phase: "Required" | "Optional"
   moves: Array<Move<State, Input, Output>>
+  /** The index in `moves` of the move to try next. */
   nextMove: number
-  hasTriedOptional: boolean
 }
 
+/** An operation that could come directly after an optional one. */
+interface NextOperation<State> {
+  readonly need: Need<State>
+  /** Returns the state after the operation, or `undefined` if it does not fit. */
+  readonly step: (state: State) => State | undefined
+}
+
+/**
+ * Gives up with `OutOfSteps` soon after it has exceeded `maxSteps`. The search updates `demand` as it goes,
+ * so each search needs a new one.
+ */
 export const search = <State, Input, Output>(
   model: Model<State, Input, Output>,
   searchInput: SearchInput<State, Input, Output>,
   demand: Demand<State, Input, Output>,
   maxSteps: number
-): Found<State, Input, Output> => new Search(model, searchInput, demand).run(maxSteps)
+): SearchResult<State, Input, Output> => new Search(model, searchInput, demand).run(maxSteps)
 
 class Search<State, Input, Output> {
   private readonly model: Model<State, Input, Output>
@@ -87,13 +127,21 @@ class Search<State, Input, Output> {
   private readonly optional: SearchInput<State, Input, Output>["optional"]
   private readonly optionalCount: number
   private readonly demand: Demand<State, Input, Output>
-  private readonly left: EntryList
+  /** The required operations that are not in `placed`. */
+  private readonly remaining: RemainingOperations
   private readonly visited = new Visited()
+  /**
+   * The order so far. Only `place` and `takeBackTo` change it, and they keep `remaining` and `demand` in
+   * step.
+   */
   private readonly placed: Array<{ readonly id: number; readonly operation: Operation<Input, Output> }> = []
+  /** The configurations on the path from the start to the current one. */
   private readonly frames: Array<Frame<State, Input, Output>> = []
+  /** The number of required operations in `placed`. */
   private requiredPlaced = 0
+  /** The dead end with the most required operations so far, and their number. */
   private longest: DeadEnd<State, Input, Output> | undefined
-  private longestRequired = -1
+  private requiredInLongest = -1
   private steps = 0
 
   constructor(
@@ -106,58 +154,76 @@ class Search<State, Input, Output> {
     this.optional = searchInput.optional
     this.optionalCount = searchInput.optionalCount
     this.demand = demand
-    this.left = new EntryList(this.required.map(({ operation }) => operation))
+    this.remaining = new RemainingOperations(this.required.map(({ operation }) => operation))
   }
 
-  run(maxSteps: number): Found<State, Input, Output> {
-    let entered: Entered<State> | undefined = {
-      left: undefined,
+  run(maxSteps: number): SearchResult<State, Input, Output> {
+    let arrival: Arrival<State> | undefined = {
+      previousState: undefined,
       state: this.model.initial,
       used: emptyBits(this.optionalCount)
     }
-    while (entered !== undefined) {
-      if (this.enter(entered)) {
+    while (arrival !== undefined) {
+      const isComplete = this.enter(arrival)
+      if (isComplete) {
         const order = this.placed.map(({ operation }) => operation)
-        return { _tag: "Order", steps: this.steps, order, state: entered.state }
+        return { _tag: "Order", steps: this.steps, order, state: arrival.state }
       }
       if (this.steps > maxSteps) return { _tag: "OutOfSteps", steps: this.steps }
-      entered = this.advance()
+      arrival = this.makeNextMove()
     }
+    // The first configuration is never skipped, so at least one dead end has been recorded.
     return { _tag: "NoOrder", steps: this.steps, longest: this.longest! }
   }
 
   /**
-   * Places read-only operations, and then opens the configuration unless it is known or cannot succeed.
-   * Returns true if all operations are placed.
+   * Places the read-only operations that fit, and pushes a frame for the resulting configuration, unless rule
+   * 4 or 5 skips it. Returns true if all required operations are placed, which ends the search.
    */
-  private enter({ left, state, used }: Entered<State>): boolean {
-    if (left !== undefined && this.demand.isLost(left, state, used)) return false
-    let candidates: ReadonlyArray<number>
-    let returnsFirst: number
-    let didPlace: boolean
-    do {
-      if (this.left.isEmpty) return true
-      ;({ ids: candidates, returnsFirst } = this.left.candidates())
-      didPlace = this.placeReadOnly(candidates, state)
-    } while (didPlace)
-    if (this.visited.add(`${candidates.join()}|${this.model.key(state)}`, used)) {
+  private enter({ previousState, state, used }: Arrival<State>): boolean {
+    if (previousState !== undefined && this.demand.isNeededStateLost(previousState, state, used)) return false
+    const candidates = this.placeAllReadOnly(state)
+    if (candidates === undefined) return true
+    // The remaining operations are the candidates, plus all that are called after the first candidate
+    // returns. The key therefore needs only the candidates. Its size depends on the concurrency, and not on
+    // the length of the history.
+    const configurationKey = `${candidates.ids.join()}|${this.model.key(state)}`
+    const isNew = this.visited.add(configurationKey, used)
+    if (isNew) {
       this.frames.push({
         state,
         used,
-        depth: this.placed.length,
+        placedCount: this.placed.length,
         candidates,
-        returnsFirst,
-        moves: this.requiredMoves(candidates, state, used),
-        nextMove: 0,
-        hasTriedOptional: false
+        phase: "Required",
+        moves: this.requiredMoves(candidates.ids, state, used),
+        nextMove: 0
       })
     }
     return false
   }
 
-  private placeReadOnly(candidates: ReadonlyArray<number>, state: State): boolean {
+  /**
+   * Rule 1: places read-only candidates until none fits any more. That takes several passes, because placing
+   * one can make later operations candidates. Returns the candidates that are left, or `undefined` if no
+   * operation remains.
+   */
+  private placeAllReadOnly(state: State): Candidates | undefined {
+    while (!this.remaining.isEmpty) {
+      const candidates = this.remaining.candidates()
+      const didPlace = this.placeReadOnly(candidates.ids, state)
+      if (!didPlace) return candidates
+    }
+    return undefined
+  }
+
+  /**
+   * Places those of the given operations that are read-only and fit the state. Returns whether there were
+   * any.
+   */
+  private placeReadOnly(ids: ReadonlyArray<number>, state: State): boolean {
     let didPlace = false
-    for (const id of candidates) {
+    for (const id of ids) {
       const { isReadOnly, operation } = this.required[id]!
       if (!isReadOnly || this.stepRequired(state, id) === undefined) continue
       this.place(id, operation)
@@ -166,49 +232,57 @@ class Search<State, Input, Output> {
     return didPlace
   }
 
-  /** Makes the next move of the newest configuration that has one. Returns undefined if none has. */
-  private advance(): Move<State, Input, Output> | undefined {
+  /**
+   * Backtracks to the newest configuration that has an untried move, and makes that move. Returns `undefined`
+   * if there is none, which means that no valid order exists.
+   */
+  private makeNextMove(): Move<State, Input, Output> | undefined {
     while (this.frames.length > 0) {
       const frame = this.frames.at(-1)!
-      this.takeBackTo(frame.depth)
+      this.takeBackTo(frame.placedCount)
       if (frame.nextMove < frame.moves.length) {
-        const move = frame.moves[frame.nextMove++]!
+        const move = frame.moves[frame.nextMove]!
+        frame.nextMove++
         this.place(move.id, move.operation)
         return move
       }
-      if (frame.hasTriedOptional) {
-        this.noteDeadEnd(frame)
-        this.frames.pop()
-      } else {
-        frame.hasTriedOptional = true
+      if (frame.phase === "Required") {
+        frame.phase = "Optional"
         frame.moves = this.optionalMoves(frame)
         frame.nextMove = 0
+      } else {
+        this.recordDeadEnd(frame)
+        this.frames.pop()
       }
     }
     return undefined
   }
 
-  private requiredMoves(candidates: ReadonlyArray<number>, state: State, used: BitSet) {
+  /** A move for each candidate that fits the state. */
+  private requiredMoves(candidateIds: ReadonlyArray<number>, state: State, used: BitSet) {
     const moves: Array<Move<State, Input, Output>> = []
-    for (const id of candidates) {
+    for (const id of candidateIds) {
       const after = this.stepRequired(state, id)
       if (after === undefined) continue
-      moves.push({ left: state, state: after, used, id, operation: this.required[id]!.operation })
+      moves.push({ previousState: state, state: after, used, id, operation: this.required[id]!.operation })
     }
     return moves
   }
 
+  /** A move for each optional operation that can take effect now, and that rules 2 and 3 allow. */
   private optionalMoves(frame: Frame<State, Input, Output>): Array<Move<State, Input, Output>> {
-    const deadlineNanos = this.required[frame.returnsFirst]!.operation.returnNanos
+    // An operation that is called after a candidate has returned cannot take effect before that candidate.
+    const deadlineNanos = this.required[frame.candidates.returnsFirst]!.operation.returnNanos
     const available = this.optional.flatMap((group) => {
-      const bit = firstUnused(group, frame.used)
+      const bit = firstUnusedBit(group, frame.used)
       const operation = group.operations[bit - group.firstBit]
       return operation !== undefined && operation.callNanos <= deadlineNanos
         ? [{ group, bit, operation }]
         : []
     })
-    const isRelevant = this.isRelevantFrom(frame.state, [
-      ...frame.candidates.map((id) => ({
+    // Other optional operations count too, because it may take several of them to explain a required one.
+    const isRelevant = this.makeRelevanceTest(frame.state, [
+      ...frame.candidates.ids.map((id) => ({
         need: this.required[id]!.need,
         step: (state: State) => this.stepRequired(state, id)
       })),
@@ -221,40 +295,46 @@ class Search<State, Input, Output> {
     for (const { bit, operation } of available) {
       const state = this.stepOptional(frame.state, operation)
       if (state === undefined || !isRelevant(state)) continue
-      moves.push({ left: frame.state, state, used: withBit(frame.used, bit), id: -1, operation })
+      const used = withBit(frame.used, bit)
+      moves.push({ previousState: frame.state, state, used, id: optionalId, operation })
     }
     return moves
   }
 
   /**
-   * Whether the result of one of `followers` depends on a change from `before` to another state. Otherwise
-   * the unknown operation that causes the change can be ignored.
+   * Rule 2: returns a function that tells whether changing the state from `before` to `after` matters to any
+   * of `nextOperations`. If not, there is no point in placing the optional operation that causes the change
+   * here. The answer depends on what the next operation needs:
+   *
+   * - `State`: the change matters if it leads to that state.
+   * - `Anything`: it matters if the operation fits after the change, and either would not fit without it or
+   *   would lead to a different state.
+   * - `Nothing`: it never matters.
    */
-  private isRelevantFrom(
+  private makeRelevanceTest(
     before: State,
-    followers: ReadonlyArray<{
-      readonly need: Need<State>
-      readonly step: (state: State) => State | undefined
-    }>
+    nextOperations: ReadonlyArray<NextOperation<State>>
   ): (after: State) => boolean {
     const { key } = this.model
     const beforeKey = key(before)
-    const wanted = new Set<string>()
-    const sensitive: Array<{ step: (state: State) => State | undefined; was: string | undefined }> = []
-    for (const { need, step } of followers) {
-      if (need._tag === "State") wanted.add(key(need.state))
-      if (need._tag === "Anything") sensitive.push({ step, was: keyOf(this.model, step(before)) })
+    const neededKeys = new Set<string>()
+    const needingAnything: Array<{
+      step: NextOperation<State>["step"]
+      keyWithoutChange: string | undefined
+    }> = []
+    for (const { need, step } of nextOperations) {
+      if (need._tag === "State") neededKeys.add(key(need.state))
+      if (need._tag === "Anything")
+        needingAnything.push({ step, keyWithoutChange: keyOf(this.model, step(before)) })
     }
     return (after) => {
       const afterKey = key(after)
       if (afterKey === beforeKey) return false
-      return (
-        wanted.has(afterKey) ||
-        sensitive.some(({ step, was }) => {
-          const is = keyOf(this.model, step(after))
-          return is !== undefined && is !== was
-        })
-      )
+      if (neededKeys.has(afterKey)) return true
+      return needingAnything.some(({ step, keyWithoutChange }) => {
+        const keyWithChange = keyOf(this.model, step(after))
+        return keyWithChange !== undefined && keyWithChange !== keyWithoutChange
+      })
     }
   }
 
@@ -271,31 +351,33 @@ class Search<State, Input, Output> {
 
   private place(id: number, operation: Operation<Input, Output>): void {
     this.placed.push({ id, operation })
-    if (id < 0) return
-    this.left.remove(id)
+    if (id === optionalId) return
+    this.remaining.remove(id)
     this.demand.place(id)
     this.requiredPlaced++
   }
 
-  private takeBackTo(depth: number): void {
-    while (this.placed.length > depth) {
+  /** Undoes the latest calls of `place`, until the order has this length. */
+  private takeBackTo(placedCount: number): void {
+    while (this.placed.length > placedCount) {
       const { id } = this.placed.pop()!
-      if (id < 0) continue
-      this.left.restore(id)
+      if (id === optionalId) continue
+      this.remaining.restore(id)
       this.demand.takeBack(id)
       this.requiredPlaced--
     }
   }
 
-  private noteDeadEnd(frame: Frame<State, Input, Output>): void {
-    if (this.requiredPlaced <= this.longestRequired) return
-    this.longestRequired = this.requiredPlaced
+  /** Keeps the current order for the counterexample, if it has got further than all earlier dead ends. */
+  private recordDeadEnd(frame: Frame<State, Input, Output>): void {
+    if (this.requiredPlaced <= this.requiredInLongest) return
+    this.requiredInLongest = this.requiredPlaced
     this.longest = {
       placed: this.placed.map(({ operation }) => operation),
       state: frame.state,
-      unplaced: frame.candidates.map((id) => this.required[id]!.operation),
-      overdue: this.required[frame.returnsFirst]!.operation,
-      needLater: this.demand.openFor(frame.state).map((id) => this.required[id]!.operation)
+      unplaced: frame.candidates.ids.map((id) => this.required[id]!.operation),
+      overdue: this.required[frame.candidates.returnsFirst]!.operation,
+      needLater: this.demand.unplacedNeeding(frame.state).map((id) => this.required[id]!.operation)
     }
   }
 }
@@ -305,7 +387,11 @@ const keyOf = <State, Input, Output>(
   state: State | undefined
 ): string | undefined => (state === undefined ? undefined : model.key(state))
 
-const firstUnused = <State, Input, Output>(group: Optional<State, Input, Output>, used: BitSet): number => {
+/** The bit of the group's first unused operation, or the bit after its last one if all are used. */
+const firstUnusedBit = <State, Input, Output>(
+  group: OptionalGroup<State, Input, Output>,
+  used: BitSet
+): number => {
   let bit = group.firstBit
   while (bit < group.firstBit + group.operations.length && hasBit(used, bit)) bit++
   return bit

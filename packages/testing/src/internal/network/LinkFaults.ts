@@ -1,8 +1,10 @@
 /**
- * A link of the simulated network, and how it delays, loses or duplicates a message.
+ * The links of the simulated network, and how they delay, lose or duplicate messages. A _link_ carries the
+ * messages of one Raft group from one node to another, in one direction. `MemoryNetwork` owns the links and
+ * delivers the messages. `Rpc` applies the same delays and losses to the calls of a service under test.
  *
- * The random numbers for a message depend only on the network's seed, the link and the message's number on
- * the link. So a run can be repeated from its seed.
+ * The random numbers for a message depend only on the network's seed, the link, and the message's number on
+ * that link. So a run can be repeated from its seed.
  */
 import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Schema from "effect/Schema"
@@ -13,9 +15,12 @@ import * as Presets from "./Presets.ts"
 import type { Direction } from "./Topology.ts"
 import { raftMessageSize, type TrafficCount } from "./TrafficCount.ts"
 
-/** How a link treats messages. Probabilities are between 0 and 1. */
+/**
+ * How a link treats messages. This is the decoded form of the public `Presets.LinkSettings`, plus two
+ * settings for bandwidth. A _request_ is any message that is not a reply. Probabilities are between 0 and 1.
+ */
 export interface LinkSettings {
-  /** Delay of a request in milliseconds: minimum and maximum. */
+  /** Each request is delayed by a random time in this range. */
   readonly requestDelayMillis: readonly [least: number, most: number]
   readonly replyDelayMillis: readonly [least: number, most: number]
   /** Probability that a request is lost. */
@@ -31,34 +36,43 @@ export interface LinkSettings {
   /** Whether messages arrive in order, as over TCP: a delay then also delays the later messages. */
   readonly inOrder: boolean
   /**
-   * Bandwidth in bytes per second. A message arrives when it has been transmitted completely, after the
-   * messages before it. Meanwhile its receiver is told of each 32 KiB, as over TCP. Default: unlimited.
+   * The bandwidth. A message arrives once it has been transmitted completely, which begins after the messages
+   * before it. Meanwhile, as over TCP, its receiver is notified of each _part_ of 32 KiB that has arrived.
+   * Default: unlimited.
    */
   readonly bytesPerSecond?: number | undefined
-  /** Used instead of 32 KiB, so that short messages have parts too. A message then has at most 16 parts. */
+  /**
+   * A size for parts other than 32 KiB, so that short messages have parts too. If it is set, the parts of a
+   * long message are enlarged so that there are at most 16.
+   */
   readonly partBytes?: number | undefined
 }
 
-const range = (min: number, max: number) =>
-  OptionSchema.withDefault(Schema.Tuple([OptionSchema.MillisOrZero, OptionSchema.MillisOrZero]), [min, max])
+const millisRange = (defaultMin: number, defaultMax: number) =>
+  OptionSchema.withDefault(Schema.Tuple([OptionSchema.MillisOrZero, OptionSchema.MillisOrZero]), [
+    defaultMin,
+    defaultMax
+  ])
 
 const probability = OptionSchema.withDefault(
   OptionSchema.number("a probability from 0 to 1", (value) => value >= 0 && value <= 1),
   0
 )
 
+/** Decodes the public settings. An option such as `requestDelay` becomes the field `requestDelayMillis`. */
 export const schema = OptionSchema.struct<Presets.LinkSettings>()({
-  requestDelayMillis: range(0, 0),
-  replyDelayMillis: range(0, 0),
+  requestDelayMillis: millisRange(0, 0),
+  replyDelayMillis: millisRange(0, 0),
   requestLoss: probability,
   replyLoss: probability,
   duplication: probability,
   heldRequests: probability,
   heldReplies: probability,
-  holdTimeMillis: range(200, 2200),
+  holdTimeMillis: millisRange(200, 2200),
   inOrder: OptionSchema.flag(false)
 })
 
+/** Decodes the public settings and fills in the defaults. Throws if a setting is invalid. */
 export const resolve = (settings: Presets.LinkSettings): LinkSettings =>
   OptionSchema.decodeOrThrow(schema, settings)
 
@@ -69,24 +83,32 @@ export const longReordering = resolve(Presets.longReordering)
 /** The result of {@link drawDelay} for a lost message. */
 export const lost = -1
 
-/** Returns the delay of a message in milliseconds, or {@link lost}. */
-export const drawDelay = (rng: Rng, settings: LinkSettings, reply: boolean): number => {
-  if (rng.happens(reply ? settings.replyLoss : settings.requestLoss)) return lost
-  const delayMillis = rng.within(reply ? settings.replyDelayMillis : settings.requestDelayMillis)
-  return rng.happens(reply ? settings.heldReplies : settings.heldRequests)
-    ? delayMillis + rng.within(settings.holdTimeMillis)
-    : delayMillis
+/** Draws the fate of a message, and returns its delay in milliseconds, or {@link lost}. */
+export const drawDelay = (rng: Rng, settings: LinkSettings, isReply: boolean): number => {
+  if (rng.happens(isReply ? settings.replyLoss : settings.requestLoss)) return lost
+  const delayMillis = rng.within(isReply ? settings.replyDelayMillis : settings.requestDelayMillis)
+  const isHeld = rng.happens(isReply ? settings.heldReplies : settings.heldRequests)
+  return isHeld ? delayMillis + rng.within(settings.holdTimeMillis) : delayMillis
 }
 
+/** The state of one link. It outlives restarts of the nodes at its ends. */
 export interface Link extends Direction {
+  /** The nodes of the Raft group to which the link belongs. */
   readonly group: MemoryTransport.MemoryPeers
+  /** Derived from the network's seed, the group's name and the two ends of the link. */
   readonly seed: number
   readonly traffic: TrafficCount
+  /** Replaced whenever the settings of the network or of this link are changed. */
   settings: LinkSettings
+  /**
+   * Whether the link drops all messages. It is copied from the network's `Topology` whenever that changes.
+   */
   cut: boolean
-  /** Messages sent on this link so far. */
+  /** The number of messages sent on this link so far. */
   sent: number
-  /** Arrival time of the latest message. */
+  /**
+   * When the most recently scheduled message arrives. With `inOrder`, the next one must not arrive earlier.
+   */
   lastDueMillis: number
   /** Until this time the link transmits earlier messages, if its bandwidth is limited. */
   busyUntilMillis: number
@@ -100,7 +122,10 @@ export interface Transmission {
   readonly message: RaftMessage
 }
 
-/** The time at which the last byte of a message has been sent. */
+/**
+ * Returns the time at which the last byte of a message leaves its sender. If the bandwidth is limited, this
+ * also reserves the link until then, so call it once for each copy of the message that is sent.
+ */
 export const leavesMillis = ({ link, message }: Transmission, nowMillis: number): number => {
   const { bytesPerSecond } = link.settings
   if (bytesPerSecond === undefined) return nowMillis
