@@ -1,11 +1,15 @@
-/** Records each node's state after its last turn and the entries that it has applied. */
+/**
+ * Records the Raft state of each node of a test cluster and the entries that it has applied, so that a test
+ * can inspect them through `TestNodes`. A node's record begins anew at each start, and remains readable after
+ * the node has stopped.
+ */
 import { LogIndex, type NodeState, type RaftTrace } from "@effect-raft/core/unstable"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
 
-/** What was recorded in one run of a node. */
+/** What a node has done since its latest start. */
 interface NodeRecord {
-  /** After its last turn. */
+  /** The state after the node's latest _turn_, in which it handles the events that are waiting for it. */
   state: NodeState.NodeState
   readonly applied: Array<LogEntry>
   appliedIndex: LogIndex.LogIndex
@@ -13,11 +17,12 @@ interface NodeRecord {
 
 export class NodeObserver {
   private readonly records = new Map<NodeId, NodeRecord>()
-  /** The last entry that any node applied at an index. */
-  private readonly everApplied: Array<LogEntry | undefined> = []
+  /** By log index, the entry that a node has most recently applied there. It outlives restarts. */
+  private readonly entriesByIndex: Array<LogEntry | undefined> = []
 
-  /** Records the events of a node, starting over at each restart. */
+  /** Returns the tracer that fills the node's record. */
   makeTracer(nodeId: NodeId): RaftTrace.RaftTracer {
+    // Set by `onStart`, which comes before the other callbacks.
     let record: NodeRecord
     return {
       onStart: (state) => {
@@ -37,11 +42,14 @@ export class NodeObserver {
     }
   }
 
-  /** Each node decodes its own copy of an entry; only one is kept. */
+  /**
+   * Each node decodes its own copy of an entry. To save memory, this returns the same object for all copies.
+   * Entries with the same index and term are equal, by the Log Matching property.
+   */
   private shareEntry(entry: LogEntry): LogEntry {
-    const known = this.everApplied[entry.index]
+    const known = this.entriesByIndex[entry.index]
     if (known?.term === entry.term) return known
-    this.everApplied[entry.index] = entry
+    this.entriesByIndex[entry.index] = entry
     return entry
   }
 
@@ -49,17 +57,20 @@ export class NodeObserver {
     return this.records.get(nodeId)?.state
   }
 
-  /** The entries applied since the node's last start, without those in a snapshot. */
+  /**
+   * The entries that the node has applied since its latest start, which excludes any that it got in a
+   * snapshot.
+   */
   appliedBy(nodeId: NodeId): ReadonlyArray<LogEntry> {
     return this.records.get(nodeId)?.applied ?? []
   }
 
-  /** The last applied index, by entries or by a snapshot. */
+  /** The index that the node has reached, by applying entries or by restoring a snapshot. */
   appliedIndexOf(nodeId: NodeId): LogIndex.LogIndex {
     return this.records.get(nodeId)?.appliedIndex ?? LogIndex.zero
   }
 
   appliedAt(index: LogIndex.LogIndex): LogEntry | undefined {
-    return this.everApplied[index]
+    return this.entriesByIndex[index]
   }
 }

@@ -1,6 +1,10 @@
 /**
- * A test cluster whose nodes run the `Raft` service, with a service of the test on top. `OnDiskCluster`
- * shares all but the node.
+ * A test cluster whose nodes run the `Raft` service. On top of each node runs the _service_ under test,
+ * `options.app`, which reads the committed commands from `Raft.applyCh`. The service also gets a simulated
+ * `Network` for calls to other nodes, and a simulated `Disk` for its own data.
+ *
+ * `make` starts such a cluster. `start` is the part that does not depend on `Raft`, and `OnDiskCluster` uses
+ * it too. A _run_ of a node lasts from a start to the next stop or kill.
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -53,7 +57,9 @@ export const checksSchema = OptionSchema.struct<ServiceChecks>()({
 
 export interface Options extends TestNodes.Options, ServiceChecks {
   /**
-   * Called for each two snapshots that were compared. Without it, a test fails at its end if there were none.
+   * Called whenever the snapshots of two nodes are compared. A test with `compareSnapshots` normally fails at
+   * its end if there was nothing to compare. This callback turns that check off, and leaves it to the
+   * caller.
    */
   readonly onSnapshotsCompared?: () => void
   /** How long the calls of each `Disk` take. Default: no time. */
@@ -61,39 +67,45 @@ export interface Options extends TestNodes.Options, ServiceChecks {
 }
 
 interface Tools extends TestNodes.Tools {
-  /** The `Disk` of the node's latest run. */
+  /** The session through which the node's latest run uses its `Disk`. */
   readonly sessionOf: (nodeId: NodeId) => ServiceDisk.Session
 }
 
-/** Starts a cluster of any kind whose service, `options.app`, also gets a `Network` and a `Disk`. */
+/**
+ * Starts a cluster with the kind of nodes that `makeKind` describes, and adds a `Network` and a `Disk` to the
+ * services with which `options.app` is built.
+ */
 export const start = <Handle>(
   { app, diskDelay = () => Effect.void, failure, ...options }: Options,
   makeKind: TestNodes.MakeKind<Handle, Tools>
 ) =>
   Effect.suspend(() => {
+    // A volume holds the data of a node's `Disk`. It crashes, and is wiped, together with the disk of the
+    // log.
     const { disk, volumeOf } = ServiceDisk.beside(options.disk ?? MemoryDisk.make())
     const sessions = new Map<NodeId, ServiceDisk.Session>()
     const sessionOf = (nodeId: NodeId) => sessions.get(nodeId)!
-    const settings = {
+    const clusterOptions = {
       ...options,
       disk,
-      app: app && failure ? withWatcher(app, failure) : app,
+      app: app && failure ? dieOnFailure(app, failure) : app,
       describeCommand: options.describeCommand ?? describeAsText
     }
-    return TestNodes.make<Handle>(settings, (violate, tools) => {
+    return TestNodes.make<Handle>(clusterOptions, (violate, tools) => {
       const kind = makeKind(violate, { ...tools, sessionOf })
       return {
         ...kind,
         start: (nodeOptions, nodeId) => {
-          sessions.set(nodeId, volumeOf(tools.ownerOf(nodeId)).open(diskDelay))
+          // The session comes first, because `kind.start` may ask for it.
+          const volume = volumeOf(tools.ownerOf(nodeId))
+          sessions.set(nodeId, volume.open(diskDelay))
           return kind.start(nodeOptions, nodeId)
         },
         servicesOf: (node, run) =>
           Effect.map(kind.servicesOf(node, run), (services) =>
-            Context.add(
-              Context.add(services, Network, run.network),
-              ServiceDisk.Disk,
-              sessionOf(run.nodeId).disk
+            services.pipe(
+              Context.add(Network, run.network),
+              Context.add(ServiceDisk.Disk, sessionOf(run.nodeId).disk)
             )
           )
       }
@@ -110,7 +122,8 @@ export const make = ({ compareSnapshots = false, onSnapshotsCompared, ...options
       start: (nodeOptions) =>
         Effect.map(RaftService.make(nodeOptions), (raft) => comparison?.watch(raft) ?? raft),
       servicesOf: (raft, { watcher }) => {
-        // With `failure`, the service itself tells why its reader has ended.
+        // A service is dead once all fibers that read `applyCh` have ended, so the watcher keeps track of
+        // them. That is unnecessary with the option `failure`, through which the service reports its own end.
         const watched = options.failure ? raft : { ...raft, applyCh: watcher.watchReaders(raft.applyCh) }
         return Effect.succeed(Context.make(Raft, watched))
       },
@@ -121,16 +134,24 @@ export const make = ({ compareSnapshots = false, onSnapshotsCompared, ...options
     }
   })
 
-/** Turns the service's failure into a fiber that dies, which `AppFailures` sees. */
-const withWatcher = (
+/**
+ * Adds a fiber to the service that runs `failure`, and dies if that fails. `AppFailures` notices the dead
+ * fiber, and fails the test.
+ */
+const dieOnFailure = (
   service: Layer.Layer<never, unknown, unknown>,
   failure: Effect.Effect<unknown, unknown>
 ) => Layer.provideMerge(Layer.effectDiscard(Effect.forkScoped(Effect.orDie(failure))), service)
 
+/** The most characters of a command that the trace shows. */
 const maxShownLength = 200
 
+/** Matches a control character, or the replacement character with which `TextDecoder` marks invalid UTF-8. */
+const unprintable = /[\p{Cc}\uFFFD]/u
+
+/** The default of `describeCommand`: the command itself if it is printable text, and otherwise its size. */
 export const describeAsText = (command: Uint8Array): string => {
   const text = new TextDecoder().decode(command)
-  if (text === "" || /[\p{Cc}\uFFFD]/u.test(text)) return `${command.byteLength}B`
+  if (text === "" || unprintable.test(text)) return `${command.byteLength}B`
   return text.length > maxShownLength ? `${text.slice(0, maxShownLength)}…` : text
 }

@@ -1,6 +1,10 @@
+/**
+ * A node takes a single tracer, but a test cluster has several for each node: for the trace, for the safety
+ * checks, and so on. This file combines them.
+ */
 import type { RaftTrace } from "@effect-raft/core/unstable"
 
-/** Combines several tracers, which are called in this order. */
+/** Returns a tracer that calls the given ones in order. If one throws, the later ones are not called. */
 export const combineTracers = (tracers: ReadonlyArray<RaftTrace.RaftTracer>): RaftTrace.RaftTracer => ({
   onStart: callAllWithTwo(tracers.map((tracer) => tracer.onStart)),
   onEvent: callAll(tracers.map((tracer) => tracer.onEvent)),
@@ -12,7 +16,7 @@ export const combineTracers = (tracers: ReadonlyArray<RaftTrace.RaftTracer>): Ra
   onStop: callAll(tracers.map((tracer) => tracer.onStop))
 })
 
-/** Combines functions into one; `undefined` if there are none. */
+/** Combines callbacks into one. Returns `undefined` if there are none, so that the node can skip the call. */
 const callAll = <A>(
   calls: ReadonlyArray<((value: A) => void) | undefined>
 ): ((value: A) => void) | undefined => {
@@ -23,7 +27,10 @@ const callAll = <A>(
   }
 }
 
-/** Combines callbacks with two arguments into one. A rest parameter would allocate an array for each call. */
+/**
+ * Like `callAll`, for two arguments. A single function with a rest parameter would allocate an array for each
+ * call.
+ */
 const callAllWithTwo = <A, B>(
   calls: ReadonlyArray<((first: A, second: B) => void) | undefined>
 ): ((first: A, second: B) => void) | undefined => {

@@ -1,5 +1,10 @@
 /**
- * The cases of the storage contract for the identity, without which a restarted node is no longer a voter.
+ * The part of the storage contract that is about a store's _identity_: its random store id, and the cluster
+ * that it belongs to. A node that lost its identity in a restart would no longer be a voter. The contract is
+ * the set of test cases that every implementation of `RaftStorage` must pass.
+ *
+ * `session(home, …)` opens the store of the node `home`, and closes it again, so two sessions in a row stand
+ * for a restart.
  */
 import type { StoredIdentity } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
@@ -12,8 +17,12 @@ import { append, block } from "./StorageScripts.ts"
 
 const { home, session } = Kit
 
-/** It has fields that `StoredIdentity` does not name, as the identity of a node with state machines does. */
-const newMember: Effect.Effect<StoredIdentity> = Effect.map(newStore, ({ storeId }) => ({
+/**
+ * Makes the identity of a cluster's member, with a random store id. The type `StoredIdentity` does not name
+ * the fields `versions` and `ofApplication`. A store must keep them nevertheless, because a node with state
+ * machines adds such fields.
+ */
+const makeMemberIdentity: Effect.Effect<StoredIdentity> = Effect.map(newStore, ({ storeId }) => ({
   storeId,
   cluster: {
     id: clusterIdOf([storeId]),
@@ -26,6 +35,7 @@ const newMember: Effect.Effect<StoredIdentity> = Effect.map(newStore, ({ storeId
 
 const save = (identity: StoredIdentity) => session(home, (store) => store.saveIdentity(identity))
 
+/** Opens the store, and checks the identity that it has recovered. */
 const expectIdentity = (expected: StoredIdentity | undefined, owner = home) =>
   session(owner, ({ recovered: { identity } }) =>
     Equal.equals(identity, expected)
@@ -33,21 +43,23 @@ const expectIdentity = (expected: StoredIdentity | undefined, owner = home) =>
       : Kit.violated(`the identity is ${JSON.stringify(identity)}, not ${JSON.stringify(expected)}`)
   )
 
+/** The cases that every store must pass. */
 export const cases: ReadonlyArray<Kit.ContractCase> = [
   {
     name: "has no identity when new, and then the last one that was saved",
     run: Effect.gen(function* () {
       yield* expectIdentity(undefined)
-      const member = yield* newMember
-      const alone = { storeId: member.storeId, cluster: null }
-      for (const identity of [alone, member, alone])
+      const member = yield* makeMemberIdentity
+      const withoutCluster = { storeId: member.storeId, cluster: null }
+      for (const identity of [withoutCluster, member, withoutCluster])
         yield* Effect.andThen(save(identity), expectIdentity(identity))
     })
   },
   {
     name: "saves an identity while the log is being written",
     run: Effect.gen(function* () {
-      const [identity, batch] = [yield* newMember, append(block(1, 1, 3))]
+      const identity = yield* makeMemberIdentity
+      const batch = append(block(1, 1, 3))
       yield* session(home, (store) =>
         Effect.all([store.write(batch), store.saveIdentity(identity)], { concurrency: 2 })
       )
@@ -57,17 +69,22 @@ export const cases: ReadonlyArray<Kit.ContractCase> = [
   }
 ]
 
+/** The case for a `RaftStorage` that has a separate store for each node. */
 export const manyHomesCase: Kit.ContractCase = {
   name: "keeps the identities of two nodes apart",
-  run: Effect.andThen(Effect.flatMap(newMember, save), expectIdentity(undefined, Kit.ownerOf("n2")))
+  run: Effect.andThen(Effect.flatMap(makeMemberIdentity, save), expectIdentity(undefined, Kit.ownerOf("n2")))
 }
 
+/**
+ * The case for stores that can simulate a power failure. `losePower` closes the open store, and loses
+ * whatever that store had not made durable.
+ */
 export const powerCase = <R>(
   losePower: (owner: StoreOwner) => Effect.Effect<void, never, R>
 ): Kit.ContractCase<R> => ({
   name: "keeps a saved identity when the power fails",
   run: Effect.gen(function* () {
-    const identity = yield* newMember
+    const identity = yield* makeMemberIdentity
     yield* session(home, (store) => Effect.andThen(store.saveIdentity(identity), losePower(home)))
     yield* expectIdentity(identity)
   })

@@ -1,6 +1,16 @@
 /**
- * Write sequences for logs that begin after a snapshot, for the storage contract. Before each batch that
- * moves the beginning, the contract stores a snapshot that reaches far enough.
+ * The scripts of the storage contract in which the log is compacted. A _script_ is a list of batches, with a
+ * name that states a requirement. A store passes if, once reopened, it contains what `StorageModel` computes
+ * from those batches.
+ *
+ * The _base_ of a log is the entry just before its first one. The names of the scripts call it the log's
+ * start.
+ *
+ * - `block(firstIndex, term, count, payloadBytes)` is a block of consecutive entries; one by default.
+ * - `beginAfter(index, term, ...blocks)` moves the base to that entry, and then appends the blocks. A store
+ *   allows this only if a snapshot covers the base, so the contract takes one before each such batch.
+ * - `truncate(from, ...blocks)` removes the entries from that index on, and then appends the blocks.
+ * - `joined` makes one block of several, and `cut(from, to, block)` takes a part of one.
  */
 import type { LogIndex } from "@effect-raft/core/LogEntry"
 import {
@@ -116,18 +126,22 @@ export const shortScripts: ReadonlyArray<StorageScript> = [
 export const longScripts: ReadonlyArray<StorageScript> = [
   {
     name: "advances its start many times while it grows",
-    batches: Array.from({ length: 1200 }, (_, position) =>
-      position % 100 === 99
-        ? beginAfter(position - 40, 1)
-        : append(block(position + 1 - Math.floor(position / 100), 1, 1, 200))
-    )
+    // Every 100th batch compacts all but the last 29 to 40 entries. Each of the others appends one entry.
+    batches: Array.from({ length: 1200 }, (_, round) => {
+      if (round % 100 === 99) return beginAfter(round - 40, 1)
+      const earlierCompactions = Math.floor(round / 100)
+      return append(block(round + 1 - earlierCompactions, 1, 1, 200))
+    })
   },
   {
     name: "advances its start many times while its tail is overwritten",
-    batches: Array.from({ length: 600 }, (_, round) =>
-      round % 50 === 49
-        ? beginAfter(round * 2 - 40, round - 20)
-        : truncate(1 + round * 2, block(1 + round * 2, round + 1, 5, 100))
-    )
+    // Each round writes five entries in a new term. It begins two indexes after the previous round, and so
+    // overwrites three of that round's entries. Every 50th round instead compacts the log, up to the last
+    // surviving entry of 21 rounds earlier.
+    batches: Array.from({ length: 600 }, (_, round) => {
+      if (round % 50 === 49) return beginAfter(round * 2 - 40, round - 20)
+      const firstIndex = 1 + round * 2
+      return truncate(firstIndex, block(firstIndex, round + 1, 5, 100))
+    })
   }
 ]

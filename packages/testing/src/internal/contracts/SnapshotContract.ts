@@ -1,5 +1,11 @@
 /**
- * The part of the storage contract about snapshots: their contents, replacement by newer ones, and reading.
+ * The part of the storage contract that is about stored snapshots: their contents, their replacement by newer
+ * ones, reading them, and how they limit changes of the log. The contract is the set of test cases that every
+ * implementation of `RaftStorage` must pass. A case reports a wrong result as a `ContractViolation`.
+ *
+ * `session(home, …)` opens the store of the node `home`, and closes it again, so two sessions in a row stand
+ * for a restart. `snapshotOf(n)` is a snapshot with known contents that covers the log up to index `n`.
+ * `beginAfter(index, term)` is a batch that compacts the log up to `index`.
  */
 import * as Effect from "effect/Effect"
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
@@ -26,6 +32,7 @@ import { append, beginAfter, block, truncate, vote } from "./StorageScripts.ts"
 
 const mebibyte = 1024 * 1024
 
+/** A case that writes a snapshot in chunks of this size, and reads it back before and after a restart. */
 const keeps = (what: string, snapshot: Snapshot, chunkBytes = 10_000): ContractCase => ({
   name: `keeps ${what}`,
   run: Effect.andThen(
@@ -42,6 +49,7 @@ const withJointMembership = ({ bytes, meta }: Snapshot): Snapshot => {
   return { bytes, meta: { ...meta, membership: { _tag: "Joint", voters, learners, outgoing: voters } } }
 }
 
+/** Several sizes are at or just above 64 KiB, which is the default size of a chunk in the file storage. */
 const contentsCases: ReadonlyArray<ContractCase> = [
   { name: "has no snapshot when new", run: expectReopenedWith(undefined) },
   keeps("an empty snapshot", snapshotOf(3, { sizeBytes: 0 })),
@@ -56,6 +64,7 @@ const contentsCases: ReadonlyArray<ContractCase> = [
     snapshotOf(3, { sizeBytes: 5 * mebibyte }),
     5 * mebibyte
   ),
+  // An id has at most 100 letters, digits, dots, dashes and underscores.
   keeps("a snapshot with the longest id", snapshotOf(3, { id: "a.B-9_".repeat(17).slice(0, 100) })),
   keeps(
     "a snapshot at the largest index and term",
@@ -74,7 +83,8 @@ const replacementCases: ReadonlyArray<ContractCase> = [
   {
     name: "keeps the later of two snapshots",
     run: Effect.gen(function* () {
-      const [previous, later] = [snapshotOf(5), snapshotOf(9, { sizeBytes: 3000 })]
+      const previous = snapshotOf(5)
+      const later = snapshotOf(9, { sizeBytes: 3000 })
       yield* session(home, (store) =>
         Effect.gen(function* () {
           yield* takeSnapshot(store, previous)
@@ -111,7 +121,9 @@ const replacementCases: ReadonlyArray<ContractCase> = [
   {
     name: "keeps the second of two snapshots at the same index",
     run: Effect.gen(function* () {
-      const [first, second] = [snapshotOf(9, { id: "z" }), snapshotOf(9, { id: "a", sizeBytes: 500 })]
+      // The second id sorts before the first, so a store that breaks the tie by the highest id fails.
+      const first = snapshotOf(9, { id: "z" })
+      const second = snapshotOf(9, { id: "a", sizeBytes: 500 })
       yield* session(home, (store) =>
         Effect.gen(function* () {
           yield* takeSnapshot(store, first)
@@ -136,19 +148,19 @@ const replacementCases: ReadonlyArray<ContractCase> = [
   {
     name: "stores its own and a received snapshot at the same time, in either order",
     run: Effect.gen(function* () {
-      const [taken, received] = [snapshotOf(20), snapshotOf(10, { sizeBytes: 3000 })]
+      // The node's own snapshot has the higher index, so it must be the newest whichever is committed last.
+      const taken = snapshotOf(20)
+      const received = snapshotOf(10, { sizeBytes: 3000 })
       for (const isReceivedFirst of [true, false]) {
-        const owner = home
-        yield* session(owner, (store) =>
+        yield* session(home, (store) =>
           Effect.gen(function* () {
             const taking = yield* store.snapshots.writer({ meta: taken.meta, purpose: "Take" })
             const receiving = yield* store.snapshots.writer({ meta: received.meta, purpose: "Receive" })
             yield* writeChunks(receiving, received.bytes, { until: 1000 })
             yield* writeChunks(taking, taken.bytes)
             yield* writeChunks(receiving, received.bytes)
-            const [first, second] = isReceivedFirst ? [receiving, taking] : [taking, receiving]
-            yield* first.commit
-            yield* second.commit
+            const commitOrder = isReceivedFirst ? [receiving, taking] : [taking, receiving]
+            for (const writer of commitOrder) yield* writer.commit
             yield* expectNewest(store, taken)
           })
         )
@@ -167,10 +179,14 @@ const readingCases: ReadonlyArray<ContractCase> = [
         yield* takeSnapshot(store, snapshot)
         const reader = yield* store.snapshots.reader
         if (reader === undefined) return yield* violated("there is no snapshot")
+        // Multiples of large primes scatter the offsets and lengths. Some ranges reach beyond the end.
         for (let round = 0; round < 60; round++) {
-          const [at, bytes] = [(round * 7919 * 17) % 200_500, (round * 104_729) % 150_000]
-          yield* expectBytes(yield* reader.read(at, bytes), snapshot.bytes.subarray(at, at + bytes), at)
+          const offset = (round * 7919 * 17) % 200_500
+          const length = (round * 104_729) % 150_000
+          const found = yield* reader.read(offset, length)
+          yield* expectBytes(found, snapshot.bytes.subarray(offset, offset + length), offset)
         }
+        // Read all of it in pieces: of 64 KiB, of one byte more, of just under its size, and of far more.
         for (const readBytes of [65_536, 65_537, 199_999, 1_000_000]) {
           yield* expectContents(reader, snapshot.bytes, readBytes)
         }
@@ -182,7 +198,8 @@ const readingCases: ReadonlyArray<ContractCase> = [
     name: "can still read a snapshot that a newer one has replaced",
     run: session(home, (store) =>
       Effect.gen(function* () {
-        const [previous, newer] = [snapshotOf(5, { sizeBytes: 200_000 }), snapshotOf(8)]
+        const previous = snapshotOf(5, { sizeBytes: 200_000 })
+        const newer = snapshotOf(8)
         yield* takeSnapshot(store, previous)
         const reader = yield* store.snapshots.reader
         if (reader === undefined) return yield* violated("there is no snapshot")
@@ -199,7 +216,8 @@ const readingCases: ReadonlyArray<ContractCase> = [
       Effect.gen(function* () {
         const snapshot = snapshotOf(5, { sizeBytes: 100_000 })
         yield* takeSnapshot(store, snapshot)
-        const [one, two] = [yield* store.snapshots.reader, yield* store.snapshots.reader]
+        const one = yield* store.snapshots.reader
+        const two = yield* store.snapshots.reader
         for (const reader of [one, two, one]) {
           if (reader === undefined) return yield* violated("there is no snapshot")
           yield* expectContents(reader, snapshot.bytes)
@@ -210,6 +228,10 @@ const readingCases: ReadonlyArray<ContractCase> = [
   }
 ]
 
+/**
+ * A case in which the write of an invalid batch must die, and leave the log unchanged. That log has the
+ * entries 5 to 9, and a snapshot up to index 4, which `writeAll` takes before it compacts the log.
+ */
 const refuses = (what: string, batch: WriteBatch): ContractCase => ({
   name: `refuses ${what}`,
   run: Effect.gen(function* () {
@@ -256,17 +278,18 @@ export const cases: ReadonlyArray<ContractCase> = [
   ...logCases
 ]
 
-/** For services with a store for each owner. */
+/** The cases for a `RaftStorage` that has a separate store for each node. */
 export const manyHomesCases: ReadonlyArray<ContractCase> = [
   {
     name: "keeps the snapshots of two nodes apart",
     run: Effect.gen(function* () {
-      const [one, two] = [snapshotOf(5), snapshotOf(5, { sizeBytes: 700 })]
-      yield* session(home, (store) => takeSnapshot(store, one))
+      const ofN1 = snapshotOf(5)
+      const ofN2 = snapshotOf(5, { sizeBytes: 700 })
+      yield* session(home, (store) => takeSnapshot(store, ofN1))
       yield* expectReopenedWith(undefined, ownerOf("n2"))
-      yield* session(ownerOf("n2"), (store) => takeSnapshot(store, two))
-      yield* expectReopenedWith(one)
-      yield* expectReopenedWith(two, ownerOf("n2"))
+      yield* session(ownerOf("n2"), (store) => takeSnapshot(store, ofN2))
+      yield* expectReopenedWith(ofN1)
+      yield* expectReopenedWith(ofN2, ownerOf("n2"))
     })
   }
 ]
