@@ -9,8 +9,9 @@
  * - `makeClient` makes a simulated client that sends its commands through a session.
  * - `make` compares the answers of all nodes with the model, and reports each difference to `onWrong`.
  *
- * An entry is _stale_ if the leader evaluated its command in advance, on a different state than the one to
- * which the entry is applied. Such an entry has no effect, and the leader evaluates the command again.
+ * The leader of a SQL machine _evaluates_ a command: it runs the handler before it appends the entry. The
+ * entry is _stale_ if it is then applied to a different state than the one on which the handler ran. Such an
+ * entry has no effect, and the leader evaluates the command again.
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -69,7 +70,7 @@ export class SessionModel {
   private termStartMillis = 0
   /** The timestamp of the latest entry. */
   private lastEntryMillis = 0
-  /** How many bytes the machine's reply at each index counts against its session's limit. */
+  /** How many bytes the state machine's reply at each index counts against its session's limit. */
   private readonly replyBytes = new Map<LogIndex, number>()
 
   /** The number of sessions that are neither closed nor expired. */
@@ -156,7 +157,10 @@ export class SessionModel {
     const unacknowledged = [...applied].filter(([number]) => number >= acknowledgedBelow)
     if (unacknowledged.length >= limits.maxReplies)
       return { _tag: "Full", bound: "maxSessionReplies", limit: limits.maxReplies }
-    const keptBytes = unacknowledged.reduce((sum, [, at]) => sum + (this.replyBytes.get(at) ?? 0), 0)
+    const keptBytes = unacknowledged.reduce(
+      (sum, [, replyIndex]) => sum + (this.replyBytes.get(replyIndex) ?? 0),
+      0
+    )
     // The lowest unacknowledged command is exempt from this limit, because the client cannot acknowledge the
     // later replies until that command has ended.
     if (keptBytes >= limits.maxReplyBytes && sequence !== acknowledgedBelow)
@@ -299,8 +303,8 @@ const emptyPayload = new Uint8Array(0)
 const toNoOp = (entry: LogEntry): LogEntry => ({ ...entry, kind: "NoOp", payload: emptyPayload })
 
 /**
- * Makes the check for the sessions of one machine. Set `isSequential` if every client sends one command at a
- * time; the order of each session's commands is then checked too.
+ * Makes the check for the sessions of one state machine. Set `isSequential` if every client sends one command
+ * at a time; the order of each session's commands is then checked too.
  */
 export const make = (
   machineId: number,
@@ -343,8 +347,8 @@ export const make = (
   /** Applies an entry to the model, and records the answer. Called for the first node that applies it. */
   const advanceModel = (entry: LogEntry, answer: SessionRecord.SessionAnswer | undefined): void => {
     modelIndex = entry.index
-    // Each machine has its own sessions. To this model, an entry for those of another machine only passes
-    // time.
+    // Each state machine has its own sessions. For this model, an entry that belongs to the sessions of
+    // another one only advances the time.
     const isOfOtherSessions = entry.kind === Kind.Session && entry.machine !== machineId
     const expected = model.apply(isOfOtherSessions ? { ...entry, kind: "Command" } : entry)
     if (answer === undefined) return

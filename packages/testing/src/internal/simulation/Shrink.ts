@@ -1,18 +1,31 @@
-/** Reduces a failing plan to the part that still fails, so that a person can follow its run. */
+/**
+ * Reduces the plan of a failed run to a smaller one that still fails, so that a person can follow what
+ * happens. A _plan_ is the data that determines a simulated run: its cluster, network, clients and faults.
+ * `Sweep` shrinks the plan before it reports a failure.
+ */
 import { defaultPreemptAfterSteps } from "../time/VirtualRuntime.ts"
 import type * as Plan from "./Plan.ts"
 
-/** Maximum number of attempts. */
+/**
+ * The most candidate plans to run. Each is a whole simulation, so this bounds the time that shrinking takes.
+ */
 const maxTries = 150
 
 /**
- * Reduces a failing plan. Each step removes something: half of the faults, single faults, clients, time,
- * network faults, clock drift. A step is kept if `stillFails` returns true, which runs the plan and checks
- * for the same failure. The result is the smallest plan found within {@link maxTries}.
+ * Returns the smallest failing plan that it finds within {@link maxTries} runs. `stillFails` runs a candidate,
+ * and returns whether it fails in the same way as the original.
+ *
+ * It first removes faults, and then applies each of the `simplifications` for as long as the plan keeps
+ * failing. Finally it tries to remove faults again, because the simpler plan may need fewer of them.
  */
 export const shrink = (plan: Plan.Plan, stillFails: (plan: Plan.Plan) => boolean): Plan.Plan => {
   let tries = 0
-  const fails = (candidate: Plan.Plan): boolean => tries++ < maxTries && stillFails(candidate)
+  /** Once the tries are used up, this rejects every candidate without running it. */
+  const fails = (candidate: Plan.Plan): boolean => {
+    if (tries >= maxTries) return false
+    tries += 1
+    return stillFails(candidate)
+  }
   let smallest = withFewerFaults(plan, fails)
   for (const simplify of simplifications) {
     let candidate = simplify(smallest)
@@ -24,21 +37,30 @@ export const shrink = (plan: Plan.Plan, stillFails: (plan: Plan.Plan) => boolean
   return withFewerFaults(smallest, fails)
 }
 
-/** Removes faults in chunks of decreasing size (delta debugging). */
+/**
+ * Removes faults in chunks: first halves, then quarters, and so on down to single faults (delta debugging).
+ */
 const withFewerFaults = (plan: Plan.Plan, fails: (plan: Plan.Plan) => boolean): Plan.Plan => {
   let smallest = plan
-  for (let size = Math.ceil(plan.faults.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    for (let at = 0; at < smallest.faults.length;) {
-      const faults = smallest.faults.filter((_, i) => i < at || i >= at + size)
+  let chunkSize = Math.ceil(plan.faults.length / 2)
+  while (chunkSize >= 1) {
+    let start = 0
+    while (start < smallest.faults.length) {
+      const faults = [...smallest.faults.slice(0, start), ...smallest.faults.slice(start + chunkSize)]
       const candidate = { ...smallest, faults }
+      // When a chunk is removed, the next one moves up to `start`.
       if (fails(candidate)) smallest = candidate
-      else at += size
+      else start += chunkSize
     }
+    if (chunkSize === 1) break
+    chunkSize = Math.ceil(chunkSize / 2)
   }
   return smallest
 }
 
-/** Each returns a simpler plan, or `undefined` if it cannot simplify further. */
+/**
+ * Each returns a plan that is simpler in one respect, or `undefined` if it cannot simplify the plan further.
+ */
 const simplifications: ReadonlyArray<(plan: Plan.Plan) => Plan.Plan | undefined> = [
   (plan) =>
     plan.durationMillis > 1_000
@@ -50,7 +72,7 @@ const simplifications: ReadonlyArray<(plan: Plan.Plan) => Plan.Plan | undefined>
       ? { ...plan, operationsPerSecond: Math.floor(plan.operationsPerSecond / 2) }
       : undefined,
   (plan) => (plan.sessions === null ? undefined : { ...plan, sessions: null }),
-  (plan) => plan.withDatabase && { ...plan, withDatabase: undefined },
+  (plan) => (plan.withDatabase === undefined ? undefined : { ...plan, withDatabase: undefined }),
   (plan) => (plan.interleave ? { ...plan, interleave: false } : undefined),
   (plan) =>
     plan.preemptAfterSteps < defaultPreemptAfterSteps
@@ -72,8 +94,9 @@ const simplifications: ReadonlyArray<(plan: Plan.Plan) => Plan.Plan | undefined>
   (plan) => (plan.notifyLost ? { ...plan, notifyLost: false } : undefined)
 ]
 
+/** The plan with the `simpler` settings of the network, or `undefined` if it has them already. */
 const withNetwork = (
   plan: Plan.Plan,
-  applies: boolean,
+  isChange: boolean,
   simpler: Partial<Plan.Plan["network"]>
-): Plan.Plan | undefined => (applies ? { ...plan, network: { ...plan.network, ...simpler } } : undefined)
+): Plan.Plan | undefined => (isChange ? { ...plan, network: { ...plan.network, ...simpler } } : undefined)

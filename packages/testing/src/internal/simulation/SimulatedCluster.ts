@@ -1,6 +1,10 @@
 /**
- * A test cluster in a simulated run, whatever it replicates: its nodes are processes that can pause, its
- * disks are checked against what the nodes promise, and after the faults it has to recover.
+ * Starts the cluster of a simulated run, and checks that it recovers after the faults. `Simulation` uses it
+ * for state machines, and `ServiceSimulation` for services on `Raft`.
+ *
+ * It adds two things to an ordinary test cluster. Each node runs in a `NodeProcess`, which has its own clock
+ * and can be paused. And tracers check that whatever a node acknowledges, commits or votes for is on disk. A
+ * violation fails the run.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
@@ -28,23 +32,30 @@ import { failIf, recoveryMillis, type Run } from "./Run.ts"
 import { Stores } from "./Stores.ts"
 
 export interface Options<Cluster, R> {
+  /** The cluster's Raft group, if the run has several. */
   readonly groupId?: string | undefined
-  /** Makes the cluster with these settings and its own. It must not start the nodes. */
+  /** Makes the cluster from `settings`, to which it may add its own. It must not start the nodes. */
   readonly make: (
     settings: TestNodes.Options,
     processOf: Nemesis.Target["processOf"]
   ) => Effect.Effect<Cluster, unknown, R>
+  /** Returns the methods with which an operator changes the members or the leader at a node. */
   readonly operate: (cluster: Cluster, nodeId: NodeId) => Nemesis.Operated
   /** Further checks for each node. */
   readonly tracers?: ReadonlyArray<(nodeId: NodeId) => RaftTrace.RaftTracer>
 }
 
-/** Starts the nodes, and returns what the faults can affect. */
+/**
+ * Makes the cluster that the run's plan describes, and starts its nodes. Returns the target into which
+ * `Nemesis` injects the faults.
+ */
 export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unknown>, R>(
   run: Run<unknown>,
   { groupId, make, operate, tracers = [] }: Options<Cluster, R>
 ) {
   const { counters, plan, testbed } = run
+  // `cluster` is made further down, from settings that need the following objects. So they get it through
+  // functions.
   const world: World = {
     clock: yield* Clock.Clock,
     scheduler: yield* Scheduler.Scheduler,
@@ -54,17 +65,18 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
   const processes = new Map<NodeId, NodeProcess>()
   const processOf = (nodeId: NodeId): NodeProcess => {
     if (!processes.has(nodeId))
-      processes.set(nodeId, new NodeProcess(nodeId, world, ofNode(plan.driftPerMille, nodeId)))
+      processes.set(nodeId, new NodeProcess(nodeId, world, valueOfNode(plan.driftPerMille, nodeId)))
     return processes.get(nodeId)!
   }
 
-  const where = groupId === undefined ? "" : `in group ${groupId}, `
-  const failWith = (property: string) => (what: string) =>
-    void testbed.failures.fail({ property, detail: where + what })
+  const groupPrefix = groupId === undefined ? "" : `in group ${groupId}, `
+  const failWith = (property: string) => (detail: string) => {
+    testbed.failures.fail({ property, detail: groupPrefix + detail })
+  }
   testbed.failures.expect(followsFromFault)
   const stores = new Stores(() => cluster, counters)
   const disks = DiskChecks.of(() => cluster, stores)
-  const watch = [
+  const tracerFactories = [
     (nodeId: NodeId) => stores.makeTracer(nodeId, failWith("One Cluster")),
     Coverage.makeTracer(counters),
     ...tracers,
@@ -73,8 +85,12 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
     DiskChecks.votesTracer(disks, failWith("Votes")),
     (nodeId: NodeId) => processOf(nodeId).makeTracer(counters)
   ]
-  const members = new Map<NodeId, Readonly<Record<string, string>>>()
+  /** For the fault `OtherMembers`: the option `members` that a node gets at its next start, if it differs. */
+  const memberOverrides = new Map<NodeId, Readonly<Record<string, string>>>()
 
+  // A run that checks progress ignores `run.disks`. Its bounds assume that a write takes one fsync, and on
+  // simulated files a write often takes five.
+  const makeDisk = plan.checksProgress ? MemoryDisk.make : (run.disks ?? MemoryDisk.make)
   const settings: TestNodes.Options = {
     groupId,
     testbed,
@@ -83,24 +99,25 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
     seed: plan.seed,
     network: linkSettings(plan),
     notifyLost: plan.notifyLost,
-    // The checks read the disks through the cluster, and on slow disks the first nodes vote before the last
-    // has started.
+    // The nodes start only once `cluster` is assigned, because the checks read the disks through it. On slow
+    // disks, the first nodes vote before the last one has started.
     startDown: true,
     isCreated: false,
     config: { ...plan.config, ...plan.sessions },
-    // The bounds on progress assume that a write takes one fsync. On simulated files it often takes five.
-    disk: ((plan.checksProgress ? undefined : run.disks) ?? MemoryDisk.make)({
+    disk: makeDisk({
       seed: groupId === undefined ? plan.seed : `${groupId}/${plan.seed}`,
-      onEvent: (event) => void (counters[event] += 1)
+      onEvent: (event) => {
+        counters[event] += 1
+      }
     }),
     ...(run.rules && { rules: run.rules }),
     clockOf: (nodeId) => processOf(nodeId).clock,
     schedulerOf: (nodeId) => processOf(nodeId).scheduler,
     optionsOf: (nodeId) => {
-      const named = members.get(nodeId)
-      return named === undefined ? {} : { members: named, join: false }
+      const members = memberOverrides.get(nodeId)
+      return members === undefined ? {} : { members, join: false }
     },
-    observe: (nodeId) => combineTracers(watch.map((makeTracer) => makeTracer(nodeId)))
+    observe: (nodeId) => combineTracers(tracerFactories.map((makeTracer) => makeTracer(nodeId)))
   }
   const cluster: Cluster = yield* make(settings, processOf)
   yield* Effect.forEach(cluster.nodeIds, cluster.start, { discard: true })
@@ -113,13 +130,13 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
     hasOperator: plan.hasOperator ?? true,
     processOf,
     counters,
-    diskMillisOf: (nodeId) => ofNode(plan.diskMillis, nodeId),
+    diskMillisOf: (nodeId) => valueOfNode(plan.diskMillis, nodeId),
     setStorm: (isOn) => {
       run.isStorm = isOn
     },
     setMembers: (nodeId, names) => {
-      if (names === undefined) members.delete(nodeId)
-      else members.set(nodeId, Object.fromEntries(names.map((name) => [name, `memory:${name}`])))
+      if (names === undefined) memberOverrides.delete(nodeId)
+      else memberOverrides.set(nodeId, Object.fromEntries(names.map((name) => [name, `memory:${name}`])))
     }
   }
   for (const nodeId of cluster.nodeIds)
@@ -127,11 +144,17 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
   return target
 })
 
-/** Faults and deploys stop nodes, and fail the start of applications. These reasons for a stop mean a bug. */
+/**
+ * Whether an incident on a node is an expected result of a fault or a deploy, and so must not fail the run.
+ * Both can fail the start of an application, and both can make a node stop itself, which is a _breakdown_.
+ */
 const followsFromFault = ({ cause, property }: Incident): boolean => {
-  if (property !== properties.breakdown) return property === properties.appStart
+  if (property === properties.appStart) return true
+  if (property !== properties.breakdown) return false
   const { _tag, outcome } = cause as SpecificReason
-  return outcome !== "unknown" && _tag !== "StateDiverged" && _tag !== "HistoryChanged"
+  // The reasons for a stop whose outcome is "unknown" are `MachineFailure` and `InvariantBroken`.
+  const indicatesBug = outcome === "unknown" || _tag === "StateDiverged" || _tag === "HistoryChanged"
+  return !indicatesBug
 }
 
 const linkSettings = ({ network }: Plan): LinkFaults.LinkSettings => ({
@@ -148,10 +171,15 @@ const linkSettings = ({ network }: Plan): LinkFaults.LinkSettings => ({
   ...(network.bytesPerSecond !== undefined && { bytesPerSecond: network.bytesPerSecond })
 })
 
-/** The value for a node in a list that begins with n1's. */
-const ofNode = (list: ReadonlyArray<number>, nodeId: NodeId): number => list[Number(nodeId.slice(1)) - 1] ?? 0
+/** Looks up a node in one of the plan's lists, which have the values for n1, n2 and so on. Default: 0. */
+const valueOfNode = (list: ReadonlyArray<number>, nodeId: NodeId): number =>
+  list[Number(nodeId.slice(1)) - 1] ?? 0
 
-/** Liveness: without faults the cluster elects a leader, and all members apply the whole log. */
+/**
+ * Checks liveness once the faults have ended: the cluster must elect a leader and leave any joint
+ * configuration, and all members must apply the whole log. The run fails if one of these waits exceeds
+ * `recoveryMillis`.
+ */
 export const recover = Effect.fnUntraced(function* (target: Nemesis.Target) {
   const { cluster } = target
   yield* cluster.awaitLeader({ within: recoveryMillis })
@@ -168,14 +196,18 @@ export const recover = Effect.fnUntraced(function* (target: Nemesis.Target) {
   yield* cluster.until("every member has applied the whole log", haveAllApplied, { within: recoveryMillis })
 })
 
-/** How often the operator asks for a move, a second apart. The leader refuses it during another change. */
+/**
+ * The most moves to request in one recovery, a second apart. The leader refuses a move during another
+ * membership change, so one member may need several attempts.
+ */
 const maxMoveAttempts = 10
 
 /**
- * The operator of a plan moves members to addresses at which their nodes don't listen. A node that has its
- * data corrects that when it next connects. But if it loses its disk first, its peers take it for a node of
- * another cluster, and refuse it until an operator moves the member to the node's address. This function does
- * that.
+ * Acts as the operator who corrects the addresses of members that cannot do so themselves.
+ *
+ * A plan may move a member to an address at which its node doesn't listen. A node that has its data corrects
+ * the address when it next connects. But if it loses its disk first, its peers take it for a node of another
+ * cluster. They refuse it until an operator moves the member back to the node's real address.
  */
 const moveEmptyMembersBack = Effect.fnUntraced(function* ({ cluster, operate, stores }: Nemesis.Target) {
   const addressOf = (nodeId: NodeId) => `memory:${nodeId}`
@@ -193,7 +225,8 @@ const moveEmptyMembersBack = Effect.fnUntraced(function* ({ cluster, operate, st
 })
 
 /**
- * A fault may have failed the start of an application. Like a process supervisor, this starts those nodes
+ * Checks that the application of each member is built after the faults. A fault may have failed its start, so
+ * this restarts such a node once, as a process supervisor would. The run fails if the application fails
  * again.
  */
 export const recoverApp = Effect.fnUntraced(function* (run: Run<unknown>, { cluster }: Nemesis.Target) {

@@ -1,10 +1,13 @@
 /**
- * Real I/O beside a `TestClock` (docs/decisions/test-kit.md).
+ * Lets a test on a `TestClock` do real I/O, and still run the same way each time
+ * (docs/decisions/test-kit.md). This is the part of `TestClockMover` behind `RaftTest.holdClock`. The _mover_
+ * is the fiber that advances the clock.
  *
- * A held effect begins with a _permit_, which the mover gives to one effect at a time, when no fiber is
- * ready. While that effect waits for something outside, such as a promise, the mover does nothing else. So
- * the speed of the I/O decides neither the time nor the order of events. When the effect waits for the clock
- * or for another fiber instead, the mover continues as usual.
+ * An effect that may do real I/O is _held_. Before it begins, it waits for a _permit_, which the mover gives
+ * to one effect at a time, when no fiber is ready. While that effect waits for something outside of Effect,
+ * such as a promise, the mover neither advances the clock nor gives another permit. So the speed of the I/O
+ * affects neither the virtual time nor the order of events. When the effect waits for the clock or for
+ * another fiber instead, the mover continues as usual.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -13,53 +16,70 @@ import { afterEachSleep, type Time, watchOutsideWaits } from "./Time.ts"
 
 export interface Holds {
   readonly hold: Time["hold"]
+  /** Whether a held effect is waiting for a promise or an `Effect.callback`. */
   readonly isWaitingOutside: () => boolean
+  /** Whether a held effect is waiting for its permit. */
   readonly wantsPermit: () => boolean
-  /** Lets the effect continue that has waited longest for its permit. */
+  /** Gives a permit to the effect that has waited longest, if there is one. */
   readonly givePermit: () => void
 }
 
-/** `wake` makes the mover run until the current moment is over. */
-export const make = (wake: () => void): Holds => {
-  const permits = new Set<Latch.Latch>()
+/**
+ * `wakeMover` is called whenever a held effect begins to wait for a permit or for I/O. It must make the mover
+ * run until those waits are over, even if the test is not waiting for anything.
+ */
+export const make = (wakeMover: () => void): Holds => {
   /**
-   * For each held effect, its fibers that wait outside. A fiber that outlives the effect no longer counts,
-   * since it may listen forever.
+   * The permits that have been requested but not yet given, oldest first. Opening a latch gives its permit.
    */
-  const held = new Set<Set<unknown>>()
+  const requestedPermits = new Set<Latch.Latch>()
+  /**
+   * For each held effect in progress, the set of its fibers that are waiting for I/O. The set is dropped when
+   * the effect ends. A fiber that outlives the effect may listen for events forever, and must not stop the
+   * clock for good.
+   */
+  const waitingFibersOfHolds = new Set<Set<unknown>>()
 
   const awaitPermit = Effect.suspend(() => {
     const permit = Latch.makeUnsafe()
-    permits.add(permit)
-    wake()
+    requestedPermits.add(permit)
+    wakeMover()
     return Effect.ensuring(
       permit.await,
-      Effect.sync(() => permits.delete(permit))
+      Effect.sync(() => requestedPermits.delete(permit))
     )
   })
 
   const hold: Holds["hold"] = (effect) =>
     Clock.clockWith((clock) => {
-      const waiting = new Set<unknown>()
+      const waitingFibers = new Set<unknown>()
       const supervisor = watchOutsideWaits({
-        onBegin: (fiber) => (waiting.add(fiber), wake()),
-        onEnd: (fiber) => waiting.delete(fiber)
+        onBegin: (fiber) => {
+          waitingFibers.add(fiber)
+          wakeMover()
+        },
+        onEnd: (fiber) => waitingFibers.delete(fiber)
       })
-      held.add(waiting)
+      waitingFibersOfHolds.add(waitingFibers)
       return Effect.andThen(awaitPermit, effect).pipe(
         Effect.withSupervisor(supervisor),
+        // The effect needs a new permit after each sleep. Otherwise two held effects that wake at the same
+        // time would have I/O in progress together, which could finish in either order.
         Effect.provideService(Clock.Clock, afterEachSleep(clock, awaitPermit)),
-        Effect.ensuring(Effect.sync(() => held.delete(waiting)))
+        Effect.ensuring(Effect.sync(() => waitingFibersOfHolds.delete(waitingFibers)))
       )
     })
 
   return {
     hold,
-    isWaitingOutside: () => held.size > 0 && Array.from(held).some((waiting) => waiting.size > 0),
-    wantsPermit: () => permits.size > 0,
+    isWaitingOutside: () =>
+      waitingFibersOfHolds.size > 0 && Array.from(waitingFibersOfHolds).some((fibers) => fibers.size > 0),
+    wantsPermit: () => requestedPermits.size > 0,
     givePermit: () => {
-      const [permit] = permits
-      if (permit !== undefined && permits.delete(permit)) permit.openUnsafe()
+      const [oldest] = requestedPermits
+      if (oldest === undefined) return
+      requestedPermits.delete(oldest)
+      oldest.openUnsafe()
     }
   }
 }

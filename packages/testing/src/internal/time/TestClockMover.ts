@@ -1,10 +1,24 @@
 /**
- * Moves a `TestClock` for all clusters on it. One fiber does that, for as long as anybody waits
+ * Implements `Time` on Effect's `TestClock`, for the test clusters that run outside of a simulation
  * (docs/decisions/test-kit.md).
  *
- * In each step the mover sleeps until the next moment, and adjusts the clock until it wakes. While the test
- * adjusts the clock itself, the mover only sleeps. So the waits end at the same moments, whoever moves the
- * clock.
+ * All clusters on one clock share one fiber, the _mover_, which runs for as long as anybody waits for a
+ * condition or a deadline. Its loop is `move`:
+ *
+ * 1. It lets all ready fibers finish their work (`settle`).
+ * 2. If a _held_ effect, one that may do real I/O, is waiting for its turn, it lets that effect run (see
+ *    `Holds`).
+ * 3. If no timer is due either, the _moment_ is over: nothing more happens at this reading of the clock. The
+ *    mover then ends the waits that are over.
+ * 4. Otherwise, or if no wait has ended, it fires the next timer or goes on to a later moment (`step`).
+ *
+ * To reach a later moment, the mover sleeps on the clock, and concurrently adjusts the clock until that sleep
+ * ends. While the test calls `TestClock.adjust` itself, the mover only sleeps. So the waits end at the same
+ * moments, whoever moves the clock.
+ *
+ * To know whether fibers are ready, the mover gives nodes, applications and the calls of `cluster.drive` a
+ * scheduler that counts their tasks. Their fibers are _tracked_. If fibers keep running without letting time
+ * pass, the waits die with `Endless`.
  */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -17,10 +31,16 @@ import type * as TestClock from "effect/testing/TestClock"
 import * as Holds from "./Holds.ts"
 import { Endless, endWaits, inside, OfRuntime, type Time, type Wait } from "./Time.ts"
 
-/** By `stateUnsafe`, which a test's own wrapper of the clock has in common with it. */
-const movers = new WeakMap<object, Time>()
+/**
+ * The `Time` of each `TestClock`. The key is the clock's function `stateUnsafe`, and not the clock itself. A
+ * test may wrap the clock in an object of its own, which has the same function and must share its mover.
+ */
+const timesByClock = new WeakMap<object, Time>()
 
-/** The time of the current fiber's clock. */
+/**
+ * The `Time` of the current fiber: that of the simulation in which it runs, or else that of its `TestClock`.
+ * Dies if there is neither.
+ */
 export const current: Effect.Effect<Time> = Effect.gen(function* () {
   const clock = yield* Clock.Clock
   const ofRuntime = yield* OfRuntime
@@ -30,15 +50,15 @@ export const current: Effect.Effect<Time> = Effect.gen(function* () {
       new Error("A test cluster needs a TestClock. Use it.effect, or provide RaftTest.layerClock")
     )
   const key = (clock as { readonly stateUnsafe: object }).stateUnsafe
-  if (!movers.has(key)) movers.set(key, make(clock, yield* Scheduler.Scheduler))
-  return movers.get(key)!
+  if (!timesByClock.has(key)) timesByClock.set(key, make(clock, yield* Scheduler.Scheduler))
+  return timesByClock.get(key)!
 })
 
 /**
- * By the scheduler of the fibers that it tracks. Their clock may be a wrapper, which does not lead to the
- * mover.
+ * Each `Time`, by the scheduler of the fibers that it tracks. `holdClock` cannot look it up by the fiber's
+ * clock, because that may be a wrapper without `stateUnsafe`.
  */
-const bySchedulers = new WeakMap<Scheduler.Scheduler, Time>()
+const timesByScheduler = new WeakMap<Scheduler.Scheduler, Time>()
 
 /**
  * Runs real I/O inside a service of a test cluster, or inside `cluster.drive`. While the effect waits for a
@@ -65,34 +85,63 @@ const bySchedulers = new WeakMap<Scheduler.Scheduler, Time>()
  * @category functions
  */
 export const holdClock = <A, E, R>(effect: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
-  Scheduler.Scheduler.use((scheduler) => bySchedulers.get(scheduler)?.hold(effect) ?? effect)
+  Scheduler.Scheduler.use((scheduler) => timesByScheduler.get(scheduler)?.hold(effect) ?? effect)
 
 export const isTestClock = (clock: Clock.Clock): clock is TestClock.TestClock => "adjust" in clock
 
 /**
- * The mover cannot see whether the test's own fibers are ready, unless a timer has woken them. It gives them
- * this many ticks of the event loop, in which no tracked fiber runs.
+ * The mover cannot see whether the test's own fibers are ready, unless a timer has woken them. So it assumes
+ * that they have finished their work after this many consecutive ticks of the event loop in which no tracked
+ * fiber has run.
  */
 const quietTicks = 16
 
 /**
- * A wait fails if it sees about this many ticks of the event loop in one moment. That takes a second or two.
+ * A wait dies with `Endless` if the clock stands still for about this many ticks of the event loop. That
+ * takes a second or two of real time.
  */
 const maxTicks = 40_000
 
-const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
-  // The time of the timers. A wrapper may show another one, to test a clock that is wrong.
+/** The check for `Endless` does not run at every tick, because reading the time copies the list of timers. */
+const ticksPerStallCheck = 1_000
+
+const oneNanosecondMillis = 0.000_001
+
+/**
+ * Times that are at most half a nanosecond apart belong to the same moment. Durations are whole nanoseconds,
+ * while times are floats, so a sleep can miss its moment by a rounding error.
+ */
+const momentToleranceMillis = 0.000_000_5
+
+/** A timer of the `TestClock`: when it is due, and the latch that opens when it fires. */
+type Timer = TestClock.TestClock.State["sleeps"][number]
+
+const make = (clock: TestClock.TestClock, outerScheduler: Scheduler.Scheduler): Time => {
+  // The time by which the timers fire. `currentTimeMillis` may differ, if a test wraps the clock to make it
+  // wrong.
   const nowMillis = () => clock.stateUnsafe().timestamp
   const runFork = Effect.runForkWith(
-    Context.add(Context.make(Clock.Clock, clock), Scheduler.Scheduler, outer)
+    Context.add(Context.make(Clock.Clock, clock), Scheduler.Scheduler, outerScheduler)
   )
   const waits = new Set<Wait>()
+  /** Whether the mover's fiber is running. A new wait starts it, and it ends when there are no waits left. */
   let isMoving = false
-  /** Opens when the current step is outdated. */
+  /**
+   * Opened to cut the mover's current step short, when the time that it is heading for may no longer be the
+   * right one: a wait has begun or ended, or a tracked fiber has run unexpectedly.
+   */
   const replan = Latch.makeUnsafe()
-  /** The mover expects nothing to happen before this time. */
+  /**
+   * Set during a step that heads for a deadline with no timer before it. The mover expects nothing to happen
+   * before this time.
+   */
   let quietUntilMillis: number | undefined
-  /** Between two calls of `TestClock.adjust`, the test can do what the mover has not planned for. */
+
+  /**
+   * Called when a tracked fiber runs a task, or a tracked effect ends. Between two calls of
+   * `TestClock.adjust`, the test can start work that the mover has not planned for. The work may set an
+   * earlier timer or satisfy a condition, so the mover must plan again.
+   */
   const onActivity = () => {
     const isEarly = quietUntilMillis !== undefined && endOfMoment() < quietUntilMillis
     quietUntilMillis = undefined
@@ -100,21 +149,31 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
   }
 
   /**
-   * Keeps the mover running. A wait that ends just before it in the same moment may have begun the next hold.
+   * A wait without a fiber, which keeps the mover running while held effects need it. It needs a real
+   * condition, although the mover has dealt with all held effects by the time it examines the waits: a fiber
+   * that is resumed just before this wait is examined may have begun the next held effect.
    */
   const endOfHolds: Wait = {
-    holds: () => !held.wantsPermit() && !held.isWaitingOutside(),
+    holds: () => !heldEffects.wantsPermit() && !heldEffects.isWaitingOutside(),
     deadlineMillis: Infinity,
     resume: constVoid
   }
-  const held = Holds.make(() => add(endOfHolds))
+  const heldEffects = Holds.make(() => addWait(endOfHolds))
 
+  /** The ticks of the event loop that `countTick` has seen. */
   let ticks = 0
-  /** The tick since which a wait has seen the clock stand at one time. */
+  /**
+   * For each wait, the time that the clock showed at the last check, and the tick of the first check that saw
+   * it.
+   */
   const stalls = new WeakMap<Wait, { readonly atMillis: number; readonly sinceTick: number }>()
+
+  /**
+   * Counts a tick of the event loop, and fails the waits for which the clock has stood still for too long.
+   */
   const countTick = () => {
-    // Reading the time copies the list of timers.
-    if (++ticks % 1_000 !== 0) return
+    ticks += 1
+    if (ticks % ticksPerStallCheck !== 0) return
     const atMillis = nowMillis()
     for (const wait of Array.from(waits)) {
       const stall = stalls.get(wait)
@@ -124,15 +183,19 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
   }
 
   /**
-   * The tasks of tracked fibers: how many were scheduled, how many have run, and with which one the current
-   * tick ends.
+   * Counts the tasks of tracked fibers. Some fiber is ready as long as `scheduled` exceeds `done`. A tick
+   * counts as over when all tasks have run that were scheduled by the end of the previous tick, which is when
+   * `done` reaches `endOfTick`.
    */
   const tasks = { scheduled: 0, done: 0, endOfTick: 0 }
+  /**
+   * The scheduler of tracked fibers. It leaves the scheduling to the outer one, and counts tasks and ticks.
+   */
   const scheduler: Scheduler.Scheduler = {
-    executionMode: outer.executionMode,
-    shouldYield: (fiber) => outer.shouldYield(fiber),
+    executionMode: outerScheduler.executionMode,
+    shouldYield: (fiber) => outerScheduler.shouldYield(fiber),
     makeDispatcher: () => {
-      const dispatcher = outer.makeDispatcher()
+      const dispatcher = outerScheduler.makeDispatcher()
       return {
         scheduleTask: (task, priority) => {
           tasks.scheduled += 1
@@ -150,39 +213,55 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
     }
   }
 
+  /**
+   * Yields until `quietTicks` ticks in a row have had no tracked task and no real I/O in progress, or until
+   * nobody waits any more.
+   */
   const awaitQuiet = Effect.gen(function* () {
-    for (let quiet = 0; quiet < quietTicks && waits.size > 0;) {
-      const before = tasks.done
+    let quietStreak = 0
+    while (quietStreak < quietTicks && waits.size > 0) {
+      const doneBefore = tasks.done
       yield* Effect.yieldNow
-      quiet = tasks.scheduled === before && !held.isWaitingOutside() ? quiet + 1 : 0
-      // An export may need thousands of holds in one moment.
-      if (quiet > 0 && !held.wantsPermit()) countTick()
+      // No task was pending before the yield, and none has been scheduled since.
+      const isQuiet = tasks.scheduled === doneBefore && !heldEffects.isWaitingOutside()
+      quietStreak = isQuiet ? quietStreak + 1 : 0
+      // The scheduler counts the ticks that have tasks. Quiet ticks before a held effect's turn don't count,
+      // because a storage engine's export may need thousands of held effects in one moment, and would fail
+      // with `Endless`.
+      if (isQuiet && !heldEffects.wantsPermit()) countTick()
     }
   })
 
   /**
-   * Waits until no fiber is ready. A `TestClock.adjust` of the test waits only for fibers that its timers
-   * wake, and would run away meanwhile. So the mover has a timer of its own, as near as the clock can tell,
-   * which makes it one of those fibers.
+   * Waits until no fiber is ready.
+   *
+   * If the test calls `TestClock.adjust` meanwhile, that call waits only for the fibers that its timers wake,
+   * and would move the clock on while other fibers still have work. So the mover sets a timer of its own, as
+   * soon as the clock can represent. If that timer fires, the mover has become one of the fibers for which
+   * `adjust` waits, and it starts over.
    */
   const settle: Effect.Effect<void> = Effect.suspend(() => {
-    const nearest = Duration.millis(Math.max(0.000_001, Math.abs(nowMillis()) * 2 ** -50))
-    return Effect.raceFirst(Effect.as(clock.sleep(nearest), false), Effect.as(awaitQuiet, true))
+    // A float has 52 bits of fraction. When the time is large, adding a nanosecond would not change it.
+    const smallestStepMillis = Math.abs(nowMillis()) * 2 ** -50
+    const shortestSleep = Duration.millis(Math.max(oneNanosecondMillis, smallestStepMillis))
+    return Effect.raceFirst(Effect.as(clock.sleep(shortestSleep), false), Effect.as(awaitQuiet, true))
   }).pipe(Effect.flatMap((isQuiet) => (isQuiet ? Effect.void : settle)))
 
-  const nextTimer = () => clock.stateUnsafe().sleeps[0]
-  /**
-   * Durations are whole nanoseconds, and times are floats, so a sleep can miss its moment by a rounding
-   * error.
-   */
-  const endOfMoment = () => nowMillis() + 0.000_000_5
+  const nextTimer = (): Timer | undefined => clock.stateUnsafe().sleeps[0]
+
+  /** The latest time that still belongs to the current moment. */
+  const endOfMoment = () => nowMillis() + momentToleranceMillis
 
   /**
-   * Adjusts the clock once the test has stopped doing so. Calls of `adjust` take turns, so two without a
-   * duration have one of the test between them.
+   * Adjusts the clock by `duration`, but only once the test has stopped adjusting it.
+   *
+   * Concurrent calls of `adjust` run one after the other. So if the test is adjusting the clock, one of its
+   * calls runs between two calls of the mover. The mover therefore makes pairs of calls with a duration of
+   * zero, until the time is the same after a pair as before it.
    */
   const adjustIfIdle = Effect.fnUntraced(function* (duration: Duration.Duration) {
-    for (let beforeMillis = NaN; beforeMillis !== nowMillis();) {
+    let beforeMillis: number | undefined
+    while (beforeMillis !== nowMillis()) {
       beforeMillis = nowMillis()
       yield* adjustWithoutLimit(clock, Duration.zero)
       yield* Effect.yieldNow
@@ -191,33 +270,53 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
     yield* adjustWithoutLimit(clock, duration)
   })
 
-  /** Runs the next timer that is due, or else moves to the next moment at which a wait can end. */
-  const step = (timer: ReturnType<typeof nextTimer>) => {
-    const [timerMillis = Infinity, fired] = timer ?? []
-    if (fired !== undefined && timerMillis <= endOfMoment())
-      return Effect.raceFirst(fired.await, adjustWithoutLimit(clock, Duration.nanos(1n)))
+  /**
+   * The next time at which a wait can end, or infinity. Any wait can end at its deadline, and one with a
+   * condition also at the next timer, which may make the condition true.
+   */
+  const nextPossibleEnd = (timerMillis: number): number => {
     let nextMillis = Infinity
     for (const { deadlineMillis, holds } of waits) {
       nextMillis = Math.min(nextMillis, deadlineMillis, holds === undefined ? Infinity : timerMillis)
     }
+    return nextMillis
+  }
+
+  /**
+   * Fires the clock's next timer if it is due, or else moves to the next moment at which a wait can end. Each
+   * race interrupts the mover's own `adjust` as soon as its goal is reached.
+   */
+  const step = (timer: Timer | undefined) => {
+    const [timerMillis = Infinity, fired] = timer ?? []
+    // The nanosecond covers a timer that a rounding error has put slightly after the current time.
+    if (fired !== undefined && timerMillis <= endOfMoment())
+      return Effect.raceFirst(fired.await, adjustWithoutLimit(clock, Duration.nanos(1n)))
+    const nextMillis = nextPossibleEnd(timerMillis)
     if (nextMillis === Infinity) return replan.await
     if (nextMillis <= timerMillis) quietUntilMillis = nextMillis
     const gap = Duration.millis(nextMillis - nowMillis())
     return Effect.raceAllFirst([replan.await, clock.sleep(gap), adjustIfIdle(gap)])
   }
 
+  /** The mover's loop, whose steps the header of this file lists. */
   const move = Effect.gen(function* () {
     while (waits.size > 0) {
       replan.closeUnsafe()
       yield* settle
-      if (held.wantsPermit()) {
-        held.givePermit()
+      if (heldEffects.wantsPermit()) {
+        heldEffects.givePermit()
         continue
       }
       let timer = nextTimer()
       const isMomentOver = timer === undefined || timer[0] > endOfMoment()
-      if (waits.size === 0 || (isMomentOver && endWaits(waits, endOfMoment()))) continue
-      // A condition may have started work. Examining it again after that work could go on forever.
+      if (waits.size === 0) break
+      if (isMomentOver) {
+        // The fibers that are resumed may have more work to do in this moment.
+        const hasResumedFibers = endWaits(waits, endOfMoment())
+        if (hasResumedFibers) continue
+      }
+      // Examining a condition may have started work, which must finish before the clock moves. The mover does
+      // not examine the conditions again afterwards, because that could start more work, and so on forever.
       if (tasks.scheduled > tasks.done) timer = yield* Effect.map(settle, nextTimer)
       yield* step(timer)
       quietUntilMillis = undefined
@@ -225,48 +324,52 @@ const make = (clock: TestClock.TestClock, outer: Scheduler.Scheduler): Time => {
     isMoving = false
   })
 
-  const add = (added: Wait): void => {
-    waits.add(added)
+  /** Registers a wait, and starts the mover unless it is running. */
+  const addWait = (wait: Wait): void => {
+    waits.add(wait)
     replan.openUnsafe()
     if (isMoving) return
     isMoving = true
     runFork(move)
   }
 
-  const wait = (holds: Wait["holds"], withinMillis: number) =>
+  /** Suspends the fiber until `holds` returns true, but at most `withinMillis`. Returns whether it holds. */
+  const waitFor = (holds: Wait["holds"], withinMillis: number) =>
     Effect.callback<boolean>((resume) => {
-      const end = () => {
-        waits.delete(added)
+      const removeWait = () => {
+        waits.delete(wait)
         replan.openUnsafe()
       }
-      const added: Wait = {
+      const wait: Wait = {
         holds,
         deadlineMillis: nowMillis() + withinMillis,
         resume: (result) => {
-          end()
+          removeWait()
           resume(result)
         }
       }
-      add(added)
-      return Effect.sync(end)
+      addWait(wait)
+      return Effect.sync(removeWait)
     }, inside)
 
   const time: Time = {
-    until: wait,
-    advance: (duration) => Effect.asVoid(wait(undefined, Duration.toMillis(duration))),
+    until: waitFor,
+    advance: (duration) => Effect.asVoid(waitFor(undefined, Duration.toMillis(duration))),
     track: (effect) =>
       Effect.ensuring(Effect.provideService(effect, Scheduler.Scheduler, scheduler), Effect.sync(onActivity)),
-    hold: (effect) => time.track(held.hold(effect))
+    hold: (effect) => time.track(heldEffects.hold(effect))
   }
-  bySchedulers.set(scheduler, time)
+  timesByScheduler.set(scheduler, time)
   return time
 }
 
 /**
- * `adjust` waits for the fibers that a timer wakes, but only for `warningDelay` of real time. Then it fires
- * the next timer, so a breakpoint or a busy host would change the run. The clock of `it.effect` is made
- * before the kit sees it, and has no public way to change that limit. The test "a process that stands still
- * does not change the run" notices if a version of Effect moves this field.
+ * Like `clock.adjust`, but it waits for the fibers that a timer wakes however long they take.
+ *
+ * `adjust` waits for them only for `warningDelay` of real time, and then fires the next timer. So a
+ * breakpoint or a busy host would change the run. The clock of `it.effect` is made before the kit sees it,
+ * and has no public way to change that limit, so this function sets a private field. The test "a process that
+ * stands still does not change the run" notices if a version of Effect moves that field.
  */
 const adjustWithoutLimit = (clock: TestClock.TestClock, duration: Duration.Duration) =>
   Effect.suspend(() => {
@@ -275,6 +378,8 @@ const adjustWithoutLimit = (clock: TestClock.TestClock, duration: Duration.Durat
     config.warningDelay = Duration.infinity
     return Effect.ensuring(
       clock.adjust(duration),
-      Effect.sync(() => (config.warningDelay = warningDelay))
+      Effect.sync(() => {
+        config.warningDelay = warningDelay
+      })
     )
   })

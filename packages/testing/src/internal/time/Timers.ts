@@ -1,4 +1,7 @@
-/** Timers with callbacks, for the simulated network and the processes of a simulation. */
+/**
+ * Timers that call a callback on virtual time. The simulated network uses them to delay messages, and so do
+ * the clients and the node processes of a simulation for their own delays.
+ */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -8,18 +11,21 @@ import * as Scope from "effect/Scope"
 export type SetTimer = (afterMillis: number, onTime: () => void) => void
 
 /**
- * The timers of the runtime, which cost less than a sleeping fiber for each message; `undefined` if it has
- * none.
+ * Sets a timer directly in `VirtualRuntime`, which costs less than forking a sleeping fiber for each message.
+ * It is `undefined` in any other runtime.
  */
 export const Timers = Context.Reference<SetTimer | undefined>("@effect-raft/testing/Alarm/Timers", {
   defaultValue: () => undefined
 })
 
-/** Timers that work until the scope closes. */
+/**
+ * Returns a function that sets timers. Those that are still pending when the scope closes never call back.
+ */
 export const make: Effect.Effect<SetTimer, never, Scope.Scope> = Effect.gen(function* () {
-  const timers = yield* Timers
+  const setRuntimeTimer = yield* Timers
   const scope = yield* Effect.scope
-  if (timers === undefined) return yield* sleepingTimers(scope)
+  if (setRuntimeTimer === undefined) return yield* sleepingTimers(scope)
+  // `SetTimer` cannot cancel a timer, so one that outlives the scope still fires, but does nothing.
   let isClosed = false
   yield* Scope.addFinalizer(
     scope,
@@ -28,11 +34,12 @@ export const make: Effect.Effect<SetTimer, never, Scope.Scope> = Effect.gen(func
     })
   )
   return (afterMillis, onTime) =>
-    timers(afterMillis, () => {
+    setRuntimeTimer(afterMillis, () => {
       if (!isClosed) onTime()
     })
 })
 
+/** The fallback for other runtimes: each timer is a fiber that sleeps, and closing `scope` interrupts it. */
 const sleepingTimers = (scope: Scope.Scope): Effect.Effect<SetTimer> =>
   Effect.gen(function* () {
     const fork = Effect.runForkWith(yield* Effect.annotateLogs(Effect.context(), { fiber: "alarm" }))

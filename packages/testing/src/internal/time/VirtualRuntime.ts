@@ -1,17 +1,18 @@
 /**
- * Runs Effect programs with virtual time, in one thread and without an event loop.
+ * Runs Effect programs on virtual time, in one thread and without an event loop. Every simulation runs on it.
  *
  * {@link run} runs a program to its end in one synchronous call. Ready tasks run immediately. When none is
  * ready, the clock jumps to the next timer. So a simulated second costs only the work done in it, and the
- * same seed gives the same run on every machine. {@link start} runs a program in steps, as far as the caller
+ * same seed gives the same run on every host. {@link start} runs a program in steps, as far as the caller
  * says.
  *
  * In a real system, fibers that are ready at the same time may run in any order. With `interleave` the order
- * is derived from the seed, which tests orders that an event loop rarely produces. The tasks of one
- * dispatcher keep their order.
+ * is derived from the seed, which tests orders that an event loop rarely produces. Effect hands each task to
+ * a _dispatcher_ of the scheduler, and the tasks of one dispatcher always keep their order.
  *
- * A program that waits for something outside (a promise, a socket, a real timer) can never continue here; it
- * ends with {@link Stuck}. A program that never waits ends with {@link Endless}.
+ * A fiber that waits for something outside (a promise, a socket, a real timer) can never continue here. If no
+ * other task or timer is left, {@link run} ends with {@link Stuck}. A program that never waits ends with
+ * {@link Endless}.
  */
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
@@ -36,11 +37,11 @@ export class Stuck extends Error {
   }
 }
 
-/** Maximum number of steps without progress of the virtual time. */
-const maxEventsAtOnce = 1_000_000
+/** A program ends with `Endless` if it takes more steps than this while the clock stands still. */
+const maxStepsPerMoment = 1_000_000
 
 export interface Options {
-  /** Determines the order of ready fibers. */
+  /** Determines the order of ready fibers, if `interleave` is set. */
   readonly seed: string
   /**
    * Whether ready fibers run in an order derived from the seed. Default: in the order in which they became
@@ -48,18 +49,18 @@ export interface Options {
    */
   readonly interleave?: boolean
   /**
-   * The steps after which a fiber is preempted. A few steps test the gaps between two effects. Default:
-   * 2,048.
+   * The number of Effect operations after which a fiber must yield. A small number lets other fibers run
+   * between almost any two effects, which exposes races. Default: 2,048.
    */
   readonly preemptAfterSteps?: number
 }
 
-/** The value of Effect's own scheduler. */
+/** The number that Effect's own scheduler uses. */
 export const defaultPreemptAfterSteps = 2048
 
 export interface Outcome<A, E> {
   readonly exit: Exit.Exit<A, E>
-  /** Number of executed tasks and timers. */
+  /** The number of steps that the run took (see {@link Execution.step}). */
   readonly events: number
   readonly virtualMillis: number
 }
@@ -67,7 +68,10 @@ export interface Outcome<A, E> {
 /** Runs a program to its end. The time starts at 0 and passes only while all fibers wait. */
 export const run = <A, E>(effect: Effect.Effect<A, E>, options: Options): Outcome<A, E> => {
   const execution = start(effect, options)
-  while (execution.exit === undefined && execution.step());
+  while (execution.exit === undefined) {
+    const hasProgressed = execution.step()
+    if (!hasProgressed) break
+  }
   const { events, nowMillis } = execution
   const exit = execution.exit ?? Exit.die(new Stuck(nowMillis))
   return { exit, events, virtualMillis: nowMillis }
@@ -82,12 +86,18 @@ export const start = <A, E>(effect: Effect.Effect<A, E>, options: Options): Exec
  * program reads. However its time is divided into steps, the program runs the same way.
  */
 export class Execution<A, E> {
+  /**
+   * The virtual time. A test may add to it while a task runs, to simulate synchronous code that takes time.
+   */
   nowMillis = 0
-  /** Number of executed tasks and timers. */
+  /** The number of steps so far. */
   events = 0
-  private eventsNow = 0
-  private endless: Exit.Exit<never> | undefined
+  /** The number of steps since the runtime last advanced the clock. */
+  private stepsInMoment = 0
+  /** Set when the program has exceeded `maxStepsPerMoment`. It then replaces the fiber's result. */
+  private endlessExit: Exit.Exit<never> | undefined
   private readonly timers = new TimerHeap()
+  /** The pending calls of `Time.until`. */
   private readonly waits = new Set<Wait>()
   private readonly ready: ReadyTasks
   private readonly fiber: Fiber.Fiber<A, E>
@@ -102,6 +112,7 @@ export class Execution<A, E> {
       Effect.provideService(OfRuntime, {
         until: this.until,
         advance: Effect.sleep,
+        // This runtime sees every ready fiber, and cannot wait for real I/O, so these two have nothing to do.
         track: identity,
         hold: identity
       }),
@@ -117,7 +128,7 @@ export class Execution<A, E> {
   private readonly until: Time["until"] = (holds, withinMillis) =>
     Effect.callback<boolean>((resume) => {
       const deadlineMillis = dueMillisOf(this.nowMillis, withinMillis)
-      // The timer only makes the clock stop at the deadline.
+      // This timer does nothing but make the clock stop at the deadline, so that `endWaits` runs then.
       const timer = Number.isFinite(withinMillis) ? this.timers.push(deadlineMillis, constVoid) : undefined
       const cancel = Effect.sync(() => {
         this.waits.delete(wait)
@@ -128,70 +139,83 @@ export class Execution<A, E> {
       return cancel
     }, inside)
 
-  /** Returns whether the current moment is over, and has ended a wait. */
-  private endWaits(): boolean {
-    const isMomentOver =
-      this.waits.size > 0 && !this.ready.hasNext && this.timers.nextDueMillis > this.nowMillis
+  /**
+   * If nothing more can happen at the current time, ends the waits that are over. Returns whether there were
+   * any.
+   */
+  private endWaitsIfMomentOver(): boolean {
+    if (this.waits.size === 0) return false
+    const isMomentOver = !this.ready.hasNext && this.timers.nextDueMillis > this.nowMillis
     return isMomentOver && endWaits(this.waits, this.nowMillis)
   }
 
   /** The result, as soon as the program has ended. */
   get exit(): Exit.Exit<A, E> | undefined {
-    return this.endless ?? this.fiber.pollUnsafe()
+    return this.endlessExit ?? this.fiber.pollUnsafe()
   }
 
-  /** Runs the next task, or else the next timer. Returns false if there is neither. */
+  /**
+   * Does the first of these that is possible: run a ready task, end the waits that are over, or advance the
+   * clock to the next timer and fire it. Returns false if there is nothing to do.
+   */
   step(): boolean {
-    this.events++
-    if (++this.eventsNow > maxEventsAtOnce) {
-      this.endless = Exit.die(new Endless(maxEventsAtOnce, this.nowMillis))
+    this.events += 1
+    this.stepsInMoment += 1
+    if (this.stepsInMoment > maxStepsPerMoment) {
+      this.endlessExit = Exit.die(new Endless(maxStepsPerMoment, this.nowMillis))
       return true
     }
-    // A timer is overdue only if a test has moved the clock, for code that takes time. It comes first, as in
-    // an event loop.
-    const task = this.timers.nextDueMillis < this.nowMillis ? undefined : this.ready.take()
+    // A timer is overdue only if a test has added to `nowMillis`. It then fires before the ready tasks run,
+    // as it would in an event loop.
+    const isTimerOverdue = this.timers.nextDueMillis < this.nowMillis
+    const task = isTimerOverdue ? undefined : this.ready.take()
     if (task !== undefined) {
       task()
-    } else if (!this.endWaits()) {
-      const timer = this.timers.pop()
-      if (timer === undefined) return false
-      if (timer.dueMillis > this.nowMillis) this.eventsNow = 0
-      this.nowMillis = Math.max(this.nowMillis, timer.dueMillis)
-      timer.fire()
+      return true
     }
+    if (this.endWaitsIfMomentOver()) return true
+    const timer = this.timers.pop()
+    if (timer === undefined) return false
+    if (timer.dueMillis > this.nowMillis) this.stepsInMoment = 0
+    this.nowMillis = Math.max(this.nowMillis, timer.dueMillis)
+    timer.fire()
     return true
   }
 
   /**
-   * Runs everything that is due until the given time, and sets the clock to it. The program may end before.
+   * Runs everything that is due up to `untilMillis`, and then sets the clock to that time. If the program
+   * ends earlier, the clock stays where it is.
    */
   runUntil(untilMillis: number): void {
     while (this.exit === undefined) {
       if (this.ready.hasNext || this.timers.nextDueMillis <= untilMillis) this.step()
-      else if (!this.endWaits()) break
+      else if (!this.endWaitsIfMomentOver()) break
     }
     if (this.exit !== undefined || untilMillis <= this.nowMillis) return
     this.nowMillis = untilMillis
-    this.eventsNow = 0
+    this.stepsInMoment = 0
   }
 }
 
 /**
- * Rounds up to at least one microsecond: a sleep that does not advance the clock could repeat without end.
+ * The time at which a timer is due, in whole microseconds. The delay is rounded up, and is at least one
+ * microsecond, because a sleep that does not advance the clock could repeat without end.
  */
 const dueMillisOf = (nowMillis: number, afterMillis: number): number =>
   (Math.round(nowMillis * 1_000) + Math.max(1, Math.ceil(afterMillis * 1_000))) / 1_000
 
 const makeClock = (timers: TimerHeap, nowMillis: () => number): Clock.Clock => {
-  // The clock is read often and rarely changes, and creating big integers is expensive.
-  let [knownMillis, knownNanos] = [0, 0n]
+  // Cache the time in nanoseconds. The clock is read often and rarely changes, and creating a bigint is
+  // expensive.
+  let cachedMillis = 0
+  let cachedNanos = 0n
   const nanos = () => {
     const millis = nowMillis()
-    if (millis !== knownMillis) {
-      knownMillis = millis
-      knownNanos = BigInt(Math.round(millis * 1_000_000))
+    if (millis !== cachedMillis) {
+      cachedMillis = millis
+      cachedNanos = BigInt(Math.round(millis * 1_000_000))
     }
-    return knownNanos
+    return cachedNanos
   }
   return {
     currentTimeMillisUnsafe: nowMillis,
@@ -212,29 +236,36 @@ const makeClock = (timers: TimerHeap, nowMillis: () => number): Clock.Clock => {
   }
 }
 
-/** The ready tasks, in one queue for each dispatcher. */
+/**
+ * The tasks that are ready to run. Each dispatcher has its own queue of them, and this class decides which
+ * queue is served next: each in turn, or a random one with `interleave`.
+ */
 class ReadyTasks {
+  /** Chooses the next queue. It is `undefined` without `interleave`. */
   private readonly rng: Rng | undefined
+  /** The queues that wait to be served, from `nextIndex` on. */
   private readonly queues: Array<TaskQueue> = []
-  /** Index of the first queue that is not used up. */
-  private first = 0
-  private draws = 0
+  /**
+   * The queues before this index have been served. Advancing it avoids shifting the array, which is cleared
+   * once it is used up. With `interleave`, it stays 0.
+   */
+  private nextIndex = 0
 
   constructor(options: Options) {
     if (options.interleave !== true) return
     this.rng = new Rng()
-    this.rng.reset(hashText(`${options.seed}/order`), this.draws)
+    this.rng.reset(hashText(`${options.seed}/order`), 0)
   }
 
   get hasNext(): boolean {
-    return this.first < this.queues.length
+    return this.nextIndex < this.queues.length
   }
 
   add(queue: TaskQueue): void {
     this.queues.push(queue)
   }
 
-  /** Returns the next task. A queue with further tasks moves to the end. */
+  /** Removes and returns the next task. If its queue has further tasks, the queue goes to the back. */
   take(): (() => void) | undefined {
     const queue = this.rng === undefined ? this.takeFirst() : this.takeAny(this.rng)
     if (queue === undefined) return undefined
@@ -244,9 +275,13 @@ class ReadyTasks {
   }
 
   private takeFirst(): TaskQueue | undefined {
-    if (this.first < this.queues.length) return this.queues[this.first++]
+    if (this.nextIndex < this.queues.length) {
+      const queue = this.queues[this.nextIndex]
+      this.nextIndex += 1
+      return queue
+    }
     this.queues.length = 0
-    this.first = 0
+    this.nextIndex = 0
     return undefined
   }
 
@@ -265,6 +300,7 @@ interface TaskQueue {
   readonly tasks: Array<() => void>
 }
 
+/** Collects tasks in `ReadyTasks` instead of handing them to the event loop. It ignores their priorities. */
 class SimulationScheduler implements Scheduler.Scheduler {
   readonly executionMode = "sync"
   private readonly ready: ReadyTasks
@@ -284,6 +320,7 @@ class SimulationScheduler implements Scheduler.Scheduler {
     return {
       scheduleTask: (task) => {
         queue.tasks.push(task)
+        // A queue that already had tasks is already waiting to be served.
         if (queue.tasks.length === 1) this.ready.add(queue)
       },
       flush: () => {
@@ -299,23 +336,24 @@ class SimulationScheduler implements Scheduler.Scheduler {
 export interface Timer {
   readonly dueMillis: number
   readonly fire: () => void
-  /** Position in the order in which timers were set. */
+  /** Counts up as timers are set, so that those with the same due time fire in that order. */
   readonly sequence: number
   isCancelled: boolean
 }
 
 /**
- * Timers by due time, then by the order in which they were set, in a binary heap. A cancelled timer stays
- * until it is due, which is cheaper than searching for it.
+ * A binary min-heap of timers, ordered by due time, and then by the order in which they were set. A cancelled
+ * timer stays in the heap until it reaches the top, which is cheaper than searching for it.
  */
 class TimerHeap {
   private readonly heap: Array<Timer> = []
-  private sequence = 0
+  private nextSequence = 0
 
   push(dueMillis: number, fire: () => void): Timer {
-    const timer: Timer = { dueMillis, fire, sequence: this.sequence++, isCancelled: false }
+    const timer: Timer = { dueMillis, fire, sequence: this.nextSequence, isCancelled: false }
+    this.nextSequence += 1
     this.heap.push(timer)
-    this.rise(this.heap.length - 1)
+    this.siftUp(this.heap.length - 1)
     return timer
   }
 
@@ -341,11 +379,11 @@ class TimerHeap {
     const last = this.heap.pop()
     if (first === undefined || last === undefined || first === last) return first
     this.heap[0] = last
-    this.sink()
+    this.siftDown()
     return first
   }
 
-  private rise(from: number): void {
+  private siftUp(from: number): void {
     let at = from
     while (at > 0) {
       const parent = (at - 1) >> 1
@@ -355,25 +393,27 @@ class TimerHeap {
     }
   }
 
-  private sink(): void {
+  private siftDown(): void {
     let at = 0
     while (true) {
-      const first = this.firstOf(this.firstOf(at, 2 * at + 1), 2 * at + 2)
-      if (first === at) return
-      this.swap(at, first)
-      at = first
+      const left = 2 * at + 1
+      const right = left + 1
+      const earliest = this.earlierOf(this.earlierOf(at, left), right)
+      if (earliest === at) return
+      this.swap(at, earliest)
+      at = earliest
     }
   }
 
-  /** Returns the position of the timer that is due first; `b` may be past the end. */
-  private firstOf(a: number, b: number): number {
+  /** Of two indexes in the heap, returns the one whose timer fires first. `b` may be past the end. */
+  private earlierOf(a: number, b: number): number {
     return b < this.heap.length && isBefore(this.heap[b]!, this.heap[a]!) ? b : a
   }
 
   private swap(a: number, b: number): void {
-    const held = this.heap[a]!
+    const timerA = this.heap[a]!
     this.heap[a] = this.heap[b]!
-    this.heap[b] = held
+    this.heap[b] = timerA
   }
 }
 
