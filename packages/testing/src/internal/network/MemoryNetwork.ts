@@ -1,12 +1,16 @@
 /**
- * A simulated network with faults that can be repeated.
+ * The simulated network of test clusters and simulations: a `RaftTransport` that delays, loses, duplicates
+ * and reorders messages, with functions that let a test cut links and pause nodes. It runs on a test's clock
+ * or on the simulator's.
  *
- * Clusters run over it under a test's clock or a simulator's. The delay, loss or duplication of a message
- * depends only on the seed, the link and the message's number on it. So a run can be repeated from its seed,
- * in whatever order the fibers of the nodes run. `LinkFaults` has the settings, `Topology` the partitions.
+ * A _link_ is one direction between two nodes of one group. What happens to a message depends only on the
+ * seed, the link, its settings, and how many messages were sent on that link before. So a run can be repeated
+ * from its seed, in whatever order the fibers of the nodes run.
  *
- * Messages that arrive in the same millisecond share one timer. So there are at most as many timers as the
- * longest delay has milliseconds, and a message costs one look-up in a map.
+ * This file decides only whether and when a message arrives. `MemoryTransport` opens the nodes and connects
+ * them, which includes exchanging their _introductions_: the texts from which each side decides whether it
+ * may talk to the other. `LinkFaults` has the settings of a link, and `Topology` records the cuts and
+ * partitions.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -29,15 +33,16 @@ import {
 } from "./LinkFaults.ts"
 import { raftMessageSize, type Traffic, TrafficCount, type TrafficFilter } from "./TrafficCount.ts"
 
-/** An event of a message. `number` counts the messages of its link from 0. */
+/** Something that has happened to a message. */
 export interface NetworkEvent {
   readonly _tag: "Sent" | "Delivered" | "Lost"
   readonly atMillis: number
   readonly from: NodeId
   readonly to: NodeId
+  /** The position of the message among those that were sent on its link, from 0. */
   readonly number: number
   readonly message: RaftMessage.RaftMessage
-  /** When a message that was sent will arrive, unless something prevents it. */
+  /** In a `Sent` event, when the message is to arrive. `undefined` if it is lost from the start. */
   readonly dueMillis?: number | undefined
 }
 
@@ -47,11 +52,11 @@ export interface MemoryNetworkOptions {
   /** The initial settings of all links. Default: reliable, without delay. */
   readonly settings?: LinkSettings
   /**
-   * Whether peers are notified when a node opens or closes, as by a TCP connection, and no longer send to a
-   * closed node. Default: true.
+   * Whether peers are notified when a node opens or closes, as they would be by a TCP connection. If so,
+   * sending to a closed node also fails at once. Default: true.
    */
   readonly notifyLost?: boolean
-  /** Called for each event of a message, within `send`. Must be fast and must not throw. */
+  /** Called synchronously for each event, often from within `send`. It must be fast and must not throw. */
   readonly observe?: (event: NetworkEvent) => void
 }
 
@@ -79,20 +84,24 @@ export interface MemoryNetwork {
   /** Like a suspended process: messages to and from the node wait until `resume`. */
   readonly pause: (node: NodeId) => void
   readonly resume: (node: NodeId) => void
-  /** Like a power failure: messages from the node are lost until it opens again. */
+  /**
+   * Like a power failure: whatever the node sends from now on is lost, until it opens the transport again.
+   */
   readonly silence: (node: NodeId) => void
   /**
-   * Delivers a message from a process that is not a node of this network to `to`, if that is open. The
-   * process introduces itself like `to`, and so as a member of the same cluster.
+   * Delivers a message to `to`, if that node is open, from a process that is not a node of this network. The
+   * process first presents a copy of the receiver's own introduction, so that it passes for a member of the
+   * same cluster.
    */
   readonly inject: (from: NodeId, to: NodeId, message: RaftMessage.RaftMessage) => void
   /**
-   * The state of a link, for the calls of a service (see `Rpc`). One of its ends may be `external`, which
-   * means that it is not a node of this network.
+   * Whether messages in this direction are lost. `Rpc` uses this and the next three members, so that the
+   * calls of a service meet the same faults as messages. If one end is not a node of this network, such as a
+   * client, pass its name as `external` (see `Topology.isCut`).
    */
   readonly isCut: (direction: Direction, external?: string) => boolean
   readonly settingsOf: (direction: Direction) => LinkSettings
-  /** Whether `configureLink` was called for it. */
+  /** Whether `configureLink` has been called for this direction. */
   readonly hasOwnSettings: (direction: Direction) => boolean
   /** Calls `act` now, or when the node resumes. */
   readonly unlessPaused: (node: NodeId, act: () => void) => void
@@ -103,13 +112,17 @@ export interface MemoryNetwork {
   readonly inFlight: () => number
 }
 
-/** A paused node keeps at most this many waiting messages; further ones are lost. */
-const maxHeldMessages = 100_000
+/** At most this many messages and notifications wait for a paused node. Further ones are dropped. */
+const maxWaitingActions = 100_000
 
-/** The sending side of an open node. */
+/** With the setting `partBytes`, a message is divided into at most this many parts. */
+const maxParts = 16
+
+/** The sending side of a node, from when it opens the transport until it closes it. */
 interface Sender {
-  /** Its links by receiver, including those of earlier runs. */
+  /** The node's links, by receiver. They outlive this record, so a restart does not reset them. */
   readonly links: Map<NodeId, Link>
+  /** Set by `silence`. When the node opens again, it gets a new record. */
   isSilenced: boolean
 }
 
@@ -120,19 +133,32 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
     const setTimer = yield* Timers.make
 
     const topology = new Topology()
+    /** Shared by all links. `dispatch` resets it for each message. */
     const rng = new Rng()
     const observe = options.observe
+    const notifiesPeers = options.notifyLost !== false
+    /** The settings of all directions that have none of their own. `configure` replaces them. */
+    let defaultSettings = options.settings ?? reliable
+    /** The settings of the directions for which `configureLink` has been called, by `keyOf`. */
     const ownSettings = new Map<string, LinkSettings>()
+    /** The links, by group, sender and receiver. A link is created for its first message. */
     const links = new Map<MemoryTransport.MemoryPeers, Map<NodeId, Map<NodeId, Link>>>()
     const senders = new Map<MemoryTransport.MemoryPeer, Sender>()
-    const open = new Set<MemoryTransport.MemoryPeer>()
-    const held = new Map<NodeId, Array<() => void>>()
+    const openPeers = new Set<MemoryTransport.MemoryPeer>()
+    /** The paused nodes, each with the sends, deliveries and notifications that wait until it resumes. */
+    const paused = new Map<NodeId, Array<() => void>>()
     /**
-     * Paused nodes during whose pause a node has opened or a link has changed. They connect when they resume.
+     * The paused nodes that may have missed a chance to connect, for example because another node has opened
+     * or the topology has changed during their pause. They connect when they resume. Other nodes skip that
+     * step, because it would report their existing connections as new ones.
      */
     const mayLackConnections = new Set<NodeId>()
-    const due = new Map<number, Array<Transmission>>()
-    let settings = options.settings ?? reliable
+    /**
+     * The messages in transit, by their time of arrival. Those that arrive in the same millisecond share one
+     * timer. So there are at most as many such timers as the longest delay has milliseconds, and a message
+     * costs one look-up in this map.
+     */
+    const inTransit = new Map<number, Array<Transmission>>()
 
     // --- links ----------------------------------------------------------------------------------
 
@@ -156,37 +182,50 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       busyUntilMillis: 0
     })
 
-    const eachLink = (change: (link: Link) => void) => {
+    const forEachLink = (visit: (link: Link) => void) => {
       for (const bySender of links.values()) {
-        for (const byReceiver of bySender.values()) byReceiver.forEach(change)
+        for (const byReceiver of bySender.values()) byReceiver.forEach(visit)
       }
     }
 
-    const settingsOf = (direction: Direction): LinkSettings => ownSettings.get(keyOf(direction)) ?? settings
+    const settingsOf = (direction: Direction): LinkSettings =>
+      ownSettings.get(keyOf(direction)) ?? defaultSettings
 
+    /** Each link keeps a copy of its settings, which must be updated after any of them have changed. */
     const refreshSettings = () =>
-      eachLink((link) => {
+      forEachLink((link) => {
         link.settings = settingsOf(link)
       })
 
-    const postponeConnections = () => held.forEach((_, node) => mayLackConnections.add(node))
+    /** Makes all nodes that are paused now look for new connections when they resume. */
+    const postponeConnections = () => {
+      for (const node of paused.keys()) mayLackConnections.add(node)
+    }
 
+    /**
+     * Runs a change of `topology`, updates the links, and connects the nodes that can now reach each other.
+     */
     const changeTopology = (change: () => void) => {
       change()
       postponeConnections()
-      eachLink((link) => {
+      forEachLink((link) => {
         link.cut = topology.isCut(link)
       })
-      for (const peer of open) reachable(peer).forEach((other) => MemoryTransport.connect(peer, other))
+      for (const peer of openPeers) {
+        for (const other of reachable(peer)) MemoryTransport.connect(peer, other)
+      }
     }
 
-    /** The nodes to which a node can be connected now. */
+    /**
+     * The nodes with which `peer` could connect now: one of the two would dial the other, neither is paused,
+     * and neither direction is cut.
+     */
     const reachable = (peer: MemoryTransport.MemoryPeer): ReadonlyArray<MemoryTransport.MemoryPeer> =>
       Array.from(peer.group.nodes.values()).filter(
         (other) =>
           MemoryTransport.linked(other, peer) &&
-          !held.has(peer.nodeId) &&
-          !held.has(other.nodeId) &&
+          !paused.has(peer.nodeId) &&
+          !paused.has(other.nodeId) &&
           !topology.isCut({ from: peer.nodeId, to: other.nodeId }) &&
           !topology.isCut({ from: other.nodeId, to: peer.nodeId })
       )
@@ -209,19 +248,23 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
     // --- delivery -------------------------------------------------------------------------------
 
     const unlessPaused = (node: NodeId, act: () => void) => {
-      const waiting = held.get(node)
+      const waiting = paused.get(node)
       if (waiting === undefined) act()
-      else if (waiting.length < maxHeldMessages) waiting.push(act)
+      else if (waiting.length < maxWaitingActions) waiting.push(act)
     }
 
+    /**
+     * Hands over a message that has arrived. It is lost if its link is cut now, or if its receiver is closed
+     * or cannot be connected. If the receiver is paused, all of that is checked again when it resumes.
+     */
     const deliver = (transmission: Transmission): void => {
       const { link, message } = transmission
       const receiver = link.group.nodes.get(link.to)
       if (link.cut || receiver === undefined) {
         report("Lost", transmission)
-      } else if (held.has(link.to)) {
+      } else if (paused.has(link.to)) {
         unlessPaused(link.to, () => deliver(transmission))
-      } else if (!isConnected(link, receiver)) {
+      } else if (!ensureConnected(link, receiver)) {
         report("Lost", transmission)
       } else {
         report("Delivered", transmission)
@@ -229,99 +272,134 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       }
     }
 
-    /** Messages that a node sent before it closed may still arrive. */
-    const isConnected = ({ from, group }: Link, receiver: MemoryTransport.MemoryPeer): boolean => {
+    /**
+     * Connects the two ends of a link if necessary, and returns whether a message may pass. It may also pass
+     * if the sender has closed, because what a node has sent before it closed can still arrive.
+     */
+    const ensureConnected = ({ from, group }: Link, receiver: MemoryTransport.MemoryPeer): boolean => {
       const sender = group.nodes.get(from)
       return sender === undefined || MemoryTransport.connect(sender, receiver)
     }
 
+    /**
+     * Delivers a message at the given time, or immediately if that has come. If other messages are queued for
+     * the same millisecond, it always joins them, so that it does not overtake them.
+     */
     const deliverAt = (dueMillis: number, transmission: Transmission) => {
       const nowMillis = clock.currentTimeMillisUnsafe()
-      const together = due.get(dueMillis)
-      if (together !== undefined) {
-        together.push(transmission)
+      const queued = inTransit.get(dueMillis)
+      if (queued !== undefined) {
+        queued.push(transmission)
       } else if (dueMillis <= nowMillis) {
         deliver(transmission)
       } else {
-        due.set(dueMillis, [transmission])
+        inTransit.set(dueMillis, [transmission])
         setTimer(dueMillis - nowMillis, () => deliverDue(dueMillis))
       }
     }
 
     const deliverDue = (dueMillis: number): void => {
-      const together = due.get(dueMillis) ?? []
-      // A delivery may send a message without delay, which is then appended to this list.
-      for (const transmission of together) deliver(transmission)
-      due.delete(dueMillis)
+      const queued = inTransit.get(dueMillis) ?? []
+      // A delivery may send a message without delay. That is appended to this list, and this loop delivers it
+      // too. So the list is removed only afterwards.
+      for (const transmission of queued) deliver(transmission)
+      inTransit.delete(dueMillis)
     }
 
-    const dueMillisOf = (transmission: Transmission, delayMillis: number): number => {
+    /**
+     * Returns the time at which a message will arrive, and records on its link that it is under way. Later
+     * messages may have to wait for it, if the link's bandwidth is limited or the link keeps messages in
+     * order.
+     */
+    const reserveArrival = (transmission: Transmission, delayMillis: number): number => {
       const { link } = transmission
       const nowMillis = clock.currentTimeMillisUnsafe()
-      const arrivesMillis = leavesMillis(transmission, nowMillis) + delayMillis
-      const dueMillis = link.settings.inOrder ? Math.max(arrivesMillis, link.lastDueMillis) : arrivesMillis
+      const earliestMillis = leavesMillis(transmission, nowMillis) + delayMillis
+      const dueMillis = link.settings.inOrder ? Math.max(earliestMillis, link.lastDueMillis) : earliestMillis
       link.lastDueMillis = dueMillis
       return dueMillis
     }
 
-    /** Reports the parts of a long message to its receiver, at the times at which they arrive. */
+    /**
+     * On a link with limited bandwidth, a long message arrives in parts. This tells the receiver of each part
+     * but the last, at the time when it arrives, as the TCP transport does. The receiver counts that as
+     * contact with the sender, whose heartbeats are stuck behind the message.
+     */
     const reportParts = ({ link, message }: Transmission, dueMillis: number): void => {
       const { bytesPerSecond, partBytes } = link.settings
       if (bytesPerSecond === undefined) return
       const size = raftMessageSize(message)
-      const contactBytes = partBytes === undefined ? RaftMessage.contactBytes : Math.max(partBytes, size / 16)
+      const bytesPerPart =
+        partBytes === undefined ? RaftMessage.contactBytes : Math.max(partBytes, size / maxParts)
       const onPart = () => {
         const receiver = link.group.nodes.get(link.to)
-        if (!link.cut && receiver !== undefined && isConnected(link, receiver))
+        if (!link.cut && receiver !== undefined && ensureConnected(link, receiver))
           receiver.handler.onReceiving?.(link.from)
       }
-      const waitMillis = dueMillis - clock.currentTimeMillisUnsafe()
-      for (let left = size - contactBytes; left > 0; left -= contactBytes)
-        setTimer(Math.ceil(waitMillis - (1000 * left) / bytesPerSecond), () => unlessPaused(link.to, onPart))
+      const untilDueMillis = dueMillis - clock.currentTimeMillisUnsafe()
+      for (let bytesLeft = size - bytesPerPart; bytesLeft > 0; bytesLeft -= bytesPerPart) {
+        const restTakesMillis = (1000 * bytesLeft) / bytesPerSecond
+        setTimer(Math.ceil(untilDueMillis - restTakesMillis), () => unlessPaused(link.to, onPart))
+      }
     }
 
+    /**
+     * Puts a message on its link: draws whether it is lost, delayed or duplicated, and schedules its arrival.
+     */
     const dispatch = (link: Link, message: RaftMessage.RaftMessage) => {
-      const number = link.sent++
+      const number = link.sent
+      link.sent += 1
       const transmission = { link, number, message }
       link.traffic.add(message)
-      const reply = RaftMessage.isReply(message._tag)
+
+      // Everything is drawn before the first delivery, because a delivery may send further messages, which
+      // reset the shared generator.
+      const isReply = RaftMessage.isReply(message._tag)
       rng.reset(link.seed, number)
-      const delayMillis = drawDelay(rng, link.settings, reply)
-      // The duplicate is drawn before the delivery, because a delivery may send messages and so reset the
-      // generator.
+      const delayMillis = drawDelay(rng, link.settings, isReply)
       const isDuplicated = rng.happens(link.settings.duplication)
-      const duplicateDelayMillis = isDuplicated ? drawDelay(rng, link.settings, reply) : lost
-      const dueMillis = link.cut || delayMillis === lost ? undefined : dueMillisOf(transmission, delayMillis)
-      report("Sent", transmission, dueMillis)
-      if (dueMillis === undefined) report("Lost", transmission)
-      else {
+      const duplicateDelayMillis = isDuplicated ? drawDelay(rng, link.settings, isReply) : lost
+
+      if (link.cut || delayMillis === lost) {
+        report("Sent", transmission)
+        report("Lost", transmission)
+      } else {
+        const dueMillis = reserveArrival(transmission, delayMillis)
+        report("Sent", transmission, dueMillis)
         reportParts(transmission, dueMillis)
         deliverAt(dueMillis, transmission)
       }
+      // A duplicate may arrive even if the original is lost.
       if (!link.cut && duplicateDelayMillis !== lost)
-        deliverAt(dueMillisOf(transmission, duplicateDelayMillis), transmission)
+        deliverAt(reserveArrival(transmission, duplicateDelayMillis), transmission)
     }
 
+    /**
+     * Called for each message that a node sends. Returns `false` if the sender can tell that the message will
+     * not arrive. For a message that the link loses, it returns `true`.
+     */
     const carry = (
       from: MemoryTransport.MemoryPeer,
       to: NodeId,
       message: RaftMessage.RaftMessage
     ): boolean => {
       const sender = senderOf(from)
-      if (sender.isSilenced) return false
+      if (sender.isSilenced || to === from.nodeId) return false
       const receiver = from.group.nodes.get(to)
-      const known =
-        to !== from.nodeId &&
-        (receiver === undefined ? from.peers.has(to) : MemoryTransport.linked(from, receiver))
-      if (!known) return false
+      // An open receiver may have dialed the sender. A closed one must be among the sender's own peers.
+      const isKnown = receiver === undefined ? from.peers.has(to) : MemoryTransport.linked(from, receiver)
+      if (!isKnown) return false
       const link = getOrMake(sender.links, to, () => newLink(from.group, { from: from.nodeId, to }))
-      // With notifications a node knows that the receiver is closed.
-      if (receiver === undefined && options.notifyLost !== false && !link.cut) return false
-      if (held.has(from.nodeId)) unlessPaused(from.nodeId, () => dispatch(link, message))
+      // With notifications, the sender knows that the receiver has closed, unless a cut link hides that.
+      if (receiver === undefined && notifiesPeers && !link.cut) return false
+      if (paused.has(from.nodeId)) unlessPaused(from.nodeId, () => dispatch(link, message))
       else dispatch(link, message)
       return true
     }
 
+    // --- connections ----------------------------------------------------------------------------
+
+    /** Tells the peers of a node that it has closed. The news does not cross a cut link. */
     const notifyPeersLost = (peer: MemoryTransport.MemoryPeer) => {
       for (const other of peer.group.nodes.values()) {
         if (!MemoryTransport.linked(other, peer) || topology.isCut({ from: peer.nodeId, to: other.nodeId }))
@@ -330,10 +408,12 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       }
     }
 
-    const notifyPeersFound = (peer: MemoryTransport.MemoryPeer, others = reachable(peer)) => {
+    /** Connects a node to `others`. If notifications are on, it reports each connection at both ends. */
+    const connectAndNotify = (peer: MemoryTransport.MemoryPeer, others = reachable(peer)) => {
       postponeConnections()
       for (const other of others) {
-        if (!MemoryTransport.connect(peer, other) || options.notifyLost === false) continue
+        const isConnected = MemoryTransport.connect(peer, other)
+        if (!isConnected || !notifiesPeers) continue
         peer.handler.onPeerFound?.(other.nodeId)
         other.handler.onPeerFound?.(peer.nodeId)
       }
@@ -342,18 +422,18 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
     const transport = MemoryTransport.makeWith({
       carry,
       opened: (peer) => {
-        open.add(peer)
-        notifyPeersFound(peer)
+        openPeers.add(peer)
+        connectAndNotify(peer)
       },
-      // As over TCP, a new member is dialled at once, and not only for the first message to it.
+      // As over TCP, a new member is dialed at once, without waiting for the first message to it.
       peersChanged: (peer) => {
         const added = reachable(peer).filter((other) => !peer.connected.has(other))
-        if (added.length > 0) notifyPeersFound(peer, added)
+        if (added.length > 0) connectAndNotify(peer, added)
       },
       closed: (peer) => {
-        open.delete(peer)
+        openPeers.delete(peer)
         senders.delete(peer)
-        if (options.notifyLost !== false) notifyPeersLost(peer)
+        if (notifiesPeers) notifyPeersLost(peer)
       }
     })
 
@@ -363,7 +443,7 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       transport,
       layer: Layer.succeed(RaftTransport, transport),
       configure: (changed) => {
-        settings = { ...settings, ...changed }
+        defaultSettings = { ...defaultSettings, ...changed }
         for (const [key, own] of ownSettings) ownSettings.set(key, { ...own, ...changed })
         refreshSettings()
       },
@@ -383,14 +463,15 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       partition: (groups) => changeTopology(() => topology.partition(groups)),
       heal: () => changeTopology(() => topology.heal()),
       pause: (node) => {
-        if (!held.has(node)) held.set(node, [])
+        if (!paused.has(node)) paused.set(node, [])
       },
       resume: (node) => {
-        const waiting = held.get(node) ?? []
-        held.delete(node)
+        const waiting = paused.get(node) ?? []
+        paused.delete(node)
         for (const act of waiting) act()
-        if (!mayLackConnections.delete(node)) return
-        for (const peer of open) if (peer.nodeId === node) notifyPeersFound(peer)
+        if (!mayLackConnections.has(node)) return
+        mayLackConnections.delete(node)
+        for (const peer of openPeers) if (peer.nodeId === node) connectAndNotify(peer)
       },
       silence: (node) => {
         for (const group of links.keys()) {
@@ -415,24 +496,28 @@ export const make: (options: MemoryNetworkOptions) => Effect.Effect<MemoryNetwor
       unlessPaused,
       traffic: ({ from, tag, to } = {}) => {
         const sum = { messages: 0, bytes: 0 }
-        eachLink((link) => {
-          if ((from ?? link.from) === link.from && (to ?? link.to) === link.to) link.traffic.addTo(sum, tag)
+        forEachLink((link) => {
+          const isSelected =
+            (from === undefined || from === link.from) && (to === undefined || to === link.to)
+          if (isSelected) link.traffic.addTo(sum, tag)
         })
         return sum
       },
-      resetTraffic: () => eachLink(({ traffic }) => traffic.clear()),
-      inFlight: () => total(due) + total(held)
+      resetTraffic: () => forEachLink(({ traffic }) => traffic.clear()),
+      inFlight: () => totalLength(inTransit) + totalLength(paused)
     }
   })
 
-const total = (lists: ReadonlyMap<unknown, ReadonlyArray<unknown>>): number => {
+const totalLength = (lists: ReadonlyMap<unknown, ReadonlyArray<unknown>>): number => {
   let sum = 0
   for (const list of lists.values()) sum += list.length
   return sum
 }
 
 const getOrMake = <K, V>(map: Map<K, V>, key: K, makeValue: () => V): V => {
-  let value = map.get(key)
-  if (value === undefined) map.set(key, (value = makeValue()))
-  return value
+  const existing = map.get(key)
+  if (existing !== undefined) return existing
+  const made = makeValue()
+  map.set(key, made)
+  return made
 }

@@ -1,4 +1,7 @@
-/** The settings of a link in the notation of the public API. */
+/**
+ * The settings of a simulated link as users write them, and three ready-made sets of them. The module
+ * `Faults` exports these. `LinkFaults` validates the settings and fills in their defaults.
+ */
 import type * as Duration from "effect/Duration"
 
 /**
@@ -11,16 +14,19 @@ import type * as Duration from "effect/Duration"
 export interface LinkSettings {
   /** Each request is delayed by a random time in this range. */
   readonly requestDelay?: readonly [min: Duration.Input, max: Duration.Input] | undefined
+  /** Each reply is delayed by a random time in this range. */
   readonly replyDelay?: readonly [min: Duration.Input, max: Duration.Input] | undefined
   /** The probability that a request is lost. */
   readonly requestLoss?: number | undefined
+  /** The probability that a reply is lost. */
   readonly replyLoss?: number | undefined
   /** The probability that a message arrives twice, each time with its own delay. */
   readonly duplication?: number | undefined
   /** The probability that a request is held back for a further `holdTime`, so that later ones overtake it. */
   readonly heldRequests?: number | undefined
+  /** The probability that a reply is held back for a further `holdTime`. */
   readonly heldReplies?: number | undefined
-  /** Default: 200 to 2,200 ms. */
+  /** A message that is held back waits for a random time in this range. Default: 200 to 2,200 ms. */
   readonly holdTime?: readonly [min: Duration.Input, max: Duration.Input] | undefined
   /**
    * Whether messages arrive in order, as over TCP: a delay then also delays the later messages. Default:
@@ -30,7 +36,7 @@ export interface LinkSettings {
 }
 
 /**
- * No delay, no loss.
+ * A link that delivers every message once, without delay.
  *
  * @since 0.1.0
  * @category functions
@@ -47,7 +53,8 @@ export const reliable: LinkSettings = {}
 export const unreliable: LinkSettings = { requestDelay: [0, "26 millis"], requestLoss: 0.1, replyLoss: 0.1 }
 
 /**
- * The labs' long reordering mode: their unreliable network, which also holds back two thirds of the replies.
+ * The long reordering mode of the MIT 6.5840 labs: like `unreliable`, but two thirds of the replies are also
+ * held back.
  *
  * @since 0.1.0
  * @category functions

@@ -1,4 +1,10 @@
-/** Counts messages and bytes by sender and kind, because tests limit both. */
+/**
+ * Counts the messages and bytes that are sent over a link of `MemoryNetwork`, by the kind of message. Tests
+ * use the counts to check that a cluster sends no more than it needs to.
+ *
+ * The simulated network passes messages as objects, so their sizes are estimated here. The same estimate
+ * decides how long a message takes on a link with limited bandwidth.
+ */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/unstable"
 
@@ -8,13 +14,14 @@ export interface Traffic {
   readonly bytes: number
 }
 
-/** Selects messages by sender, receiver and kind. Default: all. */
+/** Selects messages by sender, receiver and kind. A field that is left out matches all messages. */
 export interface TrafficFilter {
   readonly from?: NodeId
   readonly to?: NodeId
   readonly tag?: RaftMessage.RaftMessage["_tag"]
 }
 
+/** A `Traffic` that is still being added up. */
 interface Tally {
   messages: number
   bytes: number
@@ -26,15 +33,20 @@ export class TrafficCount {
 
   add(message: RaftMessage.RaftMessage): void {
     let tally = this.byTag.get(message._tag)
-    if (tally === undefined) this.byTag.set(message._tag, (tally = { messages: 0, bytes: 0 }))
+    if (tally === undefined) {
+      tally = { messages: 0, bytes: 0 }
+      this.byTag.set(message._tag, tally)
+    }
     tally.messages += 1
     tally.bytes += raftMessageSize(message)
   }
 
-  /** Adds the counts of one kind, or of all, to a sum. */
-  addTo(sum: Tally, only: RaftMessage.RaftMessage["_tag"] | undefined): void {
+  /**
+   * Adds the counts of the messages with `onlyTag` to `sum`, or those of all messages if it is `undefined`.
+   */
+  addTo(sum: Tally, onlyTag: RaftMessage.RaftMessage["_tag"] | undefined): void {
     for (const [tag, tally] of this.byTag) {
-      if (only !== undefined && only !== tag) continue
+      if (onlyTag !== undefined && onlyTag !== tag) continue
       sum.messages += tally.messages
       sum.bytes += tally.bytes
     }
@@ -47,10 +59,11 @@ export class TrafficCount {
 
 // --- sizes ---------------------------------------------------------------------------------------------
 
-/** Length, type and channel of a frame. */
+/** The length, type and channel at the start of a frame. */
 const frameHeaderBytes = 8
 /** Each number is encoded as a float64. */
 const numberBytes = 8
+/** The length that precedes a string or an array of bytes. */
 const lengthBytes = 4
 
 /**
@@ -60,6 +73,7 @@ const lengthBytes = 4
 export const raftMessageSize = (message: RaftMessage.RaftMessage): number =>
   frameHeaderBytes + bodyBytes(message)
 
+/** Only the fields that can be large are measured. The others are estimated as a fixed count of numbers. */
 const bodyBytes = (message: RaftMessage.RaftMessage): number => {
   switch (message._tag) {
     case "AppendEntries":
@@ -76,6 +90,7 @@ const bodyBytes = (message: RaftMessage.RaftMessage): number => {
     case "ForwardReply":
       return 2 * numberBytes + outcomeBytes(message.outcome)
     default:
+      // The remaining messages are small. Each field except `_tag` counts as one number.
       return (Object.keys(message).length - 1) * numberBytes
   }
 }

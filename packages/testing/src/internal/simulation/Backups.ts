@@ -1,7 +1,10 @@
 /**
- * Takes backups under faults, and restores each into a new cluster of one node, which then loses its power.
- * That node must have the same machines, sessions and schedules as a replay of the log up to the backup's
- * index and of its own entries.
+ * The backups of a simulated run. The fault `Backup` takes one while other faults are going on. After the
+ * run, `Simulation` restores each backup into a new cluster of one node, which then loses its power and
+ * restarts.
+ *
+ * That node must end up with the same state machines, sessions and schedules as a replay of the old cluster's
+ * log up to the backup's index, followed by the node's own entries. Otherwise the run fails.
  */
 import { ClusterName, NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry, SnapshotMeta } from "@effect-raft/core/LogEntry"
@@ -40,7 +43,10 @@ export interface Backup {
   readonly chunks: ReadonlyArray<Uint8Array>
 }
 
-/** Like `RaftNode.backup`, without the checksum, which would wait for a promise. Tries until it succeeds. */
+/**
+ * Takes a backup like `RaftNode.backup`, but without the checksum: computing that waits for a promise, which
+ * never settles in a simulation. Tries again until it succeeds, so the caller has to limit the time.
+ */
 export const take = (cluster: Pick<Nodes, "local">, nodeId: NodeId) =>
   Effect.gen(function* () {
     const { running } = cluster.local(nodeId)
@@ -52,16 +58,24 @@ export const take = (cluster: Pick<Nodes, "local">, nodeId: NodeId) =>
 
 export interface RestoreOptions {
   readonly machines: ReadonlyArray<Machine>
+  /** The entries that the old cluster has applied. */
   readonly appliedAt: Nodes["appliedAt"]
   readonly plan: Plan
+  /** The simulated database files, if the nodes of this run keep their states in such files. */
   readonly states: DatabaseDisk | undefined
   readonly clock: Clock.Clock
 }
 
-/** A restored log continues far behind the old one, so that no index is used twice. */
+/**
+ * Like a real restore, this one continues the log far above the backup's last index. The old cluster went on
+ * after the backup, and its indexes must not be used a second time.
+ */
 const indexGap = 1_000_000_000
 
-/** Returns a description of an error, or `undefined`. Each restore of a run needs its own `number`. */
+/**
+ * Restores a backup and checks the result. Returns a description of what is wrong, or `undefined`. `number`
+ * becomes part of the new node's id, so it must differ between the restores of a run.
+ */
 export const restore = Effect.fnUntraced(function* (backup: Backup, number: number, options: RestoreOptions) {
   const { appliedAt, clock, machines, plan, states } = options
   const nodeId = NodeId.make(`restored${number}`)
@@ -69,14 +83,17 @@ export const restore = Effect.fnUntraced(function* (backup: Backup, number: numb
   const members = { [nodeId]: `memory:${nodeId}` }
   const disk = states === undefined ? MemoryDisk.make() : SimulatedDatabases.disks(MemoryDisk.make(), states)
   const lastIndex = LogIndex.plus(backup.meta.lastIndex, indexGap)
-  yield* write(disk, owner, {
+  yield* writeStore(disk, owner, {
     ...backup,
     meta: { ...backup.meta, lastIndex, membership: Membership.ofVoters(members) }
   })
 
+  // The expected state comes from the old cluster's log alone, without the backup.
   const expected = makeReplicas(machines)
   for (let index = 1; index <= backup.meta.lastIndex; index++)
     expected.routeEntry(appliedAt(LogIndex.plus(LogIndex.zero, index))!)
+  // The restored node's own entries are added as it applies them. After its restart, it applies some of them
+  // again, and those are skipped.
   const onApplied = (entry: LogEntry) => {
     if (entry.index > expected.clock.index) expected.routeEntry(entry)
   }
@@ -98,32 +115,36 @@ export const restore = Effect.fnUntraced(function* (backup: Backup, number: numb
     seed: plan.seed,
     clockOf: () => clock
   })
-  const kill = Effect.andThen(
+  const cutPower = Effect.andThen(
     disk.crash(owner, "Lost"),
     lifecycle.close(nodeId, Exit.die("the power was lost"))
   )
-  yield* Effect.addFinalizer(() => kill)
+  yield* Effect.addFinalizer(() => cutPower)
   yield* lifecycle.start(nodeId)
-  // During the installation of the files, or after some of the timers that were pending.
+  // The power fails at a random time: while the node is still installing the backup's database, or later,
+  // when some of the timers that were pending in the backup have fired.
   yield* Effect.sleep(makeRng(`${plan.seed}/${nodeId}`).within([0, 2_500]))
-  yield* kill
+  yield* cutPower
   yield* disk.repair(owner)
   yield* lifecycle.start(nodeId)
+  // This gives the node time to elect itself and to apply its log.
   yield* Effect.sleep(3_000)
 
   const { running } = lifecycle.handleOf(nodeId)!
-  const from = `after a restore of the backup at index ${backup.meta.lastIndex}`
-  if (running.stopped() !== undefined) return `the node stops ${from}: ${running.stopped()!.message}`
-  if (running.appliedIndex() <= lastIndex) return `the node applies no entry ${from}`
-  const describe = (replica: Replica.Replica) => `${replica.lifecycle()} ${digestOf(replica)}`
-  const wrong = expected.all.find(
-    (each) => describe(each) !== describe(running.replicas.get(each.machine.id)!)
+  const when = `after a restore of the backup at index ${backup.meta.lastIndex}`
+  const stopReason = running.stopped()
+  if (stopReason !== undefined) return `the node stops ${when}: ${stopReason.message}`
+  if (running.appliedIndex() <= lastIndex) return `the node applies no entry ${when}`
+  const fingerprint = (replica: Replica.Replica) => `${replica.lifecycle()} ${digestOf(replica)}`
+  const differing = expected.all.find(
+    (replica) => fingerprint(replica) !== fingerprint(running.replicas.get(replica.machine.id)!)
   )
-  return wrong && `${wrong.machine.name} differs from a replay of the log ${from}`
+  if (differing === undefined) return undefined
+  return `${differing.machine.name} differs from a replay of the log ${when}`
 }, Effect.scoped)
 
-/** What `FileAdmin.restore` does. */
-const write = Effect.fnUntraced(function* (
+/** Creates a node's store from a backup, as `FileAdmin.restore` does in a real directory. */
+const writeStore = Effect.fnUntraced(function* (
   disk: FaultyDisk,
   owner: Parameters<FaultyDisk["wipe"]>[0],
   { chunks, meta }: Backup

@@ -2,6 +2,9 @@
  * Tracers that compare what simulated nodes do with what their disks would hold after a power failure. A node
  * must not commit an entry, send a vote or an acknowledgement, or become leader before the necessary writes
  * are durable.
+ *
+ * Without these checks, such a bug would show only if the power happened to fail at just that moment.
+ * `SimulatedCluster` attaches them to every node, and fails the run when one of them reports something.
  */
 import type { HardState } from "@effect-raft/core/RaftStorage"
 import { LogEntry, Membership, type NodeState, RaftLog, type RaftTrace } from "@effect-raft/core/unstable"
@@ -12,20 +15,25 @@ import type { Nodes } from "../cluster/Nodes.ts"
 import type { Stores } from "./Stores.ts"
 
 /**
- * Checks that a leader commits an entry only if it is "stored on a majority of the servers" (paper, section
- * 5.3), on their disks, and of its own term, because "only log entries from the leader's current term are
- * committed by counting replicas" (section 5.4.2). Calls `onTooEarly` with a description of an entry that is
- * committed too early.
+ * Checks the two conditions under which a leader may commit an entry. Calls `onTooEarly` with a description
+ * if one of them does not hold.
+ *
+ * - The entry is of the leader's own term, because "only log entries from the leader's current term are
+ *   committed by counting replicas" (paper, section 5.4.2).
+ * - It is "stored on a majority of the servers" (section 5.3), which means on their disks. In a joint
+ *   membership, that applies to both sets of voters.
  */
 export const commitmentTracer =
   (disks: Disks, onTooEarly: (what: string) => void) =>
   (nodeId: NodeId): RaftTrace.RaftTracer => ({
-    // Not for a whole turn, because a later event of the turn may change the membership.
+    // This checks each step of the rules rather than a whole turn, which may consist of several steps. A
+    // later step may change the membership, and the commit would then be judged by the wrong voters.
     onStep: ({ before, after }) => {
       const { role, currentTerm, commitIndex, log } = after
       if (role._tag !== "Leader" || commitIndex === before.commitIndex) return
-      // The transfer of a snapshot that began before the election can end after it. What a snapshot contains
-      // is committed.
+      // A node may become leader while it is still installing a snapshot that it has received. The end of the
+      // installation then raises its commit index, which is safe, because a snapshot contains only committed
+      // entries.
       if (commitIndex === after.snapshot?.lastIndex) return
       const entry = { index: commitIndex, term: RaftLog.termAt(log, commitIndex) }
       const report = (how: string) =>
@@ -34,17 +42,21 @@ export const commitmentTracer =
         )
       if (entry.term !== currentTerm) return report(" by counting")
       for (const voters of Membership.votingSets(after.membership)) {
-        let holding = 0
-        for (const voter of voters) if (disks.holds(voter, entry)) holding += 1
-        if (holding * 2 <= voters.length)
-          report(`, which is on ${holding} of the disks of its ${voters.length} voters`)
+        let diskCount = 0
+        for (const voter of voters) if (disks.holds(voter, entry)) diskCount += 1
+        if (diskCount * 2 <= voters.length)
+          report(`, which is on ${diskCount} of the disks of its ${voters.length} voters`)
       }
     }
   })
 
 // --- contents of the disks -----------------------------------------------------------------------------
 
-/** A voter with the store that a membership names, or without one, a node with the disk that it has now. */
+/**
+ * Identifies a disk. A fault may replace a node's disk, so the node id alone is ambiguous. With a `storeId`,
+ * this means the disk that has that store, even if the node no longer uses it. Without one, it means the disk
+ * that the node has now.
+ */
 type Server = Pick<Membership.Voter, "id" | "storeId">
 
 /** What the disks of a simulated cluster would contain after a power failure now. */
@@ -57,6 +69,7 @@ export interface Disks {
   ) => boolean
 }
 
+/** `cluster` is a function, because the tracers that use the result are needed to create the cluster. */
 export const of = (cluster: () => Pick<Nodes, "disk">, stores: Stores): Disks => {
   const peek = (server: Server) => cluster().disk.peek(stores.diskOf(server))
   return {
@@ -64,10 +77,8 @@ export const of = (cluster: () => Pick<Nodes, "disk">, stores: Stores): Disks =>
     holds: (server, { index, term }) => {
       const { base, blocks } = peek(server)
       if (index <= base.index) return true
-      // Usually the entry is in the last block.
-      let at = blocks.length - 1
-      while (at >= 0 && blocks[at]!.firstIndex > index) at -= 1
-      const block = blocks[at]
+      // The search starts at the end, because the entry is usually in the last block.
+      const block = blocks.findLast(({ firstIndex }) => firstIndex <= index)
       return (
         block !== undefined && LogEntry.lastIndex(block) >= index && LogEntry.termAt(block, index) === term
       )
@@ -85,6 +96,7 @@ export const of = (cluster: () => Pick<Nodes, "disk">, stores: Stores): Disks =>
 export const durabilityTracer =
   (disks: Disks, onMissing: (what: string) => void) =>
   (nodeId: NodeId): RaftTrace.RaftTracer => {
+    /** The node's state after its latest turn. `onStart` sets it before the node sends anything. */
     let state: NodeState.NodeState | undefined
     return {
       onStart: (initial) => {
@@ -107,7 +119,7 @@ interface SentMessage {
   readonly message: RaftMessage
 }
 
-/** Describes what the message confirms although it is not on the disk. */
+/** If the message confirms something that is not on the sender's disk, returns a description of that. */
 const missingFrom = (disks: Disks, { self, state, to, message }: SentMessage): string | undefined => {
   switch (message._tag) {
     case "RequestVote":
@@ -116,9 +128,11 @@ const missingFrom = (disks: Disks, { self, state, to, message }: SentMessage): s
       return message.granted ? missingVote(disks, self, { term: message.term, candidate: to }) : undefined
     case "AppendEntriesAccepted":
     case "InstallSnapshotReply": {
-      // A reply of an earlier term may have waited for the disk while a new leader truncated the log.
+      // A reply of an earlier term may have waited for the disk while a new leader truncated the log, so the
+      // entry that it acknowledges may rightly be gone.
       if (message.term !== state.currentTerm) return undefined
-      // The log starts after index 0 only if a snapshot of the entries before is on the disk.
+      // The entries up to the log's base have been compacted, which happens only when a snapshot of them is
+      // on the disk.
       if (message.matchIndex <= state.log.base.index) return undefined
       const entry = { index: message.matchIndex, term: RaftLog.termAt(state.log, message.matchIndex) }
       return disks.holds({ id: self }, entry)
@@ -130,14 +144,21 @@ const missingFrom = (disks: Disks, { self, state, to, message }: SentMessage): s
   }
 }
 
-const missingVote = (
-  disks: Disks,
-  self: NodeId,
-  vote: { readonly term: Term; readonly candidate: NodeId }
-): string | undefined => {
-  const { currentTerm, votedFor } = disks.hardState({ id: self })
-  const isStored = currentTerm > vote.term || (currentTerm === vote.term && votedFor === vote.candidate)
-  return isStored ? undefined : `it voted for ${vote.candidate} in term ${vote.term}`
+interface Vote {
+  readonly term: Term
+  readonly candidate: NodeId
+}
+
+const missingVote = (disks: Disks, self: NodeId, vote: Vote): string | undefined =>
+  mayHaveVoted(disks, { id: self }, vote) ? undefined : `it voted for ${vote.candidate} in term ${vote.term}`
+
+/**
+ * Whether the voter's disk has this vote, or a later term. A later term overwrites the vote, but it also
+ * keeps the voter from ever voting in the earlier term again.
+ */
+const mayHaveVoted = (disks: Disks, voter: Server, vote: Vote): boolean => {
+  const { currentTerm, votedFor } = disks.hardState(voter)
+  return currentTerm > vote.term || (currentTerm === vote.term && votedFor === vote.candidate)
 }
 
 // --- votes ---------------------------------------------------------------------------------------------
@@ -153,7 +174,9 @@ export const votesTracer =
   (nodeId: NodeId): RaftTrace.RaftTracer => {
     const expectElected = ({ currentTerm, membership }: NodeState.NodeState): void => {
       for (const voters of Membership.votingSets(membership)) {
-        const votes = voters.filter((voter) => mayHaveVoted(disks, voter, { currentTerm, candidate: nodeId }))
+        const votes = voters.filter((voter) =>
+          mayHaveVoted(disks, voter, { term: currentTerm, candidate: nodeId })
+        )
         if (votes.length * 2 <= voters.length) {
           const count = `${votes.length} of ${voters.length} votes`
           return onUnelected(`${nodeId} leads term ${currentTerm} with ${count}`)
@@ -166,15 +189,3 @@ export const votesTracer =
       }
     }
   }
-
-const mayHaveVoted = (
-  disks: Disks,
-  voter: Server,
-  election: { readonly currentTerm: Term; readonly candidate: NodeId }
-): boolean => {
-  const { currentTerm, votedFor } = disks.hardState(voter)
-  return (
-    currentTerm > election.currentTerm ||
-    (currentTerm === election.currentTerm && votedFor === election.candidate)
-  )
-}

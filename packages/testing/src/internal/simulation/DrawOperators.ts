@@ -1,45 +1,61 @@
-/** What operators do during a run: membership changes, leadership transfers and backups. */
+/**
+ * Adds to a plan what operators do during a run: membership changes, leadership transfers and backups.
+ * `DrawPlan` calls these functions. The actions are scheduled like faults, and the cluster is free to refuse
+ * them.
+ *
+ * Each exported function has a random number generator of its own, so that its draws don't shift those for
+ * the rest of the plan.
+ */
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import { type Rng, makeRng } from "../Rng.ts"
 import { type Fault, namesOf, type Plan, type ScheduledFault, withFaults } from "./Plan.ts"
 
 /**
- * Adds an operator's actions to the plan: in some runs membership changes and leadership transfers, in some
- * reads by lease. They are drawn separately, so that the rest of the plan does not change.
+ * Adds random membership changes and leadership transfers to 40 % of the plans, with up to three spare nodes
+ * that the operator can add, unless `fixedSpares` sets their number. Independently of that, it turns on reads
+ * by lease in half of the plans that have CheckQuorum.
  */
 export const withOperators = (plan: Plan, fixedSpares: number | undefined): Plan => {
   const rng = makeRng(`${plan.seed}/operators`)
-  const leases =
-    plan.config.checkQuorum && rng.happens(0.5) ? { leaseReads: true, maxClockDriftPercent: drift } : {}
-  const isBusy = rng.happens(0.4)
-  const spares = fixedSpares ?? (isBusy ? rng.within([0, 3]) : 0)
-  const lag = isBusy ? { maxPromotionLagBytes: rng.oneOf([0, 100, 1_000_000]) } : {}
-  const actions = isBusy ? drawActions(rng, namesOf(plan.size + spares), plan.durationMillis) : []
-  return withFaults({ ...plan, spares, config: { ...plan.config, ...leases, ...lag } }, actions)
+  const hasLeaseReads = plan.config.checkQuorum && rng.happens(0.5)
+  const leaseConfig = hasLeaseReads ? { leaseReads: true, maxClockDriftPercent } : {}
+  const hasActions = rng.happens(0.4)
+  const spares = fixedSpares ?? (hasActions ? rng.within([0, 3]) : 0)
+  const promotionConfig = hasActions ? { maxPromotionLagBytes: rng.oneOf([0, 100, 1_000_000]) } : {}
+  const actions = hasActions ? drawActions(rng, namesOf(plan.size + spares), plan.durationMillis) : []
+  return withFaults(
+    { ...plan, spares, config: { ...plan.config, ...leaseConfig, ...promotionConfig } },
+    actions
+  )
 }
 
-/** The clocks of a plan run from 2 % slow to 10 % fast, so two of them differ by up to 10.9 %. */
-const drift = 12
+/**
+ * Reads by lease are safe only if this covers the real drift. The clocks of a plan run from 2 % slow to 10 %
+ * fast, so one can be up to 10.9 % slower than another.
+ */
+const maxClockDriftPercent = 12
 
 const drawActions = (
   rng: Rng,
   nodes: ReadonlyArray<NodeId>,
   durationMillis: number
 ): Array<ScheduledFault> => {
-  const everyMillis = rng.oneOf([100, 400, 1_500])
+  const meanGapMillis = rng.oneOf([100, 400, 1_500])
   const actions: Array<ScheduledFault> = []
-  for (let at = rng.within([200, 1_500]); at < durationMillis; at += rng.within([1, 2 * everyMillis])) {
+  for (let at = rng.within([200, 1_500]); at < durationMillis; at += rng.within([1, 2 * meanGapMillis])) {
     actions.push({ atMillis: at, forMillis: 0, fault: drawAction(rng, nodes) })
   }
   return actions
 }
 
+/** A transfer with `to: null` lets the leader choose its successor. */
 const drawAction = (rng: Rng, nodes: ReadonlyArray<NodeId>): Fault =>
   rng.happens(0.2)
     ? { _tag: "Transfer", to: rng.happens(0.5) ? rng.oneOf(nodes) : null }
     : { _tag: "ChangeMembership", change: drawChange(rng, nodes) }
 
+/** Any change of any node, whether or not it makes sense for the membership at that time. */
 const drawChange = (rng: Rng, nodes: ReadonlyArray<NodeId>): MembershipChange => {
   const nodeId = rng.oneOf(nodes)
   const address = `memory:${nodeId}`
@@ -50,51 +66,80 @@ const drawChange = (rng: Rng, nodes: ReadonlyArray<NodeId>): MembershipChange =>
     { _tag: "Demote", nodeId },
     { _tag: "Remove", nodeId },
     { _tag: "ReplaceVoters", voters: nodes.filter(() => rng.happens(0.6)), mayRemove: nodes },
+    // The node does not listen at the new address. It corrects the address when it next connects.
     { _tag: "Move", nodeId, address: `${address}/elsewhere` }
   ])
 }
 
+/** When a round of `withNewVoters` asks for the replacement, after the start of the round. */
+const replaceAfterMillis = 600
+
+/** The time from the start of one round to that of the next, unless the leader is isolated. */
+const roundMillis = 800
+
+const isolationMillis = 2_000
+
 /**
- * Most random changes are refused. So in a quarter of the runs an operator replaces the voters in a way that
- * can succeed, often by only one or two, and the leader is often cut off before it can commit the change.
+ * In a quarter of the plans, lets an operator replace the voters again and again, in a way that can succeed.
+ * Most of the random changes of `withOperators` are refused, so they hardly ever test joint consensus.
+ *
+ * In each _round_, the operator transfers the leadership to a known node, adds the new voters as learners,
+ * and then asks for the replacement. Often there are only one or two new voters, and often the leader is cut
+ * off before it can commit the change.
  */
-export const withNewVoters = (drawn: Plan): Plan => {
-  const rng = makeRng(`${drawn.seed}/voters`)
-  const nodes = namesOf(drawn.size + (drawn.spares ?? 0))
-  if (nodes.length === 1 || !rng.happens(0.25)) return drawn
-  // Among other faults few changes complete, so most of these runs do without them.
-  const calm = { ...drawn, ...calmNodes, network: { ...drawn.network, ...calmLinks } }
-  const plan = rng.happens(0.3) ? drawn : calm
+export const withNewVoters = (original: Plan): Plan => {
+  const rng = makeRng(`${original.seed}/voters`)
+  const nodes = namesOf(original.size + (original.spares ?? 0))
+  if (nodes.length === 1 || !rng.happens(0.25)) return original
+  // Few changes complete while other faults are going on, so most of these plans drop those faults.
+  const plan = rng.happens(0.3) ? original : calmed(original)
   const faults: Array<ScheduledFault> = []
+  /** The voters if the previous round has succeeded. If it has not, the cluster may refuse the next steps. */
   let voters = namesOf(plan.size)
-  for (let at = rng.within([600, 1_200]); at + 600 < plan.durationMillis; at += 800) {
-    const add = (afterMillis: number, fault: Fault, forMillis = 0) =>
-      faults.push({ atMillis: at + afterMillis, forMillis, fault })
-    const request = (afterMillis: number, change: MembershipChange) =>
-      add(afterMillis, { _tag: "ChangeMembership", change })
+  let startMillis = rng.within([600, 1_200])
+  const add = (afterMillis: number, fault: Fault, forMillis = 0) =>
+    faults.push({ atMillis: startMillis + afterMillis, forMillis, fault })
+  const request = (afterMillis: number, change: MembershipChange) =>
+    add(afterMillis, { _tag: "ChangeMembership", change })
+
+  while (startMillis + replaceAfterMillis < plan.durationMillis) {
     const leader = rng.oneOf(voters)
-    const others = (all: ReadonlyArray<NodeId>) => all.filter((node) => node !== leader)
-    const pair = [leader, rng.oneOf(others(nodes))]
-    if (voters.length === 2 && rng.happens(0.7)) voters = others(voters)
-    else voters = rng.oneOf(voters.length === 1 ? [pair, nodes] : [[leader], pair, others(nodes)])
+    const exceptLeader = (all: ReadonlyArray<NodeId>) => all.filter((node) => node !== leader)
+    const leaderAndOneOther = [leader, rng.oneOf(exceptLeader(nodes))]
+    if (voters.length === 2 && rng.happens(0.7)) voters = exceptLeader(voters)
+    else if (voters.length === 1) voters = rng.oneOf([leaderAndOneOther, nodes])
+    else voters = rng.oneOf([[leader], leaderAndOneOther, exceptLeader(nodes)])
+
     add(0, { _tag: "Transfer", to: leader })
     for (const [position, nodeId] of voters.entries())
       request(100 + 50 * position, { _tag: "AddLearner", nodeId, address: `memory:${nodeId}` })
-    request(600, { _tag: "ReplaceVoters", voters, mayRemove: nodes })
-    if (rng.happens(voters === pair ? 0.8 : 0.2)) continue
-    // Either the change reaches no follower, or the leader never learns that it has reached the new voters.
-    const sendsMillis = rng.happens(0.3) ? 0 : 100 + plan.network.delayMillis[1]
-    for (const from of others(voters)) add(600, { _tag: "OneWay", from, to: leader }, sendsMillis)
-    add(600 + sendsMillis, { _tag: "Isolate", node: leader }, 2_000)
-    at += 2_000
+    request(replaceAfterMillis, { _tag: "ReplaceVoters", voters, mayRemove: nodes })
+
+    const staysConnected = rng.happens(voters === leaderAndOneOther ? 0.8 : 0.2)
+    if (!staysConnected) {
+      // Either the leader is isolated at once, and the change reaches no follower. Or it can still send for a
+      // while but does not hear from the new voters, and so never learns that they have the change.
+      const canSendMillis = rng.happens(0.3) ? 0 : 100 + plan.network.delayMillis[1]
+      for (const from of exceptLeader(voters))
+        add(replaceAfterMillis, { _tag: "OneWay", from, to: leader }, canSendMillis)
+      add(replaceAfterMillis + canSendMillis, { _tag: "Isolate", node: leader }, isolationMillis)
+      startMillis += isolationMillis
+    }
+    startMillis += roundMillis
   }
   return withFaults(plan, faults)
 }
 
-const calmNodes = { diskMillis: [], faults: [], requestTimeoutMillis: 100 }
-const calmLinks = { delayMillis: [1, 10], loss: 0, heldRequests: 0, heldReplies: 0 } as const
+/** The plan without its faults so far, with fast disks, and with links that have short delays and no loss. */
+const calmed = (plan: Plan): Plan => ({
+  ...plan,
+  diskMillis: [],
+  faults: [],
+  requestTimeoutMillis: 100,
+  network: { ...plan.network, delayMillis: [1, 10], loss: 0, heldRequests: 0, heldReplies: 0 }
+})
 
-/** In a quarter of the runs, adds one or two backups. */
+/** Adds one or two backups to a quarter of the plans. The operator gives up on a backup after `forMillis`. */
 export const withBackups = (plan: Plan): Plan => {
   const rng = makeRng(`${plan.seed}/backups`)
   if (!rng.happens(0.25)) return plan

@@ -1,4 +1,14 @@
-/** Derives the plan of a run from its seed. */
+/**
+ * Derives the `Plan` of a simulated run from its seed: the size and the settings of the cluster, its network,
+ * and which faults happen when.
+ *
+ * The default is _swarm testing_: each run gets only a random subset of the kinds of faults. A run with all
+ * of them at once would rarely make progress, and so would miss bugs that need a few particular ones.
+ *
+ * The order of the draws from one generator is part of what a seed means, so an added or moved draw changes
+ * the plans of all seeds. That is why many parts of a plan have a generator of their own, such as
+ * `${seed}/sessions`. A value that is listed several times in `rng.oneOf` is that much more likely.
+ */
 import { NodeId } from "@effect-raft/core/Identity"
 import { type Rng, makeRng } from "../Rng.ts"
 import { withBackups, withNewVoters, withOperators } from "./DrawOperators.ts"
@@ -15,8 +25,11 @@ export interface Bounds {
   /** Interval of heartbeats. The election timeout becomes at least five times as long. */
   readonly heartbeatIntervalMillis?: number | undefined
   /**
-   * "swarm", the default, selects random faults; "overload" load spikes, pauses and slowness; "none" a
-   * cluster without faults.
+   * Which faults the run has:
+   *
+   * - "swarm", the default: a random subset of the kinds of faults.
+   * - "overload": load spikes, pauses and slowness (see `DrawOverload`).
+   * - "none": no faults.
    */
   readonly faults?: "swarm" | "overload" | "none" | undefined
   /**
@@ -27,34 +40,46 @@ export interface Bounds {
   readonly wrongClocks?: boolean | undefined
   /** The number of nodes that are in no cluster until an operator adds them. */
   readonly spares?: number | undefined
-  /** If false, no operator replaces the voters step by step. Default: one does in a quarter of the runs. */
+  /**
+   * If false, the plan has no rounds in which an operator replaces the voters (see `withNewVoters`). Default:
+   * a quarter of the runs have them.
+   */
   readonly replacesVoters?: false
 }
 
 /** The plan for a seed. The same seed and bounds give the same plan. */
 export const draw = (seed: string, bounds: Bounds = {}): Plan => {
-  const plan = { swarm: drawSwarmPlan, overload: drawOverloadPlan, none: faultFreePlan }[
-    bounds.faults ?? "swarm"
-  ](seed, bounds)
+  const plan = drawWithDefaultTiming(seed, bounds)
   const { heartbeatIntervalMillis } = bounds
-  return heartbeatIntervalMillis === undefined
-    ? plan
-    : { ...plan, config: { ...plan.config, ...timing(heartbeatIntervalMillis) } }
+  if (heartbeatIntervalMillis === undefined) return plan
+  // The election timeout keeps its default unless the heartbeats are too slow for it.
+  const electionTimeoutMillis = Math.max(defaultElectionTimeoutMillis, 5 * heartbeatIntervalMillis)
+  return { ...plan, config: { ...plan.config, heartbeatIntervalMillis, electionTimeoutMillis } }
 }
 
-/** Election timeouts keep their default unless heartbeats are too slow for it. */
-const timing = (heartbeatIntervalMillis: number) => ({
-  heartbeatIntervalMillis,
-  electionTimeoutMillis: Math.max(500, 5 * heartbeatIntervalMillis)
-})
+const defaultElectionTimeoutMillis = 500
+
+const drawWithDefaultTiming = (seed: string, bounds: Bounds): Plan => {
+  switch (bounds.faults ?? "swarm") {
+    case "swarm":
+      return drawSwarmPlan(seed, bounds)
+    case "overload":
+      return drawOverloadPlan(seed, bounds)
+    case "none":
+      return faultFreePlan(seed, bounds)
+  }
+}
 
 /**
- * Three quarters of the runs are mild. They need a majority without the slow node, and the default timeouts.
+ * Three quarters of these plans are _mild_: they have only everyday conditions, and the run is also judged on
+ * its progress. That needs a majority that can do without one slow node, and the default timeouts. The other
+ * plans add overload to the faults of a swarm plan.
  */
 const drawOverloadPlan = (seed: string, bounds: Bounds): Plan => {
   const rng = makeRng(`${seed}/kind`)
   const size = bounds.size ?? rng.oneOf([3, 3, 5])
-  return rng.happens(0.75) && size >= 3 && bounds.heartbeatIntervalMillis === undefined
+  const canBeMild = size >= 3 && bounds.heartbeatIntervalMillis === undefined
+  return rng.happens(0.75) && canBeMild
     ? DrawOverload.withMildFaults(faultFreePlan(seed, { ...bounds, size }))
     : DrawOverload.amongFaults(drawSwarmPlan(seed, bounds))
 }
@@ -64,8 +89,8 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
   const size = bounds.size ?? rng.oneOf([1, 2, 3, 3, 3, 4, 5, 5, 7])
   const nodes = namesOf(size)
   const durationMillis = bounds.durationMillis ?? rng.within([5_000, 20_000])
-  const isRough = rng.happens(0.6)
-  const plan: Plan = {
+  const isUnreliable = rng.happens(0.6)
+  let plan: Plan = {
     seed,
     size,
     durationMillis,
@@ -84,10 +109,10 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
         [0, 60],
         [0, 300]
       ] as const),
-      loss: isRough ? rng.oneOf([0, 0.01, 0.1, 0.2]) : 0,
-      duplication: isRough ? rng.oneOf([0, 0.05, 0.3]) : 0,
-      heldRequests: isRough ? rng.oneOf([0, 0, 0.05, 0.2]) : 0,
-      heldReplies: isRough ? rng.oneOf([0, 0, 0.1, 0.5]) : 0,
+      loss: isUnreliable ? rng.oneOf([0, 0.01, 0.1, 0.2]) : 0,
+      duplication: isUnreliable ? rng.oneOf([0, 0.05, 0.3]) : 0,
+      heldRequests: isUnreliable ? rng.oneOf([0, 0, 0.05, 0.2]) : 0,
+      heldReplies: isUnreliable ? rng.oneOf([0, 0, 0.1, 0.5]) : 0,
       inOrder: rng.happens(0.3),
       ...drawBandwidth(seed)
     },
@@ -98,14 +123,19 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
     notifyLost: rng.happens(0.5),
     faults: drawFaults(rng, nodes, durationMillis)
   }
-  const operated = withOperators(plan, bounds.spares)
-  const changed = bounds.replacesVoters === false ? operated : withNewVoters(operated)
-  return withWrongClocks(withBackups(withRestarts(withFaultyPeers(changed))), bounds)
+  plan = withOperators(plan, bounds.spares)
+  // This step may drop the faults that the plan has so far. Those of the later steps are always kept.
+  if (bounds.replacesVoters !== false) plan = withNewVoters(plan)
+  plan = withFaultyPeers(plan)
+  plan = withRestarts(plan)
+  plan = withBackups(plan)
+  return withWrongClocks(plan, bounds)
 }
 
 /**
- * Without pre-vote and check-quorum, elections are frequent; with small appends a log is repaired entry by
- * entry.
+ * The extreme values make rare situations common. Without pre-vote and CheckQuorum, elections are frequent.
+ * With small appends, a log is repaired entry by entry. And with frequent snapshots and few trailing entries,
+ * a follower that falls behind soon needs a snapshot.
  */
 const drawConfig = (rng: Rng): Plan["config"] => ({
   preVote: rng.happens(0.6),
@@ -118,8 +148,12 @@ const drawConfig = (rng: Rng): Plan["config"] => ({
 })
 
 /**
- * A low `snapshotTrailingEntries` forces snapshots. In the other runs only the window in memory is small, so
- * followers catch up from the leader's disk, unless a low cap has deleted their entries.
+ * Overrides how many compacted entries the nodes keep, which decides how a follower catches up.
+ *
+ * Without an override, `snapshotTrailingEntries` is low, so the follower gets a snapshot. In 40 % of the
+ * runs, the entries are kept, but hardly any of them in memory, so the leader has to read them from its disk.
+ * Independently, a quarter of the runs have a low `maxRetainedBytes`, which may delete the entries that the
+ * follower needs.
  */
 export const drawRetention = (seed: string): Partial<Plan["config"]> => {
   const rng = makeRng(`${seed}/retention`)
@@ -132,7 +166,11 @@ export const drawRetention = (seed: string): Partial<Plan["config"]> => {
   }
 }
 
-/** A fifth of the runs have slow links. Most workloads have small commands, so the parts are small too. */
+/**
+ * A fifth of the runs have links with little bandwidth. There, each part of a long message that arrives
+ * counts as contact with its sender. Most workloads have small commands, so `partBytes` has to be small too,
+ * or no message would have several parts.
+ */
 const drawBandwidth = (seed: string): Partial<Plan["network"]> => {
   const rng = makeRng(`${seed}/bandwidth`)
   return rng.happens(0.2) ? { bytesPerSecond: rng.oneOf([2_000, 5_000, 20_000]), partBytes: 50 } : {}
@@ -162,8 +200,10 @@ const drawSessions = (seed: string): Plan["sessions"] => {
   }
 }
 
+/** Whether the nodes keep their states in simulated files, and if so, how often those are slow or fail. */
 const drawDatabase = (seed: string, { withDatabase }: Bounds): Plan["withDatabase"] => {
   const rng = makeRng(`${seed}/state`)
+  // This is drawn even if the bounds decide, so that they don't affect the next draw.
   const isDrawn = rng.happens(0.25)
   return (withDatabase ?? isDrawn) ? { flakiness: rng.oneOf([0, 0.05, 0.3]) } : undefined
 }
@@ -174,43 +214,51 @@ const drawDisks = (rng: Rng, nodes: ReadonlyArray<NodeId>): ReadonlyArray<number
   return nodes.map(() => (areSlow ? rng.oneOf([0, 2, 10, 50, 150]) : 0))
 }
 
-/** The kinds of faults of a run, their frequency and duration, and the affected nodes. */
+// --- the main faults -----------------------------------------------------------------------------------
+
+/** Which faults a run has, how often, for how long, and at which nodes. */
 interface FaultMix {
   readonly kinds: ReadonlyArray<FaultKind>
-  readonly everyMillis: number
-  readonly lengths: ReadonlyArray<readonly [number, number]>
-  /** Selects the node that a fault affects. */
+  /** The mean time between the starts of two faults. Faults may overlap. */
+  readonly meanGapMillis: number
+  /** A fault's duration is drawn from one of these ranges, in milliseconds. */
+  readonly durations: ReadonlyArray<readonly [least: number, most: number]>
+  /** Draws the node that a fault affects. */
   readonly victim: () => Victim
 }
 
 const drawFaultMix = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix =>
-  rng.happens(0.4) ? drawLeaderFaults(rng, nodes) : drawSwarm(rng, nodes)
+  rng.happens(0.4) ? drawLeaderMix(rng, nodes) : drawSwarmMix(rng, nodes)
 
-/** Repeatedly isolates, pauses or crashes the leader, which returns when another has replaced it. */
-const drawLeaderFaults = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix => ({
+/** Mostly isolates, pauses or crashes the leader, often for long enough that another node replaces it. */
+const drawLeaderMix = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix => ({
   kinds: [isolate, crash, rng.oneOf([isolate, crash, pause])],
-  everyMillis: rng.oneOf([300, 600, 1_200]),
-  lengths: [[1, rng.oneOf([1_000, 2_000])]],
-  victim: drawVictims(rng, nodes, 0.75)
+  meanGapMillis: rng.oneOf([300, 600, 1_200]),
+  durations: [[1, rng.oneOf([1_000, 2_000])]],
+  victim: victimDrawer(rng, nodes, 0.75)
 })
 
-const drawSwarm = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix => {
-  const variety = rng.oneOf([0.1, 0.35])
+/** A random subset of `faultKinds`, which may be empty. */
+const drawSwarmMix = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix => {
+  const shareOfKinds = rng.oneOf([0.1, 0.35])
   return {
-    kinds: faultKinds.filter(() => rng.happens(variety)),
-    everyMillis: rng.oneOf([200, 500, 1_000, 2_000]),
-    lengths: rng.oneOf([[short], [middle], [long], [short, middle, long]]),
-    victim: drawVictims(rng, nodes, rng.oneOf([0, 0.5, 0.9]))
+    kinds: faultKinds.filter(() => rng.happens(shareOfKinds)),
+    meanGapMillis: rng.oneOf([200, 500, 1_000, 2_000]),
+    durations: rng.oneOf([[short], [medium], [long], [short, medium, long]]),
+    victim: victimDrawer(rng, nodes, rng.oneOf([0, 0.5, 0.9]))
   }
 }
 
-const drawVictims =
+/** With the probability `leaderShare`, the victim is whichever node leads when the fault begins. */
+const victimDrawer =
   (rng: Rng, nodes: ReadonlyArray<NodeId>, leaderShare: number): FaultMix["victim"] =>
   () =>
     rng.happens(leaderShare) ? "leader" : rng.oneOf(nodes)
 
+// Ranges for the duration of a fault, in milliseconds: far below, around and above the default election
+// timeout.
 const short = [1, 50] as const
-const middle = [50, 800] as const
+const medium = [50, 800] as const
 const long = [600, 4_000] as const
 
 const drawFaults = (
@@ -218,20 +266,19 @@ const drawFaults = (
   nodes: ReadonlyArray<NodeId>,
   durationMillis: number
 ): Array<ScheduledFault> => {
-  const { kinds, everyMillis, lengths, victim } = drawFaultMix(rng, nodes)
+  const { kinds, meanGapMillis, durations, victim } = drawFaultMix(rng, nodes)
   const faults: Array<ScheduledFault> = []
   if (kinds.length === 0) return faults
-  // The first second is usually needed for the first election.
-  for (let at = rng.within([0, 1_500]); at < durationMillis; at += rng.within([1, 2 * everyMillis])) {
-    faults.push({
-      atMillis: at,
-      forMillis: rng.within(rng.oneOf(lengths)),
-      fault: rng.oneOf(kinds)(rng, nodes, victim)
-    })
+  // The first election usually needs the first second, so the first fault may come before or after it.
+  for (let at = rng.within([0, 1_500]); at < durationMillis; at += rng.within([1, 2 * meanGapMillis])) {
+    const forMillis = rng.within(rng.oneOf(durations))
+    const drawFault = rng.oneOf(kinds)
+    faults.push({ atMillis: at, forMillis, fault: drawFault(rng, nodes, victim) })
   }
   return faults
 }
 
+/** Draws one fault of a particular kind. `Plan.Fault` describes the kinds. */
 type FaultKind = (rng: Rng, nodes: ReadonlyArray<NodeId>, victim: () => Victim) => Fault
 
 const isolate: FaultKind = (_rng, _nodes, victim) => ({ _tag: "Isolate", node: victim() })
@@ -277,16 +324,20 @@ const faultKinds: ReadonlyArray<FaultKind> = [
   () => ({ _tag: "Storm" })
 ]
 
+/** The sides of a partition. Each node is put on one of two or three sides, so all may end up on the same. */
 const drawGroups = (rng: Rng, nodes: ReadonlyArray<NodeId>): ReadonlyArray<ReadonlyArray<NodeId>> => {
   const groups: [Array<NodeId>, Array<NodeId>, Array<NodeId>] = [[], [], []]
-  const count = rng.within([2, 3])
-  for (const node of nodes) groups[rng.within([0, count - 1])]!.push(node)
+  const groupCount = rng.within([2, 3])
+  for (const node of nodes) groups[rng.within([0, groupCount - 1])]!.push(node)
   return groups.filter((group) => group.length > 0)
 }
 
+// --- no faults -----------------------------------------------------------------------------------------
+
 /**
- * A plan without faults: links take a millisecond, disks are fast, clocks agree. Only the clients' requests
- * depend on the seed. It shows how fast the simulation itself is.
+ * A plan without faults: links take a millisecond, disks are fast, and clocks agree. Only the clients'
+ * requests depend on the seed. Its run shows how fast the simulation itself is, and mild plans and tests add
+ * their own faults to it.
  */
 export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
   seed,
@@ -327,28 +378,33 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
 const hourMillis = 3_600_000
 
 /**
- * Sets the clocks of one or more nodes so wrong that voters refuse candidates. Half of them are never
- * corrected, and the cluster must recover all the same.
+ * Makes the wall clocks of one or more nodes so wrong that voters refuse candidates because of their clocks.
+ * Half of the wrong clocks are never corrected, and the cluster must recover all the same.
  */
 const withWrongClocks = (plan: Plan, { wrongClocks }: Bounds): Plan => {
   const rng = makeRng(`${plan.seed}/clocks`)
+  // This is drawn even if the bounds decide, so that they don't affect the later draws.
   const isDrawn = rng.happens(0.1)
   if (!(wrongClocks ?? isDrawn)) return plan
-  const first = rng.within([0, plan.size - 1])
-  const jumps = namesOf(plan.size)
-    .filter((_, at) => at === first || rng.happens(0.25))
-    .flatMap((node) => {
-      const jump = (atMillis: number, byMillis: number): ScheduledFault => ({
-        atMillis,
-        forMillis: 0,
-        fault: { _tag: "ClockJump", node, byMillis }
-      })
-      const byMillis = rng.oneOf([-24, 1, 365 * 24, 365 * 24]) * hourMillis
-      const atMillis = rng.happens(0.5) ? 0 : rng.within([0, plan.durationMillis])
-      const correction = jump(rng.within([atMillis, plan.durationMillis]), -byMillis)
-      return rng.happens(0.5) ? [jump(atMillis, byMillis), correction] : [jump(atMillis, byMillis)]
+  const jumps = drawSomeNodes(rng, plan.size, 0.25).flatMap((node) => {
+    const jump = (atMillis: number, byMillis: number): ScheduledFault => ({
+      atMillis,
+      forMillis: 0,
+      fault: { _tag: "ClockJump", node, byMillis }
     })
+    // A day behind, an hour ahead, or a year ahead.
+    const byMillis = rng.oneOf([-24, 1, 365 * 24, 365 * 24]) * hourMillis
+    const atMillis = rng.happens(0.5) ? 0 : rng.within([0, plan.durationMillis])
+    const correction = jump(rng.within([atMillis, plan.durationMillis]), -byMillis)
+    return rng.happens(0.5) ? [jump(atMillis, byMillis), correction] : [jump(atMillis, byMillis)]
+  })
   return withFaults(plan, jumps)
+}
+
+/** One random node, and each of the others with the probability `shareOfOthers`. */
+const drawSomeNodes = (rng: Rng, size: number, shareOfOthers: number): ReadonlyArray<NodeId> => {
+  const chosenPosition = rng.within([0, size - 1])
+  return namesOf(size).filter((_, position) => position === chosenPosition || rng.happens(shareOfOthers))
 }
 
 // --- faulty peers --------------------------------------------------------------------------------------
@@ -360,57 +416,60 @@ const withWrongClocks = (plan: Plan, { wrongClocks }: Bounds): Plan => {
 const withFaultyPeers = (plan: Plan): Plan => {
   const rng = makeRng(`${plan.seed}/outsiders`)
   if (!rng.happens(0.2)) return plan
-  const messages: Array<ScheduledFault> = []
+  const bursts: Array<ScheduledFault> = []
   for (let at = rng.within([0, 2_000]); at < plan.durationMillis; at += rng.within([100, 4_000])) {
     const to = rng.happens(0.4) ? "leader" : NodeId.make(`n${rng.within([1, plan.size])}`)
     const fault = { _tag: "Outsider", to, seed: rng.within([0, 1_000_000]) } as const
-    messages.push({ atMillis: at, forMillis: rng.within([10, 1_000]), fault })
+    bursts.push({ atMillis: at, forMillis: rng.within([10, 1_000]), fault })
   }
-  return withFaults(plan, messages)
+  return withFaults(plan, bursts)
 }
 
 // --- restarts with other data --------------------------------------------------------------------------
 
 /**
- * In a fifth of the runs each, adds restarts of a node whose options name different members than its log, and
- * restarts with an empty disk. Half of the replaced disks come back.
+ * Adds two kinds of restarts, each to a fifth of the runs: with options that name different members than the
+ * node's log, and with an empty disk.
  */
 const withRestarts = (plan: Plan): Plan => {
   const nodes = namesOf(plan.size)
-  const restarts = [
-    ...drawRestarts(plan, "members", (rng) => ({
-      _tag: "OtherMembers",
-      node: rng.happens(0.4) ? "leader" : NodeId.make(`n${rng.within([1, plan.size])}`),
-      members: nodes.filter(() => rng.happens(0.5))
-    })),
-    ...drawRestarts(plan, "wipes", (rng) => {
-      // Usually one disk. Sometimes a majority, after which there can be no leader.
-      const share = rng.happens(0.1) ? 0.7 : 0
-      const first = rng.within([0, plan.size - 1])
-      return { _tag: "Wipe", nodes: nodes.filter((_, at) => at === first || rng.happens(share)) }
-    }).flatMap((wipe) => [wipe, ...drawOldDisks(plan, wipe)])
-  ]
-  return withFaults(plan, restarts)
+  const otherMemberRestarts = drawRestarts(plan, "members", (rng) => ({
+    _tag: "OtherMembers",
+    node: rng.happens(0.4) ? "leader" : NodeId.make(`n${rng.within([1, plan.size])}`),
+    members: nodes.filter(() => rng.happens(0.5))
+  }))
+  const wipes = drawRestarts(plan, "wipes", (rng) => {
+    // Usually one disk is wiped. Sometimes a majority is, after which there can be no leader.
+    const shareOfOthers = rng.happens(0.1) ? 0.7 : 0
+    return { _tag: "Wipe", nodes: drawSomeNodes(rng, plan.size, shareOfOthers) }
+  })
+  return withFaults(plan, [
+    ...otherMemberRestarts,
+    ...wipes.flatMap((wipe) => [wipe, ...drawOldDisks(plan, wipe)])
+  ])
 }
 
+/** After half of the wipes, the nodes get their previous disks back, within two seconds of their restart. */
 const drawOldDisks = (
   plan: Plan,
   { atMillis, fault, forMillis }: ScheduledFault
 ): ReadonlyArray<ScheduledFault> => {
   const rng = makeRng(`${plan.seed}/old disks/${atMillis}`)
-  return (fault._tag === "Wipe" && rng.happens(0.5) ? fault.nodes : []).map((node) => ({
+  if (fault._tag !== "Wipe" || !rng.happens(0.5)) return []
+  return fault.nodes.map((node) => ({
     atMillis: Math.min(atMillis + forMillis + rng.within([1, 2_000]), plan.durationMillis),
     forMillis: rng.within([1, 300]),
     fault: { _tag: "OldDisk", node }
   }))
 }
 
+/** In a fifth of the runs, schedules a fault from `drawFault` every few seconds. Otherwise returns none. */
 const drawRestarts = (
   plan: Plan,
-  what: string,
+  seedSuffix: string,
   drawFault: (rng: Rng) => Fault
 ): ReadonlyArray<ScheduledFault> => {
-  const rng = makeRng(`${plan.seed}/${what}`)
+  const rng = makeRng(`${plan.seed}/${seedSuffix}`)
   const faults: Array<ScheduledFault> = []
   if (!rng.happens(0.2)) return faults
   for (let at = rng.within([500, 3_000]); at < plan.durationMillis; at += rng.within([500, 5_000])) {
