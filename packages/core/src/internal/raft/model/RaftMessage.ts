@@ -211,7 +211,7 @@ export type TransferKind = "Manual" | "Drain" | "Automatic"
 /**
  * The leader asks a follower to start an election immediately (thesis, section 3.10). The optional fields
  * tell the follower the {@link TransferKind}. If both are absent, the transfer counts as a `Drain`. A leader
- * that has no preferred leaders sends neither, and earlier releases neither send nor read them.
+ * that has no preferred leaders sends neither.
  */
 export const TimeoutNow = Schema.TaggedStruct("TimeoutNow", {
   term: Term,
