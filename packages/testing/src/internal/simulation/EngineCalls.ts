@@ -1,6 +1,7 @@
 /**
- * The calls that the storage engines of a simulated cluster are in. Faults aim at them, and the summary
- * counts the crashes that hit one.
+ * Tracks the calls that nodes make to their storage engine, which is the user's `OnDiskStateMachine`.
+ * `ServiceSimulation` makes one tracker for each cluster. The fault `CrashInCall` uses it to crash a node in
+ * the middle of a call, and the run's summary shows how many calls there were, and how many a crash has hit.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Deferred from "effect/Deferred"
@@ -16,34 +17,42 @@ const crashCounters = {
   install: "crashesInInstall"
 } as const satisfies Record<EngineCall, keyof Counters>
 
+/** The counters of calls that have begun. Calls of `apply` are not counted. */
 const callCounters: Partial<Record<EngineCall, keyof Counters>> = {
   flush: "statesFlushed",
   export: "statesCopied",
   install: "statesInstalled"
 }
 
+interface RunningCall {
+  readonly nodeId: NodeId
+  readonly call: EngineCall
+}
+
 export const make = (counters: Counters) => {
-  const running = new Set<{ readonly nodeId: NodeId; readonly call: EngineCall }>()
+  /** The calls that have begun, and have neither ended nor been hit by a crash. */
+  const running = new Set<RunningCall>()
+  /** For each kind of call that a fault is waiting for, a Deferred that gets the next node to begin one. */
   const awaited = new Map<EngineCall, Deferred.Deferred<NodeId>>()
 
-  const begin = (nodeId: NodeId, call: EngineCall) => {
-    const begun = { nodeId, call }
-    running.add(begun)
-    const next = awaited.get(call)
+  const begin = (nodeId: NodeId, call: EngineCall): RunningCall => {
+    const runningCall = { nodeId, call }
+    running.add(runningCall)
+    const nextCaller = awaited.get(call)
     awaited.delete(call)
-    if (next !== undefined) Deferred.doneUnsafe(next, Effect.succeed(nodeId))
+    if (nextCaller !== undefined) Deferred.doneUnsafe(nextCaller, Effect.succeed(nodeId))
     const counter = callCounters[call]
     if (counter !== undefined) counters[counter] += 1
-    return begun
+    return runningCall
   }
 
   return {
-    /** For `OnDiskCluster.make`. */
+    /** The option `onCall` of `OnDiskCluster.make`. The call counts as running until the Scope closes. */
     onCall: (nodeId: NodeId, call: EngineCall) =>
       Effect.asVoid(
         Effect.acquireRelease(
           Effect.sync(() => begin(nodeId, call)),
-          (begun) => Effect.sync(() => running.delete(begun))
+          (runningCall) => Effect.sync(() => running.delete(runningCall))
         )
       ),
 
@@ -54,12 +63,16 @@ export const make = (counters: Counters) => {
         return Deferred.await(awaited.get(call)!)
       }),
 
+    /** Wraps a disk, so that a crash of a node is counted once for each call that the node is in. */
     countCrashes: (disk: FaultyDisk): FaultyDisk => ({
       ...disk,
       crash: (owner, fate) =>
         Effect.suspend(() => {
-          for (const each of running)
-            if (each.nodeId === owner.nodeId && running.delete(each)) counters[crashCounters[each.call]] += 1
+          for (const runningCall of running) {
+            if (runningCall.nodeId !== owner.nodeId) continue
+            running.delete(runningCall)
+            counters[crashCounters[runningCall.call]] += 1
+          }
           return disk.crash(owner, fate)
         })
     })

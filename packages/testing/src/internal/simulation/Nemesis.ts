@@ -1,4 +1,12 @@
-/** Injects the faults of a plan at their times, and ends each after its duration. */
+/**
+ * The _nemesis_, as Jepsen calls it, is the part of a simulation that injects faults. {@link run} begins each
+ * fault of a plan at its time, and ends it after its duration. `Plan.ts` describes what each fault does.
+ * Faults may overlap, even on one node. A fault that is not possible at its time, such as the restart of a
+ * node that is down, is skipped. Afterwards, {@link healAll} lets the cluster recover.
+ *
+ * If a node fails to start after a fault, the start is retried if the disk was the cause. Any other error
+ * fails the run.
+ */
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Schedule from "effect/Schedule"
@@ -16,34 +24,40 @@ import * as FaultyPeer from "./FaultyPeer.ts"
 import type { Callers, Fault, FaultOf, ScheduledFault, Victim } from "./Plan.ts"
 import type { Stores } from "./Stores.ts"
 
+/** What an operator can ask of a node. */
 export type Operated = Pick<RaftNode.RaftNode["Service"], "changeMembership" | "transferLeadership">
 
-/** What the faults can affect. */
+/** A simulated cluster, with everything that the faults can affect. `SimulatedCluster.start` makes one. */
 export interface Target {
   readonly cluster: AnyNodes<unknown>
-  /** The operations of an operator at a node. */
+  /** The node's API for an operator. */
   readonly operate: (nodeId: NodeId) => Operated
   /** The first members of the cluster. */
   readonly bootstrapMembers: ReadonlyArray<NodeId>
   readonly processOf: (nodeId: NodeId) => NodeProcess
-  /** The duration of a write without a fault. */
+  /** The duration of a write to the node's disk when no fault slows it down. */
   readonly diskMillisOf: (nodeId: NodeId) => number
+  /** Sets whether the clients skip the pauses between their operations. */
   readonly setStorm: (isOn: boolean) => void
   /** Sets the members in a node's options for its next start; `undefined` restores the original ones. */
   readonly setMembers: (nodeId: NodeId, members: ReadonlyArray<string> | undefined) => void
+  /** Knows which disks each node has had. */
   readonly stores: Stores
   /**
-   * Whether somebody makes a node a voter again when it has a different disk. Otherwise the nodes have the
-   * autopilot.
+   * Whether an operator makes a node a voter again after its disk was replaced. If not, the nodes run the
+   * autopilot, which does that.
    */
   readonly hasOperator: boolean
   /**
-   * Takes a backup at a node, as soon as that is possible. Only state machines have backups and load spikes.
+   * Takes a backup at a node, as soon as that is possible. A simulation of a service lacks this and `call`,
+   * and skips the faults that need them.
    */
   readonly backUp?: (nodeId: NodeId) => Effect.Effect<void>
+  /** Runs the extra callers of a fault for `millis`, and then waits for their last calls. */
   readonly call?: (callers: Callers, millis: number) => Effect.Effect<void>
   /**
-   * Is told of a fault and its nodes when it begins. The result is called when it has ended.
+   * Called when a fault begins, with the nodes that it affects. If it returns a function, that is called when
+   * the fault has ended.
    */
   readonly onFault?: ((fault: Fault, nodes: ReadonlyArray<NodeId>) => (() => unknown) | undefined) | undefined
   /** Waits until a node begins this call of its storage engine, if the nodes have one. */
@@ -51,7 +65,7 @@ export interface Target {
   readonly counters: Counters
 }
 
-/** Runs the schedule to its end. */
+/** Injects the faults, each in a fiber of its own, and returns when the last one has ended. */
 export const run = (
   target: Target,
   faults: ReadonlyArray<ScheduledFault>
@@ -60,35 +74,49 @@ export const run = (
     faults,
     (scheduled) =>
       Effect.delay(
-        Effect.suspend(() => injectWithNotes(target, scheduled)),
+        Effect.suspend(() => injectAndReport(target, scheduled)),
         scheduled.atMillis
       ),
     { concurrency: "unbounded", discard: true }
   )
 
-const injectWithNotes = (target: Target, { fault, forMillis, groupId }: ScheduledFault) => {
+/**
+ * Injects a fault if that is possible now, and reports its beginning and end to the trace and to `onFault`.
+ */
+const injectAndReport = (target: Target, { fault, forMillis, groupId }: ScheduledFault) => {
   const { addressOf, testbed } = target.cluster
-  const node = "node" in fault && fault.node !== "all" ? find(target.cluster, fault.node) : undefined
-  const injected = inject(target, fault, node, forMillis)
-  if (injected === undefined) return Effect.void
+  const victim =
+    "node" in fault && fault.node !== "all" ? resolveVictim(target.cluster, fault.node) : undefined
+  const injection = inject(target, fault, victim, forMillis)
+  if (injection === undefined) return Effect.void
   const describe = () => {
-    const { _tag, ...fields } = node === undefined ? fault : { ...fault, node: addressOf(node) }
-    const group = node === undefined && groupId !== undefined ? [`group=${groupId}`] : []
+    const { _tag, ...fields } = victim === undefined ? fault : { ...fault, node: addressOf(victim) }
+    // The address of a victim includes its group already.
+    const group = victim === undefined && groupId !== undefined ? [`group=${groupId}`] : []
     const details = Object.entries(fields).map(
       ([name, value]) => `${name}=${JSON.stringify(value).replaceAll('"', "")}`
     )
     return [_tag, ...group, ...details].join(" ")
   }
   testbed.trace.note("fault", describe)
-  const ends = fault._tag === "OneWay" && [fault.from, fault.to].map((end) => find(target.cluster, end))
-  const onEnd = target.onFault?.(fault, ends || (node === undefined ? target.cluster.nodeIds : [node]))
-  return Effect.map(injected, () => {
+  const onEnd = target.onFault?.(fault, affectedNodes(target.cluster, fault, victim))
+  return Effect.map(injection, () => {
     onEnd?.()
     if (forMillis > 0) testbed.trace.note("fault", () => `end of ${describe()}`)
   })
 }
 
-/** Ends all faults and starts all stopped nodes. */
+/** The nodes to report to `onFault`: both ends of a `OneWay`, or else the victim, or else all nodes. */
+const affectedNodes = (
+  cluster: Target["cluster"],
+  fault: Fault,
+  victim: NodeId | undefined
+): ReadonlyArray<NodeId> => {
+  if (fault._tag === "OneWay") return [resolveVictim(cluster, fault.from), resolveVictim(cluster, fault.to)]
+  return victim === undefined ? cluster.nodeIds : [victim]
+}
+
+/** Ends all faults, restarts the nodes that have stopped, and makes the network reliable. */
 export const healAll = (target: Target): Effect.Effect<void, RaftNode.StartError> =>
   Effect.gen(function* () {
     const { cluster, setStorm } = target
@@ -103,8 +131,8 @@ export const healAll = (target: Target): Effect.Effect<void, RaftNode.StartError
   })
 
 /**
- * Resumes paused nodes, and repairs handlers and disks. A node that is paused or waits for its disk cannot be
- * stopped.
+ * Resumes paused nodes, makes their handlers fast again, and repairs their disks. A run that fails must call
+ * this too, because a node that is paused or waits for its disk cannot be stopped.
  */
 export const resumeAll = ({ cluster, processOf }: Target): Effect.Effect<void> =>
   Effect.forEach(
@@ -118,6 +146,7 @@ export const resumeAll = ({ cluster, processOf }: Target): Effect.Effect<void> =
     { discard: true }
   )
 
+/** Stops a node in an orderly way, runs `whileDown`, and starts the node again. */
 const restart = (cluster: Target["cluster"], nodeId: NodeId, whileDown: Effect.Effect<void>) =>
   Effect.gen(function* () {
     yield* cluster.stop(nodeId)
@@ -125,7 +154,10 @@ const restart = (cluster: Target["cluster"], nodeId: NodeId, whileDown: Effect.E
     yield* startIfDown(cluster, nodeId)
   })
 
-/** Like a process supervisor: repeats a start that failed because of the disk or a power failure. */
+/**
+ * Starts a node, unless an overlapping fault has already done so. Like a process supervisor, it repeats a
+ * start that has failed because of the disk or a power failure.
+ */
 const startIfDown = (cluster: Target["cluster"], nodeId: NodeId) =>
   Effect.suspend(() => (cluster.isUp(nodeId) ? Effect.void : cluster.start(nodeId))).pipe(
     Effect.retry({ while: isDiskError, schedule: Schedule.spaced(retryStartMillis) })
@@ -136,6 +168,9 @@ const retryStartMillis = 10
 const isDiskError = (error: RaftNode.StartError): boolean =>
   error._tag === "StorageError" && error.reason._tag === "IoFailed"
 
+/**
+ * Cuts a node's power, runs `whileDown`, and starts the node again. Does nothing if the node is down already.
+ */
 const crash = (
   cluster: Target["cluster"],
   nodeId: NodeId,
@@ -163,7 +198,14 @@ const crashInCall = Effect.fnUntraced(function* (
   yield* crash(cluster, caller.value, keepsUnsynced, whileDown)
 })
 
-/** Returns `undefined` if the fault is not possible now. `victim` is the node that the fault names. */
+/**
+ * Returns the Effect that runs a fault from its beginning to its end, or `undefined` if the fault is not
+ * possible now. Run the Effect at once, because this function already looks at the cluster and counts the
+ * fault.
+ *
+ * `victim` is the node to which the fault's field `node` refers. It is `undefined` if that is "all", or if
+ * the fault has no such field.
+ */
 const inject = (
   target: Target,
   fault: Fault,
@@ -171,85 +213,86 @@ const inject = (
   forMillis: number
 ): Effect.Effect<void, RaftNode.StartError> | undefined => {
   const { cluster, counters, diskMillisOf, processOf, setStorm } = target
-  const time = Effect.sleep(forMillis)
+  const awaitEnd = Effect.sleep(forMillis)
   const { network, disk, ownerOf } = cluster
   const during = (begin: Effect.Effect<void>, end: Effect.Effect<void>) =>
-    begin.pipe(Effect.andThen(time), Effect.andThen(end))
-  const between = (begin: () => void, end: () => void) => during(Effect.sync(begin), Effect.sync(end))
+    begin.pipe(Effect.andThen(awaitEnd), Effect.andThen(end))
+  const duringSync = (begin: () => void, end: () => void) => during(Effect.sync(begin), Effect.sync(end))
+  // A fault that uses `node` always has a victim, so the default only satisfies the type checker.
   const node = victim ?? cluster.nodeIds[0]!
   const nodes = victim === undefined ? cluster.nodeIds : [victim]
   const forEachNode = (change: (nodeId: NodeId) => Effect.Effect<void>) =>
     Effect.forEach(nodes, change, { discard: true })
   switch (fault._tag) {
     case "Partition":
-      return between(
+      return duringSync(
         () => network.partition(fault.groups),
         () => network.partition([cluster.nodeIds])
       )
     case "OneWay": {
-      const direction = { from: find(cluster, fault.from), to: find(cluster, fault.to) }
-      return between(
+      const direction = { from: resolveVictim(cluster, fault.from), to: resolveVictim(cluster, fault.to) }
+      return duringSync(
         () => network.cut(direction),
         () => network.repair(direction)
       )
     }
     case "Isolate": {
-      const links = cluster.nodeIds.flatMap((peer) => [
-        { from: node, to: peer },
-        { from: peer, to: node }
-      ])
-      return between(
-        () => (fault.onlyFromPeers ? links.forEach(network.cut) : network.isolate(node)),
-        () => (fault.onlyFromPeers ? links.forEach(network.repair) : network.rejoin(node))
+      if (!fault.onlyFromPeers)
+        return duringSync(
+          () => network.isolate(node),
+          () => network.rejoin(node)
+        )
+      const links = cluster.nodeIds.flatMap((peer) => bothDirections(node, peer))
+      return duringSync(
+        () => links.forEach(network.cut),
+        () => links.forEach(network.repair)
       )
     }
     case "Flap":
-      return flap(network, fault, time)
+      return flap(network, fault, awaitEnd)
     case "SlowLink": {
       const { bytesPerSecond, delayMillis, one, other } = fault
       const delay = [delayMillis, delayMillis] as const
       const settings = { bytesPerSecond, requestDelayMillis: delay, replyDelayMillis: delay }
-      const both = [
-        { from: one, to: other },
-        { from: other, to: one }
-      ]
-      return Effect.sync(() => both.forEach((direction) => network.configureLink(direction, settings)))
+      return Effect.sync(() =>
+        bothDirections(one, other).forEach((direction) => network.configureLink(direction, settings))
+      )
     }
     case "Crash":
-      return crash(cluster, node, fault.keepsUnsynced, time)
+      return crash(cluster, node, fault.keepsUnsynced, awaitEnd)
     case "CrashInCall":
-      return crashInCall(target, fault, time)
+      return crashInCall(target, fault, awaitEnd)
     case "Blackout":
-      return Effect.forEach(cluster.nodeIds, (nodeId) => crash(cluster, nodeId, false, time), {
+      return Effect.forEach(cluster.nodeIds, (nodeId) => crash(cluster, nodeId, false, awaitEnd), {
         concurrency: "unbounded",
         discard: true
       })
     case "Restart":
-      return cluster.isUp(node) ? restart(cluster, node, time) : undefined
+      return cluster.isUp(node) ? restart(cluster, node, awaitEnd) : undefined
     case "OtherMembers":
-      // Before its cluster is created a node needs the right options.
+      // Until its cluster is created, a node takes the members from its options, so those must be right.
       if (!cluster.isUp(node) || !cluster.state(node).hasCluster) return undefined
       target.setMembers(node, [node, ...fault.members, "stranger"])
-      return restart(cluster, node, time)
+      return restart(cluster, node, awaitEnd)
     case "Wipe":
       if (!mayWipe(target, fault.nodes)) return undefined
       counters.wipedDisks += fault.nodes.length
       return Effect.forEach(
         fault.nodes,
-        (nodeId) => replaceDisk(target, target.stores.makeEmptyDisk(nodeId), time),
+        (nodeId) => replaceDisk(target, target.stores.makeEmptyDisk(nodeId), awaitEnd),
         { concurrency: "unbounded", discard: true }
       )
     case "OldDisk": {
-      const old = target.stores.disksOf(node).findLast((owner) => owner !== ownerOf(node))
-      if (old === undefined || !isRunningFreely(target, node)) return undefined
+      const oldDisk = target.stores.disksOf(node).findLast((owner) => owner !== ownerOf(node))
+      if (oldDisk === undefined || !isRunningFreely(target, node)) return undefined
       counters.oldDisks += 1
-      return replaceDisk(target, old, time)
+      return replaceDisk(target, oldDisk, awaitEnd)
     }
     case "Pause":
       counters.pauses += 1
       return pause(processOf(node), forMillis)
     case "Stall":
-      return between(
+      return duringSync(
         () => processOf(node).stall(),
         () => processOf(node).resume()
       )
@@ -257,14 +300,18 @@ const inject = (
       counters.commonPauses += 1
       return Effect.forEach(
         cluster.nodeIds,
-        (nodeId, at) => pause(processOf(nodeId), forMillis + (fault.laterMillis[at] ?? 0)),
+        (nodeId, index) => pause(processOf(nodeId), forMillis + (fault.laterMillis[index] ?? 0)),
         { concurrency: "unbounded", discard: true }
       )
-    case "SlowHandler":
-      return between(
-        () => nodes.forEach((nodeId) => (processOf(nodeId).handlerMillis = fault.handlerMillis)),
-        () => nodes.forEach((nodeId) => (processOf(nodeId).handlerMillis = 0))
+    case "SlowHandler": {
+      const setHandlerMillis = (millis: number) => {
+        for (const nodeId of nodes) processOf(nodeId).handlerMillis = millis
+      }
+      return duringSync(
+        () => setHandlerMillis(fault.handlerMillis),
+        () => setHandlerMillis(0)
       )
+    }
     case "LoadSpike":
     case "Workers":
     case "Holders":
@@ -280,28 +327,35 @@ const inject = (
     case "FailingWrite":
       return Effect.gen(function* () {
         yield* disk.failNextWrite(ownerOf(node), fault.keepsUnsynced ? "Kept" : "Lost")
-        yield* time
+        yield* awaitEnd
+        // A node that has stopped itself still counts as up. If it is down, another fault has stopped it, and
+        // will start it.
         if (cluster.isUp(node)) yield* restart(cluster, node, Effect.void)
       })
     case "ClockJump":
       return Effect.sync(() => processOf(node).clock.jump(fault.byMillis))
     case "ChangeMembership":
-      return atLeader(target, (node) => node.changeMembership(fault.change))
+      return askLeader(target, (leader) => leader.changeMembership(fault.change))
     case "Transfer":
-      return atLeader(target, (node) =>
-        node.transferLeadership(fault.to === null ? undefined : { to: fault.to })
+      return askLeader(target, (leader) =>
+        leader.transferLeadership(fault.to === null ? undefined : { to: fault.to })
       )
     case "Backup":
-      return target.backUp && Effect.raceFirst(target.backUp(node), time)
+      return target.backUp && Effect.raceFirst(target.backUp(node), awaitEnd)
     case "Storm":
-      return between(
+      return duringSync(
         () => setStorm(true),
         () => setStorm(false)
       )
     case "Outsider":
-      return sendFromFaultyPeer(cluster, fault, time)
+      return sendFromFaultyPeer(cluster, fault, awaitEnd)
   }
 }
+
+const bothDirections = (one: NodeId, other: NodeId) => [
+  { from: one, to: other },
+  { from: other, to: one }
+]
 
 const pause = (process: NodeProcess, millis: number) =>
   Effect.gen(function* () {
@@ -311,30 +365,39 @@ const pause = (process: NodeProcess, millis: number) =>
   })
 
 /**
- * A process that is held up, or is starting, would stop only later, and could use its disk after that counts
- * as gone.
+ * Whether a node can be killed at once, as it must be before its disk is replaced. A process that is held up
+ * or still starting would stop only later, and could use its old disk when that already counts as gone.
  */
 const isRunningFreely = ({ cluster, processOf }: Target, nodeId: NodeId): boolean =>
   cluster.isRunning(nodeId) && !processOf(nodeId).isHeldUp
 
 /**
- * Whether the cluster must stay the only one after the loss of these disks
- * (docs/decisions/cluster-identity.md): all its bootstrap members have known that it was created, and one of
- * them keeps its data. With the autopilot, a sole bootstrap member listens before it creates a cluster, so it
- * is enough that a peer keeps its data, and dials it.
+ * Whether these disks can be wiped without the risk of a second cluster. Bootstrap members that have all lost
+ * their data may create a new cluster, which is a known limit and not a bug
+ * (docs/decisions/cluster-identity.md). So all bootstrap members must have known that the cluster was
+ * created, and one of them must keep its data and be running.
+ *
+ * With the autopilot, a sole bootstrap member listens for peers before it creates a cluster. Then it is
+ * enough that any running node keeps its data, because that node dials it.
  */
 const mayWipe = (target: Target, nodes: ReadonlyArray<NodeId>): boolean => {
   const { bootstrapMembers, cluster, hasOperator, stores } = target
   const keepsData = (nodeId: NodeId) =>
     !nodes.includes(nodeId) && stores.hasData(nodeId) && cluster.isRunning(nodeId)
-  const listens = !hasOperator && bootstrapMembers.length === 1
+  const listensFirst = !hasOperator && bootstrapMembers.length === 1
+  const witnesses = listensFirst ? cluster.nodeIds : bootstrapMembers
   return (
     nodes.every((nodeId) => isRunningFreely(target, nodeId)) &&
     bootstrapMembers.every((nodeId) => stores.disksOf(nodeId).length > 0) &&
-    (listens ? cluster.nodeIds : bootstrapMembers).some(keepsData)
+    witnesses.some(keepsData)
   )
 }
 
+/**
+ * Kills the node that owns `disk`, and starts it with that disk after `whileDown`. A voter with a different
+ * disk is not counted until it has been demoted and promoted again, so an operator, if there is one, asks for
+ * that.
+ */
 const replaceDisk = (target: Target, disk: StoreOwner, whileDown: Effect.Effect<void>) =>
   Effect.gen(function* () {
     const { cluster, diskMillisOf, hasOperator, setMembers } = target
@@ -343,52 +406,57 @@ const replaceDisk = (target: Target, disk: StoreOwner, whileDown: Effect.Effect<
     // Another fault may have started the node as soon as it was down.
     if (cluster.isUp(nodeId)) return
     cluster.mount(disk)
+    // Undo `OtherMembers`, because a node with an empty disk takes the members from its options.
     setMembers(nodeId, undefined)
     yield* cluster.disk.repair(disk)
     yield* cluster.disk.setWriteLatency(disk, diskMillisOf(nodeId))
     yield* whileDown
     yield* startIfDown(cluster, nodeId)
     if (hasOperator)
-      yield* atLeader(target, (node) => node.changeMembership({ _tag: "Demote", nodeId, autoPromote: true }))
+      yield* askLeader(target, (leader) =>
+        leader.changeMembership({ _tag: "Demote", nodeId, autoPromote: true })
+      )
   })
 
-/** The cluster may refuse an operator's request or leave its outcome unknown. */
-const atLeader = (
+/**
+ * Makes an operator's request at the current leader, if there is one. Errors are ignored, because the cluster
+ * may refuse the request or leave its outcome unknown.
+ */
+const askLeader = (
   { cluster, operate }: Target,
-  ask: (node: Operated) => Effect.Effect<unknown, AnyRaftError>
+  ask: (leader: Operated) => Effect.Effect<unknown, AnyRaftError>
 ): Effect.Effect<void> => {
   const [leader] = cluster.leaders()
   return leader === undefined ? Effect.void : Effect.ignore(ask(operate(leader)))
 }
 
-/** If no node has the role, the fault affects the first node. */
-const find = ({ leaders, nodeIds }: Target["cluster"], victim: Victim): NodeId => {
+/** The node that a `Victim` means at this moment. If no node has the role, it is the first node. */
+const resolveVictim = ({ leaders, nodeIds }: Target["cluster"], victim: Victim): NodeId => {
   if (victim === "leader") return leaders()[0] ?? nodeIds[0]!
-  return victim === "follower"
-    ? (nodeIds.find((nodeId) => !leaders().includes(nodeId)) ?? nodeIds[0]!)
-    : victim
+  if (victim === "follower") return nodeIds.find((nodeId) => !leaders().includes(nodeId)) ?? nodeIds[0]!
+  return victim
 }
 
 /** Interval between two messages of a faulty peer. */
-const faultyPeerMillis = 5
+const faultyPeerIntervalMillis = 5
 
 const sendFromFaultyPeer = (
   cluster: Target["cluster"],
   { seed, to }: FaultOf<"Outsider">,
-  time: Effect.Effect<void>
+  awaitEnd: Effect.Effect<void>
 ): Effect.Effect<void> => {
   const rng = new Rng()
   rng.reset(seed, 0)
   const draw = (bound: number) => rng.within([0, bound - 1])
   const send = Effect.sync(() => {
-    const node = find(cluster, to)
-    // The faulty peer claims that the cluster is created, which must be true.
+    const node = resolveVictim(cluster, to)
+    // The faulty peer introduces itself as a member of the receiver's cluster, so that cluster must exist.
     if (cluster.isUp(node) && cluster.state(node).hasCluster)
       cluster.network.inject(FaultyPeer.id, node, FaultyPeer.message(draw, cluster.state(node)))
   })
   return Effect.gen(function* () {
-    const sending = yield* Effect.forkChild(Effect.forever(Effect.delay(send, faultyPeerMillis)))
-    yield* time
+    const sending = yield* Effect.forkChild(Effect.forever(Effect.delay(send, faultyPeerIntervalMillis)))
+    yield* awaitEnd
     yield* Fiber.interrupt(sending)
   })
 }
@@ -396,22 +464,19 @@ const sendFromFaultyPeer = (
 const flap = (
   network: Target["cluster"]["network"],
   { one, other, periodMillis }: FaultOf<"Flap">,
-  time: Effect.Effect<void>
+  awaitEnd: Effect.Effect<void>
 ): Effect.Effect<void> => {
-  const both = [
-    { from: one, to: other },
-    { from: other, to: one }
-  ]
+  const directions = bothDirections(one, other)
   const cycle = Effect.gen(function* () {
-    both.forEach(network.cut)
+    directions.forEach(network.cut)
     yield* Effect.sleep(periodMillis)
-    both.forEach(network.repair)
+    directions.forEach(network.repair)
     yield* Effect.sleep(periodMillis)
   })
   return Effect.gen(function* () {
     const flapping = yield* Effect.forkChild(Effect.forever(cycle))
-    yield* time
+    yield* awaitEnd
     yield* Fiber.interrupt(flapping)
-    both.forEach(network.repair)
+    directions.forEach(network.repair)
   })
 }

@@ -1,10 +1,11 @@
 /**
- * The process of a simulated node: an event loop that a pause or a slow handler can hold up, while the other
- * nodes go on.
+ * The process of a simulated node: an event loop that can be _held up_ while the other nodes go on. That
+ * happens during a pause, and while a slow handler runs. `SimulatedCluster` gives each node the clock and the
+ * scheduler of its process, and `Nemesis` injects the faults.
  *
  * While a process is held up, none of its fibers runs, none of its timers fires, and it neither sends nor
- * receives messages. Its monotonic clock keeps running. Afterwards it resumes as Node does: first the overdue
- * timers, then the messages, then the fibers.
+ * receives messages. Its monotonic clock keeps running. Afterwards it resumes as Node.js does: first the
+ * overdue timers, then the messages, then the fibers.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
@@ -18,7 +19,7 @@ import type { SetTimer } from "../time/Timers.ts"
 import type { MemoryNetwork } from "../network/MemoryNetwork.ts"
 import type { Counters } from "./Coverage.ts"
 
-/** The simulation around a process. */
+/** The simulation around a process. Its clock shows the true time, and is never held up. */
 export interface World {
   readonly clock: Clock.Clock
   readonly scheduler: Scheduler.Scheduler
@@ -29,16 +30,21 @@ export interface World {
 export class NodeProcess {
   readonly clock: NodeClock
   readonly scheduler: Scheduler.Scheduler
-  /** How long the handler of a command takes. */
+  /** How long the handler of a command takes. The fault `SlowHandler` sets it. */
   handlerMillis = 0
   private readonly nodeId: NodeId
   private readonly world: World
+  /** True from `pause` until `resume`. */
   private isPaused = false
-  private isBusy = false
-  /** Commands that were charged when this node evaluated them, and so are free when it applies them. */
-  private evaluated = 0
-  /** The tasks of fibers that became ready while the process was held up. */
-  private readonly held: Array<() => void> = []
+  /** True from the run of a slow handler until the simulation has reached the time at which it ends. */
+  private isInHandler = false
+  /**
+   * The number of commands for whose handlers this node has already spent the time, in `withSlowEvaluation`.
+   * So many commands take no time when it applies them.
+   */
+  private prepaidCommands = 0
+  /** The tasks of the fibers that have become ready while the process was held up. */
+  private readonly heldTasks: Array<() => void> = []
 
   constructor(nodeId: NodeId, world: World, driftPerMille: number) {
     this.nodeId = nodeId
@@ -50,47 +56,64 @@ export class NodeProcess {
       makeDispatcher: () => {
         const dispatcher = world.scheduler.makeDispatcher()
         return {
-          scheduleTask: (task, priority) =>
-            dispatcher.scheduleTask(() => (this.isHeldUp ? void this.held.push(task) : task()), priority),
+          scheduleTask: (task, priority) => dispatcher.scheduleTask(() => this.runOrHold(task), priority),
           flush: () => dispatcher.flush()
         }
       }
     }
   }
 
+  get isHeldUp(): boolean {
+    return this.isPaused || this.isInHandler
+  }
+
+  /** Holds up the whole process until `resume`. */
   pause(): void {
     this.isPaused = true
     this.stall()
   }
 
-  resume(): void {
-    this.isPaused = false
-    this.goOn()
+  /** Holds up timers and messages, but not the fibers. On its own, it doesn't count as `isHeldUp`. */
+  stall(): void {
+    this.clock.pause()
+    this.world.network().pause(this.nodeId)
   }
 
   /**
-   * Charges `handlerMillis` for each command that the node applies, at a point where the node measures that
-   * time.
+   * Ends a pause or a stall. If a slow handler is running, the process stays held up until that has ended.
+   */
+  resume(): void {
+    this.isPaused = false
+    this.releaseHeldWork()
+  }
+
+  /**
+   * Returns a tracer that spends `handlerMillis` for each command that the node applies. The node calls a
+   * tracer before it reads the clock at the end of an entry, so it counts that time as the handler's.
    */
   makeTracer(counters: Counters): RaftTrace.RaftTracer {
     return {
       onApplied: (entry, reply) => {
         if (this.handlerMillis === 0 || !hasRunHandler(entry, reply)) return
         counters.slowHandlers += 1
-        if (this.evaluated > 0) this.evaluated -= 1
-        else this.onHandlerRun()
+        if (this.prepaidCommands > 0) this.prepaidCommands -= 1
+        else this.spendHandlerTime()
       }
     }
   }
 
-  /** The leader of a SQL machine runs a handler before the command is in the log, so it is charged there. */
+  /**
+   * The leader of a SQL machine runs a handler before the command is in the log, which is called
+   * _evaluation_. This wraps such a state machine, so that the leader spends `handlerMillis` then, and not
+   * when it applies the command. Other state machines are returned as they are.
+   */
   withSlowEvaluation(machine: Machine): Machine {
     const { evaluation } = machine
     if (evaluation === undefined) return machine
     const capture: typeof evaluation.capture = (...args) => {
       if (this.handlerMillis > 0) {
-        this.evaluated += 1
-        this.onHandlerRun()
+        this.prepaidCommands += 1
+        this.spendHandlerTime()
       }
       return evaluation.capture(...args)
     }
@@ -98,60 +121,71 @@ export class NodeProcess {
   }
 
   /**
-   * A handler has just run. Synchronous code cannot wait for the simulation's clock, so the node's clock
-   * jumps ahead, and the process is held up until the simulation has reached that time.
+   * Simulates the duration of one handler. Synchronous code cannot wait for the simulation's clock, so the
+   * node's clock jumps ahead, and the process is held up until the simulation has reached that time.
    */
-  private onHandlerRun(): void {
+  private spendHandlerTime(): void {
     this.clock.runAhead(this.handlerMillis)
-    if (this.isBusy) return
-    this.isBusy = true
+    if (this.isInHandler) return
+    this.isInHandler = true
     this.stall()
-    this.awaitWorld()
+    this.endHandlerWhenDue()
   }
 
-  get isHeldUp(): boolean {
-    return this.isPaused || this.isBusy
-  }
-
-  private awaitWorld(): void {
+  /**
+   * Checks again after each timer, because more handlers of the same batch may have moved the clock further.
+   */
+  private endHandlerWhenDue(): void {
     const { aheadMillis } = this.clock
-    if (aheadMillis > 0) return this.world.setTimer(aheadMillis, () => this.awaitWorld())
-    this.isBusy = false
-    this.goOn()
+    if (aheadMillis > 0) return this.world.setTimer(aheadMillis, () => this.endHandlerWhenDue())
+    this.isInHandler = false
+    this.releaseHeldWork()
   }
 
-  /** Holds up timers and messages, but not the fibers. */
-  stall(): void {
-    this.clock.pause()
-    this.world.network().pause(this.nodeId)
+  private runOrHold(task: () => void): void {
+    if (this.isHeldUp) this.heldTasks.push(task)
+    else task()
   }
 
-  /** Each step may run a handler, which holds the process up again. */
-  private goOn(): void {
+  /**
+   * Releases the timers, the messages and the fibers, in that order. Any of them may run a slow handler,
+   * which holds the process up again, so `isHeldUp` is checked before each step.
+   */
+  private releaseHeldWork(): void {
     if (!this.isHeldUp) this.clock.resume()
     if (!this.isHeldUp) this.world.network().resume(this.nodeId)
-    while (!this.isHeldUp && this.held.length > 0) this.held.shift()!()
+    while (!this.isHeldUp && this.heldTasks.length > 0) {
+      const task = this.heldTasks.shift()!
+      task()
+    }
   }
 }
 
+/** Whether an entry counts as a handler's run: it is a command, and not a duplicate within a session. */
 const hasRunHandler = ({ kind }: LogEntry, reply: unknown): boolean => {
   const result = EntryResult.fromReply(reply)
   if (result._tag !== "SessionAnswer") return kind === "Command"
   return result.answer._tag === "Applied" && !result.answer.isRepeated
 }
 
+/** The wall clock starts far from 0, so that a jump back does not give a negative time. */
+const wallStartMillis = 1_000_000_000
+
 /**
- * A node's clock, derived from the simulation's clock. It runs slightly fast or slow, and its wall clock
- * jumps. A timer that becomes due during a pause fires after it.
+ * A node's clock, derived from the simulation's clock. It can run slightly fast or slow, its wall clock can
+ * jump, and it can run ahead for the duration of a handler. A timer that becomes due during a pause fires
+ * after it.
  */
 export class NodeClock implements Clock.Clock {
   private readonly world: Clock.Clock
   /** Seconds of this clock per second of the simulation. */
   private readonly rate: number
+  /** The sum of all jumps of the wall clock. */
   private wallOffsetMillis = 0
   /** The time of the simulation up to which this clock has run ahead. */
   private aheadUntilMillis = 0
-  private readonly running = Latch.makeUnsafe(true)
+  /** Closed from `pause` until `resume`. Each sleep waits for it at its end. */
+  private readonly timersMayFire = Latch.makeUnsafe(true)
 
   constructor(world: Clock.Clock, driftPerMille: number) {
     this.world = world
@@ -163,27 +197,31 @@ export class NodeClock implements Clock.Clock {
     this.wallOffsetMillis += byMillis
   }
 
-  /** Moves both clocks forward. They then stand still until the simulation's clock has caught up. */
+  /**
+   * Moves the wall clock and the monotonic clock forward. They then stand still until the simulation's clock
+   * has caught up.
+   */
   runAhead(millis: number): void {
     this.aheadUntilMillis = this.world.currentTimeMillisUnsafe() + this.aheadMillis + millis
   }
 
+  /** How long the simulation still needs to catch up with `runAhead`. */
   get aheadMillis(): number {
     return Math.max(0, this.aheadUntilMillis - this.world.currentTimeMillisUnsafe())
   }
 
+  /** Keeps timers from firing. The time itself goes on. */
   pause(): void {
-    this.running.closeUnsafe()
+    this.timersMayFire.closeUnsafe()
   }
 
   resume(): void {
-    this.running.openUnsafe()
+    this.timersMayFire.openUnsafe()
   }
 
   currentTimeMillisUnsafe(): number {
     const worldMillis = Math.max(this.world.currentTimeMillisUnsafe(), this.aheadUntilMillis)
-    // Starts far from 0, so that a jump back does not give a negative time.
-    return Math.round(1_000_000_000 + worldMillis * this.rate + this.wallOffsetMillis)
+    return Math.round(wallStartMillis + worldMillis * this.rate + this.wallOffsetMillis)
   }
 
   currentTimeNanosUnsafe(): bigint {
@@ -204,11 +242,12 @@ export class NodeClock implements Clock.Clock {
 
   sleep(duration: Duration.Duration): Effect.Effect<void> {
     const { aheadMillis, rate } = this
-    const slept = this.world.sleep(
+    // The sleep starts at this clock's time, which may be ahead, and its duration passes at this clock's
+    // rate.
+    const worldDuration =
       rate === 1 && aheadMillis === 0
         ? duration
         : Duration.millis(aheadMillis + Duration.toMillis(duration) / rate)
-    )
-    return Effect.andThen(slept, Latch.await(this.running))
+    return Effect.andThen(this.world.sleep(worldDuration), Latch.await(this.timersMayFire))
   }
 }

@@ -1,7 +1,16 @@
 /**
- * Keeps track of the nodes that can't be expected to serve, so that the checks of progress leave that time
- * out. A node is _down_ while a fault hits it, and _behind_ while it catches up afterwards, or lags because
- * it is slower than the others. Without a leader or a majority, nobody can serve.
+ * Keeps track of when nodes can't be expected to serve calls, so that `ProgressChecks` can leave those times
+ * out. It samples the cluster at regular _ticks_, and counts time by them. It uses these terms:
+ *
+ * - An _outage_ is a fault that takes nodes down, or that may cause an election.
+ * - A node is _down_ while an outage hits it, or if it is not a member.
+ * - A node _lags_ if it has not applied what another node had applied a second ago.
+ * - A node is _behind_ while it is down, and for as long as it lags afterwards. So is a node that lags because
+ *   it is slower than the others. Any other lag has no excuse.
+ * - The cluster is _stalled_ while it has a reason to lack a leader or a majority.
+ *
+ * The callers in the process of a node are _excused_ while that node is behind. All callers are excused while
+ * the cluster is stalled.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
@@ -15,71 +24,155 @@ export type Place = string
 /** The time between two calls of `update`. */
 export const tickMillis = 100
 
-/** A node lags if it has not applied what another had applied a second ago. */
+/** The number of ticks in the second by which a node may trail the others without lagging. */
 const lagTicks = 1_000 / tickMillis
 
-/** What the cluster looks like at a tick. */
-export type View = ReturnType<ReturnType<typeof make>["update"]>
+/**
+ * After the last cause for an election, the cluster gets `aftermathMillis` and this many times
+ * `Bounds.roundMillis` to finish it.
+ */
+const electionRounds = 10
+
+/** What the cluster looks like at a tick. It is valid until the next tick. */
+export interface View {
+  /** The current leader, or the last one if there is none. */
+  readonly leader: NodeId
+  /** The voters and learners in that leader's membership. */
+  readonly members: ReadonlyArray<NodeId>
+  /** The highest index that any node has applied so far. */
+  readonly highestAppliedIndex: number
+  readonly behind: ReadonlyArray<NodeId>
+  /** The bytes per second at which the leader can replicate to a majority. */
+  readonly quorumRate: number
+  /** Whether an election is legitimate now, because there is a cause for one or there recently was. */
+  readonly mayElect: boolean
+  readonly isStalled: boolean
+  readonly isDown: (id: NodeId) => boolean
+  /**
+   * Whether a node's handlers are slower than the leader's, or whether, during an import of large commands,
+   * its link is slower than that of the best-connected other voter.
+   */
+  readonly isSlow: (id: NodeId) => boolean
+  readonly lags: (id: NodeId) => boolean
+  /** The bytes per second of the link from the leader to a node. It is infinite for the leader itself. */
+  readonly rateTo: (id: NodeId) => number
+}
+
+/** What a fault does to the cluster's ability to serve. */
+interface Impact {
+  /** The nodes that it takes down. */
+  readonly down: ReadonlyArray<NodeId>
+  /** Whether it is a cause for an election. */
+  readonly mayElect: boolean
+}
+
+interface Outage extends Impact {
+  /** `Infinity` until the fault has ended. */
+  endMillis: number
+}
+
+interface Tick {
+  readonly highestAppliedIndex: number
+  /** The places in which callers could not be served. */
+  readonly excused: ReadonlyArray<Place>
+}
 
 export const make = ({ cluster, processOf }: Nemesis.Target) => {
-  const outages: Array<NonNullable<ReturnType<typeof effectOf>> & { endMillis: number }> = []
-  /** For each tick, the highest applied index and the places in which callers could not be served. */
-  const ticks: Array<{ readonly index: number; readonly excused: ReadonlyArray<Place> }> = []
+  /** All outages so far, including those that have ended. */
+  const outages: Array<Outage> = []
+  const ticks: Array<Tick> = []
   const nowMillis = () => ticks.length * tickMillis
+  /** The nodes that were behind at the latest tick. */
   let behind: ReadonlyArray<NodeId> = []
+  /** The latest leader that a tick has seen, or the first node until there is one. */
   let leader = cluster.nodeIds[0]!
+  /** Until when an election is legitimate. The initial value allows for the cluster's first election. */
   let mayElectUntilMillis = aftermathMillis
 
+  /** The `onFault` of a `Nemesis.Target`. If the fault is an outage, returns the function that ends it. */
   const onFault = (fault: Fault, nodes: ReadonlyArray<NodeId>) => {
-    const effect = effectOf(fault, nodes, leader)
-    if (effect === undefined) return undefined
-    const outage = { ...effect, endMillis: Infinity }
+    const impact = impactOf(fault, nodes, leader)
+    if (impact === undefined) return undefined
+    const outage: Outage = { ...impact, endMillis: Infinity }
     outages.push(outage)
-    return () => (outage.endMillis = nowMillis())
+    return () => {
+      outage.endMillis = nowMillis()
+    }
   }
 
-  const update = ({ importBytes, roundMillis }: Bounds) => {
+  /** Samples the cluster, and advances `nowMillis` by one tick. */
+  const update = ({ importBytes, roundMillis }: Bounds): View => {
     leader = cluster.leaders()[0] ?? leader
     const { membership } = cluster.state(leader)
     const members = Membership.allMembers(membership).map(({ id }) => id)
     const voters = membership.voters.map(({ id }) => id)
-    const active = outages.filter(({ endMillis }) => endMillis >= nowMillis())
-    const index = Math.max(ticks.at(-1)?.index ?? 0, ...cluster.nodeIds.map(cluster.appliedIndex))
+    const activeOutages = outages.filter(({ endMillis }) => endMillis >= nowMillis())
+    const highestAppliedIndex = Math.max(
+      ticks.at(-1)?.highestAppliedIndex ?? 0,
+      ...cluster.nodeIds.map(cluster.appliedIndex)
+    )
 
-    const rateTo = (to: NodeId) =>
-      (to === leader ? undefined : cluster.network.settingsOf({ from: leader, to }).bytesPerSecond) ??
-      Infinity
-    const rates = voters.map(rateTo).toSorted((one, other) => other - one)
-    const lags = (id: NodeId) => cluster.appliedIndex(id) < (ticks.at(-lagTicks)?.index ?? 0)
-    const isDown = (id: NodeId) => !members.includes(id) || active.some(({ down }) => down.includes(id))
+    const rateTo = (to: NodeId) => {
+      if (to === leader) return Infinity
+      return cluster.network.settingsOf({ from: leader, to }).bytesPerSecond ?? Infinity
+    }
+    // The fastest link comes first, and that is the leader's to itself.
+    const voterRates = voters.map(rateTo).toSorted((one, other) => other - one)
+    const bestFollowerRate = voterRates[1] ?? 0
+    const quorumRate = voterRates[Math.floor(voterRates.length / 2)] ?? Infinity
+
+    const lags = (id: NodeId) => cluster.appliedIndex(id) < (ticks.at(-lagTicks)?.highestAppliedIndex ?? 0)
+    const isDown = (id: NodeId) =>
+      !members.includes(id) || activeOutages.some(({ down }) => down.includes(id))
     const isSlow = (id: NodeId) =>
       processOf(id).handlerMillis > processOf(leader).handlerMillis ||
-      (importBytes > 0 && rateTo(id) < (rates[1] ?? 0))
-    behind = cluster.nodeIds.filter((id) => isDown(id) || (lags(id) && (isSlow(id) || behind.includes(id))))
+      (importBytes > 0 && rateTo(id) < bestFollowerRate)
+    const previouslyBehind = behind
+    behind = cluster.nodeIds.filter(
+      (id) => isDown(id) || (lags(id) && (isSlow(id) || previouslyBehind.includes(id)))
+    )
 
-    const lacksMajority = (isOut: (id: NodeId) => boolean) => 2 * voters.filter(isOut).length >= voters.length
-    // If all nodes pause together, none of them misses another.
-    const isCutOff = lacksMajority(isDown) && !voters.every(isDown)
-    const hasCause = isCutOff || !voters.includes(leader) || active.some(({ mayElect }) => mayElect)
-    if (hasCause) mayElectUntilMillis = nowMillis() + aftermathMillis + 10 * roundMillis
+    const lacksMajorityWithout = (isOut: (id: NodeId) => boolean) =>
+      2 * voters.filter(isOut).length >= voters.length
+    // If all nodes pause together, none of them misses another, so that is no cause for an election.
+    const isLeaderCutOff = lacksMajorityWithout(isDown) && !voters.every(isDown)
+    const hasElectionCause =
+      isLeaderCutOff || !voters.includes(leader) || activeOutages.some(({ mayElect }) => mayElect)
+    if (hasElectionCause) mayElectUntilMillis = nowMillis() + aftermathMillis + electionRounds * roundMillis
     const mayElect = nowMillis() <= mayElectUntilMillis
-    const isStalled =
-      hasCause || (mayElect && cluster.leaders().length === 0) || lacksMajority((id) => behind.includes(id))
-    ticks.push({ index, excused: isStalled ? ["client", ...cluster.nodeIds] : behind })
-    const quorumRate = rates[Math.floor(rates.length / 2)] ?? Infinity
-    return { leader, members, index, behind, quorumRate, mayElect, isStalled, isDown, isSlow, lags, rateTo }
+    const isElecting = mayElect && cluster.leaders().length === 0
+    const isStalled = hasElectionCause || isElecting || lacksMajorityWithout((id) => behind.includes(id))
+
+    ticks.push({ highestAppliedIndex, excused: isStalled ? ["client", ...cluster.nodeIds] : behind })
+    return {
+      leader,
+      members,
+      highestAppliedIndex,
+      behind,
+      quorumRate,
+      mayElect,
+      isStalled,
+      isDown,
+      isSlow,
+      lags,
+      rateTo
+    }
   }
 
-  /** For how long the callers in a place could not be served since that time. */
-  const excusedMillis = (place: Place, sinceMillis: number): number =>
-    tickMillis *
-    ticks.slice(Math.max(0, sinceMillis / tickMillis)).filter(({ excused }) => excused.includes(place)).length
+  /** For how long, in total, the callers in `place` were excused between `sinceMillis` and now. */
+  const excusedMillis = (place: Place, sinceMillis: number): number => {
+    const ticksSince = ticks.slice(Math.max(0, sinceMillis / tickMillis))
+    return tickMillis * ticksSince.filter(({ excused }) => excused.includes(place)).length
+  }
 
   return { onFault, update, nowMillis, excusedMillis, count: () => outages.length }
 }
 
-/** The nodes that a fault takes down, and whether it is a reason for an election. */
-const effectOf = (fault: Fault, nodes: ReadonlyArray<NodeId>, leader: NodeId) => {
+/**
+ * Returns `undefined` for a fault that excuses nothing. `ProgressBounds` allows for the faults that cause
+ * slowness and load. Harsher faults, such as `Partition`, are not drawn for the plans that check progress.
+ */
+const impactOf = (fault: Fault, nodes: ReadonlyArray<NodeId>, leader: NodeId): Impact | undefined => {
   switch (fault._tag) {
     case "Crash":
     case "Isolate":

@@ -1,7 +1,12 @@
 /**
- * Checks that a cluster under mild conditions is useful. Safety and liveness alone would accept one that
- * answers nobody for a while, or needs ten times as long as it should. Each check tests a promise of the
- * docs, with the bounds of `ProgressBounds` and without the times of `Outages`.
+ * Checks that a cluster under mild conditions is useful. Safety and liveness alone would accept a cluster
+ * that answers nobody for a while, or needs ten times as long as it should. `Simulation` makes these checks
+ * if a plan has `checksProgress`, and `Callers` passes its calls and leases through them.
+ *
+ * Each check tests a promise of the docs. If it is broken, the run fails with a message that names the page.
+ * `ProgressBounds` says how long things may take, and explains _import_ and _goodput_. `Outages` says when a
+ * node has an excuse, and explains _down_, _lags_, _behind_ and _stalled_. All times here are those of
+ * `Outages`, so they advance in ticks of 100 ms.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import { LogIndex, RaftLog } from "@effect-raft/core/unstable"
@@ -12,7 +17,7 @@ import type { FaultOf, Plan } from "./Plan.ts"
 import { aftermathMillis, type Bounds, boundsOf, importBytesOf, leaseMarginPart } from "./ProgressBounds.ts"
 
 /** The properties, and the pages that promise them. */
-const promises = {
+const docsPages = {
   "Stable leader": "concepts/timeouts.md",
   "Small calls": "concepts/timeouts.md#a-slow-link",
   "Every call ends": "concepts/timeouts.md#the-timeouts-of-a-call",
@@ -24,19 +29,43 @@ const promises = {
   "Bounded backlog": "concepts/overload.md#a-follower-that-applies-slowly",
   Quiet: "concepts/timeouts.md#the-election-timeout"
 }
-type Property = keyof typeof promises
+type Property = keyof typeof docsPages
 
+/** A check that runs at a tick. */
 type Check = (view: Outages.View, bounds: Bounds) => void
-type Failing<R = never> = Effect.Effect<unknown, { readonly message: string }, R>
 
-/** The timeout of a remote client's call, which is the shortest, and a time that exceeds all timeouts. */
-const [callTimeoutMillis, hungMillis] = [10_000, 60_000]
+/** A call, or the holding of a lease. Only its duration and the message of its error matter here. */
+type Operation<R = never> = Effect.Effect<unknown, { readonly message: string }, R>
 
-/** An attempt whose message is lost ends after `requestTimeout`, or twice that at a busy node. */
+/** The timeout of a remote client's call, which is the shortest that any caller has. */
+const shortestTimeoutMillis = 10_000
+
+/** A call that takes this long has outlasted all timeouts, and counts as hanging. */
+const hungMillis = 60_000
+
+/** A call that succeeds within this time needs no check, because `callMillis` is never shorter. */
+const fastCallMillis = 1_000
+
+/** An attempt whose message is lost ends after `requestTimeout` (3 seconds), or twice that at a busy node. */
 const lostAttemptMillis = 6_000
 
-/** The most that a leader has in flight to one follower. */
-const maxWindowBytes = 8 * 1024 * 1024
+/** The most that a leader has in flight to one follower: the default of `maxInflightBytes`. */
+const maxInflightBytes = 8 * 1024 * 1024
+
+/** For how long the messages of an idle cluster are counted. */
+const quietMillis = 2_000
+
+/**
+ * The most messages for each node in `quietMillis`. A follower gets 20 heartbeats in that time and answers
+ * them, which makes 40, and this allows twice as many.
+ */
+const maxQuietMessages = 80
+
+/**
+ * Timers and applications go on without clients, so each commit or read excuses this many messages for each
+ * node.
+ */
+const messagesPerOperation = 10
 
 export type ProgressChecks = ReturnType<typeof make>
 
@@ -44,36 +73,53 @@ export const make = (target: Nemesis.Target, plan: Plan) => {
   const { cluster, counters, processOf } = target
   const outages = Outages.make(target)
   const { excusedMillis, nowMillis } = outages
-  /** The size of the log up to each index that a node has applied. */
-  const logBytes = [0]
-  /** A call is judged at the next tick, when the fault that may have ended it is known. */
-  const ended: Array<Check> = []
-  const callers = new Set<Outages.Place>()
-  let [answers, lastTerm, isCaughtUp] = [0, 0, false]
+  /**
+   * For each applied index, the total size of the payloads in the log up to that index. Each tick extends it.
+   */
+  const logBytesUpTo = [0]
+  /**
+   * The checks of the calls and leases that have ended since the last tick. They wait for the next tick,
+   * because only then does `Outages` know of the fault that may have ended them.
+   */
+  const deferredChecks: Array<Check> = []
+  /** The places in which extra callers have been started. `Callers` adds to it. */
+  const callerPlaces = new Set<Outages.Place>()
+  /** The number of commands of the extra callers that have been answered. */
+  let answers = 0
+  /** Whether no member was lagging at the latest tick. */
+  let isCaughtUp = false
 
   const fail = (property: Property, what: string): void => {
-    const detail = `at ${nowMillis()} ms, ${what} (docs/${promises[property]})`
+    const detail = `at ${nowMillis()} ms, ${what} (docs/${docsPages[property]})`
     cluster.testbed.failures.fail({ property, detail })
   }
 
+  /**
+   * Runs one call of a worker, and checks that it ends. Unless it belongs to an import, it must also end in
+   * time, and succeed if it has no excuse.
+   */
   const ofCall = Effect.fnUntraced(function* (
     place: Outages.Place,
     workers: FaultOf<"Workers">,
-    call: Failing
+    call: Operation
   ) {
     const fromMillis = nowMillis()
     const result = yield* Effect.timeoutOption(Effect.result(call), hungMillis)
     if (result._tag === "None") return fail("Every call ends", `a call at ${place} hangs`)
     const error = result.value._tag === "Failure" ? result.value.failure.message : undefined
     const tookMillis = nowMillis() - fromMillis
-    if (importBytesOf(workers) > 0 || (error === undefined && tookMillis < 1_000)) return
-    ended.push(({ isDown }) => {
+    if (importBytesOf(workers) > 0) return
+    if (error === undefined && tookMillis < fastCallMillis) return
+    deferredChecks.push(({ isDown }) => {
+      // An outage during the call, or shortly before it, may have cost it a whole attempt.
       const isDisturbed = excusedMillis(place, fromMillis - lostAttemptMillis) > 0
       const delayMillis = excusedMillis(place, fromMillis) + (isDisturbed ? lostAttemptMillis : 0)
       const allowedMillis = Math.round(boundsOf(plan, fromMillis, nowMillis()).callMillis + delayMillis)
+      // A write in a session is retried, so it must survive an outage, unless the caller's own node is down.
       const isRetried =
         workers.hasSessions && workers.writeBytes > 0 && (place === "client" || !isDown(place))
-      const mayFail = allowedMillis > callTimeoutMillis || (isDisturbed && !isRetried)
+      const mayTimeOut = allowedMillis > shortestTimeoutMillis
+      const mayFail = mayTimeOut || (isDisturbed && !isRetried)
       if (tookMillis > allowedMillis || (error !== undefined && !mayFail))
         fail(
           "Small calls",
@@ -82,131 +128,213 @@ export const make = (target: Nemesis.Target, plan: Plan) => {
     })
   })
 
-  const ofLease = Effect.fnUntraced(function* <R>(place: Outages.Place, ttlMillis: number, hold: Failing<R>) {
+  /**
+   * Runs `hold`, which keeps renewing a lease, and ends only by failing when the lease is lost. That loss
+   * fails the run if a renewal should have been answered in time, despite the outages during the lease's last
+   * `ttlMillis`.
+   */
+  const ofLease = Effect.fnUntraced(function* <R>(
+    place: Outages.Place,
+    ttlMillis: number,
+    hold: Operation<R>
+  ) {
     const fromMillis = nowMillis()
     const { message } = yield* Effect.orDie(Effect.flip(hold))
-    ended.push(() => {
+    deferredChecks.push(() => {
       const sinceMillis = Math.max(fromMillis, nowMillis() - ttlMillis)
-      const outMillis = excusedMillis(place, sinceMillis - Outages.tickMillis)
-      const delayMillis = outMillis === 0 ? 0 : outMillis + aftermathMillis
-      if (boundsOf(plan, sinceMillis, nowMillis()).renewalMillis + delayMillis < leaseMarginPart * ttlMillis)
+      const outageMillis = excusedMillis(place, sinceMillis - Outages.tickMillis)
+      const delayMillis = outageMillis === 0 ? 0 : outageMillis + aftermathMillis
+      const slowestRenewalMillis = boundsOf(plan, sinceMillis, nowMillis()).renewalMillis + delayMillis
+      if (slowestRenewalMillis < leaseMarginPart * ttlMillis)
         fail("Leases", `a holder at ${place} has lost its lease: ${message}`)
     })
   })
 
+  /**
+   * The highest term that is legitimate. An election that had a cause may take any number of terms, so this
+   * is `Infinity` from such an election until there is a leader again.
+   */
+  let maxTerm = 0
+  /** No term begins without a cause for an election. */
   const stableLeader: Check = ({ mayElect }) => {
     const term = Math.max(...cluster.nodeIds.map((nodeId) => cluster.state(nodeId).currentTerm))
-    if (term > lastTerm && !mayElect) fail("Stable leader", `term ${term} has begun without a cause`)
-    // An election that had a cause may take any number of terms.
-    if (mayElect || lastTerm === Infinity) lastTerm = cluster.leaders().length === 0 ? Infinity : term
+    if (term > maxTerm && !mayElect) fail("Stable leader", `term ${term} has begun without a cause`)
+    if (mayElect || maxTerm === Infinity) maxTerm = cluster.leaders().length === 0 ? Infinity : term
   }
 
-  // A leader slows down for a node that catches up, but not for a slow one, where only its own callers wait.
-  const isAtFullSpeed = ({ behind, isSlow, isStalled, mayElect, members }: Outages.View) =>
-    !isStalled && !mayElect && behind.every((id) => !callers.has(id) && (isSlow(id) || !members.includes(id)))
+  /**
+   * Whether the cluster has no excuse for a lower throughput. A node that is behind is such an excuse if it
+   * has callers, because they wait for it. It is also one if it is a member that is catching up, because the
+   * leader slows down for that. The leader does not slow down for a node that is simply slower.
+   */
+  const isAtFullSpeed = ({ behind, isSlow, isStalled, mayElect, members }: Outages.View) => {
+    const isHarmless = (id: NodeId) => !callerPlaces.has(id) && (isSlow(id) || !members.includes(id))
+    return !isStalled && !mayElect && behind.every(isHarmless)
+  }
 
-  /** Compares the growth of `total` with the expected rate per second, in periods of some seconds. */
-  const keepsUp = (
+  /**
+   * Makes a check that `total` grows by at least `minPerSecond`, on average over each period of a few
+   * seconds. A tick at which nothing is expected discards the current period.
+   */
+  const makeRateCheck = (
     property: Property,
     total: () => number,
-    rateOf: (...now: Parameters<Check>) => number
+    minPerSecond: (view: Outages.View, bounds: Bounds) => number
   ): Check => {
-    let [fromMillis, before, expected] = [0, 0, 0]
+    /** When the current period has begun. During a warm-up, this is in the future. */
+    let startMillis = 0
+    let totalAtStart = 0
+    /** The growth that is expected of the current period so far. */
+    let expected = 0
     return (view, bounds) => {
-      const rate = isAtFullSpeed(view) ? rateOf(view, bounds) : 0
-      // Any queue answers its first callers, and a window needs time to open.
-      if (rate === 0) fromMillis = nowMillis() + aftermathMillis
+      const rate = isAtFullSpeed(view) ? minPerSecond(view, bounds) : 0
+      // Measure only after a warm-up. At first, even a bad queue answers its callers in time, and even a good
+      // sender has not yet opened its window.
+      if (rate === 0) startMillis = nowMillis() + aftermathMillis
       expected += (rate * Outages.tickMillis) / 1_000
-      const [done, millis] = [total() - before, nowMillis() - fromMillis]
-      if (millis > 0 && millis < aftermathMillis + bounds.renewalMillis) return
-      if (millis > 0 && done < expected)
-        fail(property, `${millis} ms have yielded ${done}, expected at least ${Math.ceil(expected)}`)
-      ;[fromMillis, before, expected] = [Math.max(fromMillis, nowMillis()), total(), 0]
+      const elapsedMillis = nowMillis() - startMillis
+      if (elapsedMillis > 0) {
+        const periodMillis = aftermathMillis + bounds.renewalMillis
+        if (elapsedMillis < periodMillis) return
+        const growth = total() - totalAtStart
+        if (growth < expected)
+          fail(
+            property,
+            `${elapsedMillis} ms have yielded ${growth}, expected at least ${Math.ceil(expected)}`
+          )
+      }
+      // The period is over or has not begun yet, so count from zero again.
+      startMillis = Math.max(startMillis, nowMillis())
+      totalAtStart = total()
+      expected = 0
     }
   }
-  const goodput = keepsUp(
+
+  /** During a load spike, the cluster keeps answering commands in time. */
+  const goodput = makeRateCheck(
     "Goodput",
     () => answers,
     ({ leader }, bounds) => bounds.spikeGoodput(processOf(leader).handlerMillis)
   )
-  const importSpeed = keepsUp(
+
+  /**
+   * An import reaches its expected goodput, or else uses a third of the slowest link that it may depend on.
+   */
+  const importSpeed = makeRateCheck(
     "Import speed",
-    () => logBytes.at(-1)!,
-    ({ quorumRate, rateTo }, { importGoodput }) =>
-      Math.min(importGoodput, Math.min(quorumRate, ...Array.from(callers, rateTo)) / 3)
+    () => logBytesUpTo.at(-1)!,
+    ({ quorumRate, rateTo }, { importGoodput }) => {
+      const slowestLinkRate = Math.min(quorumRate, ...Array.from(callerPlaces, rateTo))
+      return Math.min(importGoodput, slowestLinkRate / 3)
+    }
   )
 
-  const deadlines = new Map<NodeId, { readonly index: number; readonly atMillis: number }>()
-  const catchingUp: Check = ({ index, ...view }, { importBytes, renewalMillis }) => {
+  /** For each member that is catching up, by when it must have applied `targetIndex` or stopped lagging. */
+  const deadlines = new Map<NodeId, { readonly targetIndex: number; readonly atMillis: number }>()
+  /**
+   * A member that lags catches up in about three times the time that its link and its handlers need. Its
+   * deadline starts anew after it was down, and after an election.
+   */
+  const catchingUp: Check = (view, { importBytes, renewalMillis }) => {
+    const { highestAppliedIndex } = view
     for (const nodeId of view.members) {
-      const [deadline, applied] = [deadlines.get(nodeId), cluster.appliedIndex(nodeId)]
-      const isDone = !view.lags(nodeId) || applied >= (deadline?.index ?? Infinity)
-      if (isDone || view.isDown(nodeId) || view.mayElect) deadlines.delete(nodeId)
-      else if (deadline === undefined) {
-        const bytes = logBytes[index]! - logBytes[applied]! + 2 * importBytes
-        const neededMillis =
-          (1_000 * bytes) / view.rateTo(nodeId) + (index - applied) * processOf(nodeId).handlerMillis
-        // Otherwise the node may never gain on the leader, and only has to reach the index that it had
-        // missed.
+      const deadline = deadlines.get(nodeId)
+      const appliedIndex = cluster.appliedIndex(nodeId)
+      const isDone = !view.lags(nodeId) || appliedIndex >= (deadline?.targetIndex ?? Infinity)
+      if (isDone || view.isDown(nodeId) || view.mayElect) {
+        deadlines.delete(nodeId)
+      } else if (deadline === undefined) {
+        const missingBytes = logBytesUpTo[highestAppliedIndex]! - logBytesUpTo[appliedIndex]!
+        const transferMillis = (1_000 * (missingBytes + 2 * importBytes)) / view.rateTo(nodeId)
+        const applyMillis = (highestAppliedIndex - appliedIndex) * processOf(nodeId).handlerMillis
+        // During an import, or if the node is slow, it may never gain on the leader. Then it only has to
+        // apply the entries that it is missing now.
         const canGain = importBytes === 0 && !view.isSlow(nodeId)
-        deadlines.set(nodeId, { index: canGain ? Infinity : index, atMillis: nowMillis() + 3 * neededMillis })
-      } else if (nowMillis() > deadline.atMillis + aftermathMillis + renewalMillis)
-        fail("Catching up", `${nodeId} is still behind: it has applied ${applied} of ${index} entries`)
+        deadlines.set(nodeId, {
+          targetIndex: canGain ? Infinity : highestAppliedIndex,
+          atMillis: nowMillis() + 3 * (transferMillis + applyMillis)
+        })
+      } else if (nowMillis() > deadline.atMillis + aftermathMillis + renewalMillis) {
+        fail(
+          "Catching up",
+          `${nodeId} is still behind: it has applied ${appliedIndex} of ${highestAppliedIndex} entries`
+        )
+      }
     }
   }
 
-  const sentOnce: Check = ({ index, leader, members }) => {
+  /** Each member is sent each entry about once. */
+  const sentOnce: Check = ({ highestAppliedIndex, leader, members }) => {
     const { log } = cluster.state(leader)
-    const bytes =
-      logBytes[index]! + RaftLog.bytesBetween(log, LogIndex.plus(LogIndex.zero, index + 1), log.lastIndex)
-    // Each fault may lose what was in flight.
-    const allowed = 1_000_000 + 2 * bytes + outages.count() * Math.min(bytes, maxWindowBytes)
+    const firstUnapplied = LogIndex.plus(LogIndex.zero, highestAppliedIndex + 1)
+    const logBytes =
+      logBytesUpTo[highestAppliedIndex]! + RaftLog.bytesBetween(log, firstUnapplied, log.lastIndex)
+    // Each outage may lose what was in flight, which must then be sent again.
+    const resentBytes = outages.count() * Math.min(logBytes, maxInflightBytes)
+    // The rest leaves room for heartbeats and for the encoding around the payloads.
+    const allowedBytes = 1_000_000 + 2 * logBytes + resentBytes
     for (const to of members) {
-      const sent = cluster.network.traffic({ to, tag: "AppendEntries" }).bytes
-      if (sent > allowed) fail("Sent once", `${sent} bytes were sent to ${to}, for a log of ${bytes} bytes`)
+      const sentBytes = cluster.network.traffic({ to, tag: "AppendEntries" }).bytes
+      if (sentBytes > allowedBytes)
+        fail("Sent once", `${sentBytes} bytes were sent to ${to}, for a log of ${logBytes} bytes`)
     }
   }
 
+  /** No node holds much more than `maxUncommittedBytes` of entries that it has not applied. */
   const boundedBacklog: Check = ({ members }) => {
     for (const nodeId of members.filter(cluster.isRunning)) {
       const { config, log } = cluster.state(nodeId)
-      // The entries that were in flight when the node became full come on top, however large they are.
-      const lastIndex = LogIndex.plus(log.lastIndex, -2 * config.maxInflightEntries)
-      const bytes = RaftLog.bytesBetween(log, LogIndex.plus(cluster.appliedIndex(nodeId), 1), lastIndex)
+      // Leave out the newest entries. They may have been in flight when the node asked the leader to send no
+      // more, and those come on top of the limit, however large they are.
+      const lastCounted = LogIndex.plus(log.lastIndex, -2 * config.maxInflightEntries)
+      const bytes = RaftLog.bytesBetween(log, LogIndex.plus(cluster.appliedIndex(nodeId), 1), lastCounted)
       if (bytes > 2 * config.maxUncommittedBytes)
         fail("Bounded backlog", `${nodeId} holds ${bytes} bytes that it has not applied`)
     }
   }
 
-  const checks = [stableLeader, goodput, importSpeed, catchingUp, sentOnce, boundedBacklog]
+  const regularChecks = [stableLeader, goodput, importSpeed, catchingUp, sentOnce, boundedBacklog]
   const tick = Effect.sync(() => {
     const bounds = boundsOf(plan, nowMillis(), nowMillis())
     const view = outages.update(bounds)
-    while (logBytes.length <= view.index) {
-      const entry = cluster.appliedAt(LogIndex.plus(LogIndex.zero, logBytes.length))
-      logBytes.push(logBytes.at(-1)! + (entry?.payload.byteLength ?? 0))
+    while (logBytesUpTo.length <= view.highestAppliedIndex) {
+      const entry = cluster.appliedAt(LogIndex.plus(LogIndex.zero, logBytesUpTo.length))
+      logBytesUpTo.push(logBytesUpTo.at(-1)! + (entry?.payload.byteLength ?? 0))
     }
-    for (const check of [...checks, ...ended.splice(0)]) check(view, bounds)
+    const dueChecks = deferredChecks.splice(0)
+    for (const check of [...regularChecks, ...dueChecks]) check(view, bounds)
     isCaughtUp = !view.members.some(view.lags)
   })
 
-  /** A follower gets 20 heartbeats in two seconds, and answers them. Timers and apps may cause more. */
+  /**
+   * The messages for each node so far, less those that commits and reads excuse. Only its growth has a
+   * meaning.
+   */
+  const countIdleMessages = () => {
+    const messagesPerNode = cluster.network.traffic().messages / cluster.nodeIds.length
+    return messagesPerNode - messagesPerOperation * (counters.committed + counters.reads)
+  }
+
+  /** Waits until all members have caught up, and checks that the cluster then sends little but heartbeats. */
   const fallsQuiet = Effect.gen(function* () {
     yield* Effect.repeat(Effect.sleep(aftermathMillis), { until: () => isCaughtUp })
-    const count = () =>
-      cluster.network.traffic().messages / cluster.nodeIds.length - 10 * (counters.committed + counters.reads)
-    const before = count()
-    yield* Effect.sleep(2_000)
-    if (count() - before > 80)
-      fail("Quiet", `each idle node sends ${(count() - before) / 2} messages a second`)
+    const before = countIdleMessages()
+    yield* Effect.sleep(quietMillis)
+    const messages = countIdleMessages() - before
+    if (messages > maxQuietMessages)
+      fail("Quiet", `each idle node sends ${messages / (quietMillis / 1_000)} messages a second`)
   })
 
-  /** Makes the checks while the faults run, and until the cluster is idle after them. */
+  /** Runs `faults`, and makes the checks at each tick, until the cluster is idle after the faults. */
   const during = <E>(faults: Effect.Effect<unknown, E>): Effect.Effect<void, E> =>
     Effect.raceFirst(
       Effect.andThen(faults, fallsQuiet),
       Effect.forever(Effect.delay(tick, Outages.tickMillis))
     )
 
-  return { callers, ofCall, ofLease, onAnswer: () => void (answers += 1), onFault: outages.onFault, during }
+  const onAnswer = (): void => {
+    answers += 1
+  }
+
+  return { callers: callerPlaces, ofCall, ofLease, onAnswer, onFault: outages.onFault, during }
 }

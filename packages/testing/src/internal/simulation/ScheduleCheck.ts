@@ -1,10 +1,13 @@
 /**
- * Checks that a scheduled command runs exactly once and never early, and that a cancelled or replaced one
- * does not run.
+ * Checks the schedules of the state machines in a `Simulation`: a timer fires exactly once and never early,
+ * and one that was cancelled or replaced does not fire. A cron fires at most once for each of its times, and
+ * never early. A violation is reported to `onWrong`.
  *
- * The model is built from the calls that handlers make to `meta`, not from a node's table. It predicts for
- * each `Fire` entry whether it finds its item, and every node must agree, also one that was restored from a
- * snapshot.
+ * The check keeps a model of the _scheduled items_, which are timers and jobs. It builds that model from the
+ * calls that handlers make to `meta.schedule` and `meta.cancel`, and not from a node's own table, which is
+ * what it tests. The first node that applies an entry advances the model. For a `Fire` entry, with which the
+ * leader runs a timer, the model predicts whether the timer runs or the entry is ignored. Every node must
+ * agree, including one that was restored from a snapshot.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
@@ -33,11 +36,25 @@ interface Item {
   readonly isJob: boolean
   readonly isCancellable: boolean
   readonly dueMillis: number
-  /** Begins with the id of its machine. */
+  /**
+   * The key by which a handler can cancel or replace the item. It is prefixed with the id of the state
+   * machine.
+   */
   readonly key: string | undefined
 }
 
-/** How far the timers or jobs of one name have got, at best. A timer that has fired counts as "Succeeded". */
+/** A handler's change to the schedule: an item to add, or the prefixed key of an item to cancel. */
+type Change = Item | string
+
+/** What a cron adds each time that it fires, and the latest due time for which it has fired. */
+interface Cron extends Pick<Item, "name" | "isJob"> {
+  firedMillis: number
+}
+
+/** How long after a failure a timer that cannot be cancelled is due again, as in `ScheduleRules.ts`. */
+const timerRetryMillis = 1_000
+
+/** The furthest that any timer or job of one name has got. A timer that has fired counts as "Succeeded". */
 export type Progress = "Scheduled" | "Failed" | "Succeeded"
 
 /** What each kind of entry that ends an attempt says about that attempt. */
@@ -49,21 +66,30 @@ const progressAfter: Readonly<Record<string, Progress>> = {
 }
 
 export class ScheduleCheck {
+  /** The items that have yet to run, by their id. */
   private readonly pending = new Map<string, Item>()
+  /** The items that have failed for good, by their id. An operator's `Retry` makes one pending again. */
   private readonly failed = new Map<string, Item>()
+  /** The pending items that have a key. */
   private readonly byKey = new Map<string, Item>()
-  /** What each cron runs, by its id, and the last time for which it has fired. */
-  private readonly crons = new Map<string, Pick<Item, "name" | "isJob"> & { firedMillis: number }>()
-  /** Whether the `Fire` entry at an index finds its item. */
-  private readonly expected = new Map<number, boolean>()
-  /** The last entry that any node has applied. */
-  private last = { index: 0, timestampMillis: 0 }
-  /** The new items and the cancelled keys of the command after it. */
-  private steps: Array<Item | string> = []
-  private readonly names = new Map<LogEntry["machine"], string>()
+  /** The crons, by their id. */
+  private readonly crons = new Map<string, Cron>()
+  /** For the index of each `Fire` entry, whether the model says that it runs its timer. */
+  private readonly shouldRunAt = new Map<number, boolean>()
+  /** The latest entry that any node has applied. The model is up to date with this entry. */
+  private lastApplied = { index: 0, timestampMillis: 0 }
+  /**
+   * The changes that the entry after `lastApplied` makes. They are collected while a node applies that entry,
+   * and `advanceModel` then carries them out.
+   */
+  private changes: Array<Change> = []
+  private readonly machineNames = new Map<LogEntry["machine"], string>()
   private readonly counters: Coverage.Counters
   private readonly onWrong: (what: string) => void
-  /** The progress of the timers or jobs of each name. Several runs may share it. */
+  /**
+   * The progress of the timers or jobs of each name, by a description such as "The job Send of Mailer".
+   * Several runs may share this map.
+   */
   private readonly progress: Map<string, Progress>
 
   constructor(counters: Coverage.Counters, onWrong: (what: string) => void, progress: Map<string, Progress>) {
@@ -72,109 +98,147 @@ export class ScheduleCheck {
     this.onWrong = onWrong
   }
 
-  /** The machine, whose calls to `meta` are recorded when a command is applied for the first time. */
+  /**
+   * Wraps a state machine, so that a command's changes to the schedule are recorded when the first node
+   * applies it. As on a node, they are discarded if the handler returns an error or throws.
+   */
   readonly around = (machine: Machine): Machine => {
-    this.names.set(machine.id, machine.name)
+    this.machineNames.set(machine.id, machine.name)
     return intercept(machine, ({ execute }) => ({
       execute: (command, meta) => {
-        if (meta.index <= this.last.index) return execute(command, meta)
-        const steps = machine.isDatabase
-          ? readSteps(machine, command as EvaluatedCommand.EvaluatedCommand, meta)
+        if (meta.index <= this.lastApplied.index) return execute(command, meta)
+        const changes = machine.isDatabase
+          ? readLoggedChanges(machine, command as EvaluatedCommand.EvaluatedCommand, meta)
           : []
         try {
-          const result = execute(command, record(machine, meta as CommandMeta, steps))
-          if (!result.isError) this.steps = steps
+          const result = execute(command, withRecording(machine, meta as CommandMeta, changes))
+          if (!result.isError) this.changes = changes
           return result
         } catch (cause) {
-          if (cause instanceof MissingReply) this.steps = steps
+          // With this error, the handler has finished and only its result is invalid, so its changes are
+          // kept.
+          if (cause instanceof MissingReply) this.changes = changes
           throw cause
         }
       }
     }))
   }
 
+  /** Returns the tracer for a node, which advances the model and compares the node's results with it. */
   readonly makeTracer = (nodeId: NodeId): RaftTrace.RaftTracer => ({
     onApplied: (entry, reply) => {
-      const applied = EntryResult.fromReply(reply)
-      // A stale entry leaves its item in the schedule.
-      if (applied._tag === "Stale") return
-      if (entry.index > this.last.index) this.apply(entry, applied)
-      if (!this.expected.has(entry.index) || this.expected.get(entry.index) === (applied._tag !== "Ignored"))
-        return
+      const result = EntryResult.fromReply(reply)
+      // A stale entry has no effect, because the leader ran its SQL handler on a different state. If it was
+      // to fire a timer, that timer stays in the schedule.
+      if (result._tag === "Stale") return
+      if (entry.index > this.lastApplied.index) this.advanceModel(entry, result)
+
+      const shouldRun = this.shouldRunAt.get(entry.index)
+      const hasRun = result._tag !== "Ignored"
+      if (shouldRun === undefined || shouldRun === hasRun) return
       const what = `the scheduled item ${ScheduleEntry.readId(entry.payload)} at index ${entry.index}`
       this.onWrong(
-        applied._tag === "Ignored"
-          ? `${nodeId} did not run ${what}, which is due`
-          : `${nodeId} ran ${what}, which has already run, was cancelled, or is not due`
+        hasRun
+          ? `${nodeId} ran ${what}, which has already run, was cancelled, or is not due`
+          : `${nodeId} did not run ${what}, which is due`
       )
     }
   })
 
-  /** Returns a function that names a command which is due now, and has still not run when it is called. */
+  /**
+   * Notes which timers are due now, by the log's time. Returns a function that gives the name of one of them
+   * that is still pending, or `undefined` once none is.
+   */
   watchDue(): () => string | undefined {
     const due = Array.from(this.pending.values()).filter(
-      ({ dueMillis, isJob }) => !isJob && dueMillis <= this.last.timestampMillis
+      ({ dueMillis, isJob }) => !isJob && dueMillis <= this.lastApplied.timestampMillis
     )
     return () => due.find(({ id }) => this.pending.has(id))?.name
   }
 
-  private apply(entry: LogEntry, applied: EntryResult.EntryResult): void {
-    this.last = entry
-    if (entry.kind === Kind.Schedule) this.applySchedule(entry, applied)
-    if (this.steps.length === 0) return
-    for (const step of this.steps.splice(0)) {
-      const key = typeof step === "string" ? step : step.key
-      if (key !== undefined) this.remove(this.byKey.get(key))
-      if (typeof step === "string") continue
-      this.pending.set(step.id, step)
-      this.note(entry, step, "Scheduled")
-      if (key !== undefined) this.byKey.set(key, step)
+  /**
+   * Applies an entry to the model. A `Fire` must remove its timer before the changes are carried out, because
+   * the timer's handler may cancel or reuse the timer's own key.
+   */
+  private advanceModel(entry: LogEntry, result: EntryResult.EntryResult): void {
+    this.lastApplied = entry
+    if (entry.kind === Kind.Schedule) this.applyScheduleEntry(entry, result)
+    if (this.changes.length === 0) return
+    for (const change of this.changes.splice(0)) {
+      if (typeof change === "string") this.remove(this.byKey.get(change))
+      else this.add(entry, change)
     }
   }
 
   /**
-   * Only a `Fire` is predicted. Whether another entry has had an effect is taken from the first node that
-   * applies it.
+   * Only the effect of a `Fire` is predicted. For any other entry about an item, the model believes the first
+   * node about whether the entry was ignored.
    */
-  private applySchedule(logEntry: LogEntry, applied: EntryResult.EntryResult): void {
+  private applyScheduleEntry(logEntry: LogEntry, result: EntryResult.EntryResult): void {
     const entry = ScheduleEntry.decode(logEntry.payload)
     if (entry._tag === "SetCron") {
       const cron = { name: entry.name, isJob: entry.kind === "Job", firedMillis: -Infinity }
       this.crons.set(toItemId(logEntry, 0), cron)
-      this.note(logEntry, cron, "Scheduled")
+      this.noteProgress(logEntry, cron, "Scheduled")
     }
     if (!("id" in entry)) return
     const item = this.pending.get(entry.id)
-    const dueMillis = logEntry.timestampMillis
     const reached = progressAfter[entry._tag]
-    if (item !== undefined && reached !== undefined) this.note(logEntry, item, reached)
-    if (entry._tag === "Fire") this.expected.set(logEntry.index, this.fire(item, dueMillis, applied))
-    else if (applied._tag === "Ignored") this.counters.firingsSuppressed += 1
-    else if (entry._tag === "FireCron") this.fireCron(entry, logEntry)
-    else if (entry._tag === "Done" || entry._tag === "Cancel") {
-      this.remove(item)
-      if (entry._tag === "Done") this.counters.jobsDone += 1
-    } else if (entry._tag === "Retry") this.steps.push({ ...this.failed.get(entry.id)!, dueMillis })
-    else if (entry._tag === "Failed" && item !== undefined) {
-      this.remove(item)
-      this.failed.set(item.id, item)
-      if (entry.onFailure !== undefined) this.addDueItem(logEntry, entry.onFailure.name, false)
+    if (item !== undefined && reached !== undefined) this.noteProgress(logEntry, item, reached)
+
+    if (entry._tag === "Fire") {
+      const shouldRun = this.fireTimer(item, logEntry.timestampMillis, result)
+      this.shouldRunAt.set(logEntry.index, shouldRun)
+      return
+    }
+    if (result._tag === "Ignored") {
+      this.counters.firingsSuppressed += 1
+      return
+    }
+    switch (entry._tag) {
+      case "FireCron":
+        this.fireCron(entry, logEntry)
+        return
+      case "Done":
+        this.remove(item)
+        this.counters.jobsDone += 1
+        return
+      case "Cancel":
+        this.remove(item)
+        return
+      case "Retry":
+        this.changes.push({ ...this.failed.get(entry.id)!, dueMillis: logEntry.timestampMillis })
+        return
+      case "Failed":
+        if (item === undefined) return
+        this.remove(item)
+        this.failed.set(item.id, item)
+        if (entry.onFailure !== undefined)
+          this.addDueItem(logEntry, { name: entry.onFailure.name, isJob: false })
+        return
+      default:
+        // The other entries concern attempts and their errors, which the model does not track.
+        return
     }
   }
 
-  private note(
+  /** Raises the progress for the item's name, in the order "Scheduled", "Failed", "Succeeded". */
+  private noteProgress(
     { machine }: LogEntry,
     { isJob, name }: Pick<Item, "isJob" | "name">,
     reached: Progress
   ): void {
-    const item = `The ${isJob ? "job" : "timer"} ${name} of ${this.names.get(machine)}`
-    const best = this.progress.get(item) ?? "Scheduled"
-    if (best === "Scheduled" || reached === "Succeeded") this.progress.set(item, reached)
+    const description = `The ${isJob ? "job" : "timer"} ${name} of ${this.machineNames.get(machine)}`
+    const best = this.progress.get(description) ?? "Scheduled"
+    if (best === "Scheduled" || reached === "Succeeded") this.progress.set(description, reached)
   }
 
-  private addDueItem(entry: LogEntry, name: string, isJob: boolean): void {
+  /**
+   * Adds to `changes` an item that no handler has scheduled, and that is due at once. Its item number is 0.
+   */
+  private addDueItem(entry: LogEntry, { isJob, name }: Pick<Item, "isJob" | "name">): void {
     const dueMillis = entry.timestampMillis
-    this.steps.push({ id: toItemId(entry, 0), name, isJob, isCancellable: true, dueMillis, key: undefined })
+    this.changes.push({ id: toItemId(entry, 0), name, isJob, isCancellable: true, dueMillis, key: undefined })
   }
 
   private fireCron({ dueMillis, id }: Pick<Item, "id" | "dueMillis">, entry: LogEntry): void {
@@ -182,21 +246,38 @@ export class ScheduleCheck {
     if (dueMillis <= cron.firedMillis || entry.timestampMillis < dueMillis)
       this.onWrong(`the cron of ${cron.name} fired twice or early at index ${entry.index}`)
     cron.firedMillis = dueMillis
-    this.addDueItem(entry, cron.name, cron.isJob)
+    this.addDueItem(entry, cron)
   }
 
-  private fire(item: Item | undefined, timestampMillis: number, applied: EntryResult.EntryResult): boolean {
+  /** Applies a `Fire` to the model, and returns whether it runs its timer, which must be pending and due. */
+  private fireTimer(
+    item: Item | undefined,
+    timestampMillis: number,
+    result: EntryResult.EntryResult
+  ): boolean {
     if (item === undefined || timestampMillis < item.dueMillis) {
       this.counters.firingsSuppressed += 1
       return false
     }
     this.remove(item)
     this.counters.timersFired += 1
-    if (applied._tag === "CommandFailed" && !applied.isApplied) {
+    if (result._tag === "CommandFailed" && !result.isApplied) {
+      // The handler has failed without an effect. A timer that cannot be cancelled is repeated until it
+      // succeeds.
       if (item.isCancellable) this.failed.set(item.id, item)
-      else this.steps.push({ ...item, dueMillis: timestampMillis + 1000 })
+      else this.changes.push({ ...item, dueMillis: timestampMillis + timerRetryMillis })
     }
     return true
+  }
+
+  /** Makes an item pending. It replaces an earlier item with the same key. */
+  private add(entry: LogEntry, item: Item): void {
+    if (item.key !== undefined) {
+      this.remove(this.byKey.get(item.key))
+      this.byKey.set(item.key, item)
+    }
+    this.pending.set(item.id, item)
+    this.noteProgress(entry, item, "Scheduled")
   }
 
   private remove(item: Item | undefined): void {
@@ -206,49 +287,55 @@ export class ScheduleCheck {
   }
 }
 
-/** The handler of an evaluated command has made its calls on the leader, and its entry lists them. */
-const readSteps = (
+/** Each state machine has its own keys, but the model has one table for all of them. */
+const prefixKey = (machine: Machine, key: string): string => `${machine.id}/${key}`
+
+/**
+ * The changes of a SQL machine's command. Its handler does not run when the entry is applied. It has run
+ * earlier, on the leader, which is called _evaluation_, and the entry lists its changes to the schedule.
+ */
+const readLoggedChanges = (
   machine: Machine,
   { steps }: EvaluatedCommand.EvaluatedCommand,
   meta: ApplyMeta
-): Array<Item | string> =>
-  steps.map((step) =>
-    typeof step === "string"
-      ? `${machine.id}/${step}`
-      : {
-          ...step,
-          id: moveItemId(step.id, meta),
-          isJob: step.kind === "Job",
-          key: step.key === undefined ? undefined : `${machine.id}/${step.key}`
-        }
-  )
+): Array<Change> =>
+  steps.map((step) => {
+    if (typeof step === "string") return prefixKey(machine, step)
+    return {
+      ...step,
+      id: moveItemId(step.id, meta),
+      isJob: step.kind === "Job",
+      key: step.key === undefined ? undefined : prefixKey(machine, step.key)
+    }
+  })
 
 const toDueMillis = ({ after = 0, at }: ScheduleOptions, nowMillis: number): number => {
   if (at === undefined) return nowMillis + Math.ceil(Duration.toMillis(after))
   return DateTime.isDateTime(at) ? DateTime.toEpochMillis(at) : Number(at)
 }
 
-/** Each call goes to the node first, which throws if it is invalid. */
-const record = (
-  machine: Machine,
-  meta: CommandMeta,
-  steps: Array<Item | string>,
-  counts = new Map<number, number>()
-): CommandMeta => ({
-  ...meta,
-  schedule: (name, payload, options) => {
-    meta.schedule(name, payload, options)
-    steps.push({
-      id: toItemId(meta, nextItemNumber(counts, name)),
-      name,
-      isCancellable: options?.cancellable ?? true,
-      isJob: Versions.at(machine, meta.machineVersion).encodeItem(name, payload).isJob,
-      dueMillis: Math.ceil(toDueMillis(options ?? {}, meta.timestampMillis)),
-      key: options?.key === undefined ? undefined : `${machine.id}/${options.key}`
-    })
-  },
-  cancel: (key) => {
-    meta.cancel(key)
-    steps.push(`${machine.id}/${key}`)
+/**
+ * Wraps the `meta` of one command, so that its handler's calls to the schedule are appended to `changes`.
+ * Each call goes to the node first, which throws if it is invalid, so an invalid call is not recorded.
+ */
+const withRecording = (machine: Machine, meta: CommandMeta, changes: Array<Change>): CommandMeta => {
+  const itemCounts = new Map<number, number>()
+  return {
+    ...meta,
+    schedule: (name, payload, options) => {
+      meta.schedule(name, payload, options)
+      changes.push({
+        id: toItemId(meta, nextItemNumber(itemCounts, name)),
+        name,
+        isCancellable: options?.cancellable ?? true,
+        isJob: Versions.at(machine, meta.machineVersion).encodeItem(name, payload).isJob,
+        dueMillis: Math.ceil(toDueMillis(options ?? {}, meta.timestampMillis)),
+        key: options?.key === undefined ? undefined : prefixKey(machine, options.key)
+      })
+    },
+    cancel: (key) => {
+      meta.cancel(key)
+      changes.push(prefixKey(machine, key))
+    }
   }
-})
+}

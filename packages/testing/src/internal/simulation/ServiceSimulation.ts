@@ -1,9 +1,11 @@
 /**
- * One simulated run of a service on `Raft` or `OnDiskRaft`, in one group or in several.
+ * One simulated run of a user's service on `Raft` or `OnDiskRaft`, in one group or in several.
+ * `SimulateService` calls {@link run} for each plan.
  *
- * The clusters and their faults are those of `Simulation`. The clients are the user's own clerks, which call
- * the service over the simulated network. The kit cannot see the service's state, so it judges the service by
- * its answers.
+ * The clusters and their faults are the same as in `Simulation`. But each client uses a _clerk_: the user's
+ * own code that calls the service over the simulated network, and retries. The test kit cannot see the
+ * service's state, so it judges the service by its answers. They must be linearizable, and after the faults
+ * every client must get an answer again. With `OnDiskRaft`, the data of the storage engines is compared too.
  */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
@@ -65,65 +67,87 @@ export interface ServiceWorkload<State, Input, Output> {
   readonly background?: Effect.Effect<unknown, unknown, Network | Scope.Scope> | undefined
 }
 
+/** The service under test. */
 export interface Service extends ServiceCluster.ServiceChecks {
-  /** By the id of the group, which is `undefined` if there is only one. */
+  /**
+   * The layer that each node of a group runs, by the id of the group. The id is `undefined` if there is only
+   * one group.
+   */
   readonly layers: ReadonlyMap<string | undefined, Layer.Layer<never, unknown, unknown>>
-  /** With it, the nodes of all groups run `OnDiskRaft`. */
+  /** The storage engine. If there is one, the nodes of all groups run `OnDiskRaft` instead of `Raft`. */
   readonly stateMachine: OnDiskCluster.Options["stateMachine"] | undefined
+  /** Reads an engine's data for the comparison between nodes. Default: the rows of its `Disk`. */
   readonly observe: DataComparison.Observe
   /** Overrides the settings of the plan. */
   readonly config: TestNodes.Options["config"]
 }
 
-/** A clerk may ask all nodes in turn, and wait for a timeout at each that is no longer a member. */
+/**
+ * How long the clients may take for their last requests, after the faults. It is long because a clerk may ask
+ * all nodes in turn, and wait for a timeout at each that is no longer a member.
+ */
 const answerMillis = 60_000
 
+/** The pause before a client's last request is replaced with a new one, if it has failed. */
+const retryMillis = 100
+
+/** Runs a plan to its end, in one synchronous call. */
 export const run = <State, Input, Output>(
   service: Service,
   workload: ServiceWorkload<State, Input, Output>,
   plan: Plan,
   options: Run.Options
 ): Run.Report<History.Operation<Input, Output>> => {
-  const outside = new OutsideWaits()
-  const context = outside.install(options.context ?? Context.empty())
+  const outsideWaits = new OutsideWaits()
+  const context = outsideWaits.install(options.context ?? Context.empty())
   const settings = { ...options, context, promiseAdvice: realIoAdvice }
   const report = Run.execute<History.Operation<Input, Output>>(plan, settings, (started) =>
     simulate(started, service, workload)
   )
-  return { ...report, failure: report.failure && outside.explain(report.failure, plan.seed) }
+  return { ...report, failure: report.failure && outsideWaits.explain(report.failure, plan.seed) }
 }
 
-/** How long a `Disk` waits. Scans are slow, so that commands are applied in the middle of an export. */
+/**
+ * The least and the greatest duration of each kind of call to a service's `Disk`. Scans are slow, so that
+ * commands are applied in the middle of an export.
+ */
 const diskMillis = { Read: [1, 2], Scan: [1, 100], Write: [1, 3] } as const
 
+/**
+ * Starts the cluster of one group. Returns the target for its faults, and the comparison of its engines'
+ * data.
+ */
 const startGroup = Effect.fnUntraced(function* (
   run: Run.Run<unknown>,
   { config, layers, observe, stateMachine, ...checks }: Service,
   groupId: string | undefined
 ) {
   const { counters, plan } = run
-  const calls = EngineCalls.make(counters)
+  const engineCalls = EngineCalls.make(counters)
   const comparison = DataComparison.make(observe)
   const rng = makeRng(`${plan.seed}/disks/${groupId}`)
-  const own = {
+  const serviceSettings = {
     ...checks,
     app: layers.get(groupId),
     diskDelay: (call) => Effect.sleep(rng.within(diskMillis[call])),
-    onSnapshotsCompared: () => void (counters.snapshotsCompared += 1)
+    onSnapshotsCompared: () => {
+      counters.snapshotsCompared += 1
+    }
   } satisfies Partial<ServiceCluster.Options>
   const target = yield* SimulatedCluster.start(run, {
     groupId,
-    make: (given): Effect.Effect<AnyNodes<Nemesis.Operated>, unknown, Scope.Scope> => {
-      const settings = { ...given, ...own, config: { ...given.config, ...config } }
+    make: (planSettings): Effect.Effect<AnyNodes<Nemesis.Operated>, unknown, Scope.Scope> => {
+      const settings = { ...planSettings, ...serviceSettings, config: { ...planSettings.config, ...config } }
       if (stateMachine === undefined) return ServiceCluster.make(settings)
-      const disk = calls.countCrashes(given.disk!)
-      return OnDiskCluster.make({ ...settings, comparison, disk, stateMachine, onCall: calls.onCall })
+      const disk = engineCalls.countCrashes(planSettings.disk!)
+      return OnDiskCluster.make({ ...settings, comparison, disk, stateMachine, onCall: engineCalls.onCall })
     },
     operate: (cluster, nodeId) => cluster.local(nodeId)
   })
-  return { comparison, groupId, target: { ...target, awaitCall: calls.awaitCall } }
+  return { comparison, groupId, target: { ...target, awaitCall: engineCalls.awaitCall } }
 })
 
+/** Runs the clients and the faults, ends the faults, waits for the recovery, and checks the results. */
 const simulate = Effect.fnUntraced(function* <State, Input, Output>(
   run: Run.Run<History.Operation<Input, Output>>,
   service: Service,
@@ -134,19 +158,28 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
   run.history = () => Effect.runSync(recorder.operations)
   const groups = yield* Effect.forEach(service.layers.keys(), (groupId) => startGroup(run, service, groupId))
   const targets = groups.map(({ target }) => target)
+  // All groups share the testbed, so any cluster gives the clients' network and reports the failures of all.
   const { clientNetwork, violated } = targets[0]!.cluster
   const context = yield* Effect.context<Scope.Scope>()
+  /**
+   * Returns a function that runs an Effect as the client `name`, with its own network address, `Random` and
+   * logger.
+   */
   const asClient = Effect.fnUntraced(function* (name: string) {
     const random = yield* Random.withSeed(Random.Random, `${plan.seed}/${name}`)
-    const own = Context.add(Context.add(context, Network, clientNetwork(name)), Random.Random, random)
-    return Effect.provideContext(testbed.trace.withLogger(name, own))
+    const clientContext = Context.add(
+      Context.add(context, Network, clientNetwork(name)),
+      Random.Random,
+      random
+    )
+    return Effect.provideContext(testbed.trace.withLogger(name, clientContext))
   })
 
   const work = Effect.gen(function* () {
     const clients = yield* Effect.forEach(Array.from({ length: plan.clients }).keys(), (client) =>
       Effect.map(asClient(clientName(client)), (provide) => ({ client, provide }))
     )
-    const finished = yield* Effect.forEach(clients, ({ client, provide }) =>
+    const clientFibers = yield* Effect.forEach(clients, ({ client, provide }) =>
       Effect.forkChild(provide(runClient(run, workload, recorder, client)))
     )
     const faults = Effect.forEach(
@@ -160,30 +193,39 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
     )
     const asBackground = yield* asClient("background")
     const background = asBackground(Effect.suspend(() => workload.background ?? Effect.void))
-    // The clients end only after the faults, unless they die.
+    // Wait until the plan's duration has passed and its last fault has ended. The second effect never
+    // succeeds. It runs the background task meanwhile, and ends the run at once if that task or a client
+    // fails.
     yield* Effect.raceAllFirst([
       Effect.all([Effect.sleep(plan.durationMillis), faults], { concurrency: "unbounded" }),
       Effect.andThen(
-        Effect.all([background, Fiber.joinAll(finished)], { concurrency: "unbounded" }),
+        Effect.all([background, Fiber.joinAll(clientFibers)], { concurrency: "unbounded" }),
         Effect.never
       )
     ])
+
     yield* Effect.forEach(targets, Nemesis.healAll, { discard: true })
+    // A cluster that has lost the disks of a majority cannot recover. Just check that it remains safe.
     if (!targets.every(({ stores }) => stores.haveQuorum())) return yield* Effect.sleep(Run.recoveryMillis)
     for (const target of targets) yield* SimulatedCluster.recoverApp(run, target)
     for (const target of targets) yield* SimulatedCluster.recover(target)
+
+    // Each client's fiber returns the Effect for its last request.
     const lastRequests = yield* Effect.forkChild(
-      Effect.flatMap(Fiber.joinAll(finished), (all) =>
-        Effect.forEach(all, (last) => last, { concurrency: "unbounded", discard: true })
+      Effect.flatMap(Fiber.joinAll(clientFibers), (requests) =>
+        Effect.forEach(requests, (request) => request, { concurrency: "unbounded", discard: true })
       )
     )
     yield* Run.everyCallEnds(run, lastRequests, answerMillis)
+
     if (service.stateMachine === undefined) return
-    // The followers get time to apply the last commands.
+    // Only engines at the same log index are compared, so give the followers time to apply the last commands.
     yield* Effect.sleep("1 second")
     for (const { comparison } of groups)
       yield* Run.failIf(run, yield* comparison.findDifference, "Divergence")
   })
+  // `violated` ends the run at the first failed check. Nodes that a fault still holds up must then be
+  // resumed, or they could not be stopped.
   yield* Effect.raceFirst(work, violated).pipe(
     Effect.onError(() => Effect.forEach(targets, Nemesis.resumeAll, { discard: true }))
   )
@@ -191,8 +233,9 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
 })
 
 /**
- * Sends one request after the other until the end of the plan. Returns an effect for one more, which must
- * succeed.
+ * Sends one request after the other until the plan's duration has passed. Returns an Effect to run after the
+ * recovery, which sends requests until one succeeds. Without that check, a service that answers nobody would
+ * pass, because its history is linearizable.
  */
 const runClient = Effect.fnUntraced(function* <Input, Output>(
   run: Run.Run<unknown>,
@@ -203,42 +246,53 @@ const runClient = Effect.fnUntraced(function* <Input, Output>(
   const { plan, testbed } = run
   const clerk = yield* workload.makeClerk({ client, addresses: Array.from(testbed.hosts.keys()) })
   const rng = makeRng(`${plan.seed}/client/${client}`)
-  const intervalMillis = (1_000 * plan.clients) / plan.operationsPerSecond
-  let count = 0
+  const meanPauseMillis = (1_000 * plan.clients) / plan.operationsPerSecond
+  let requestCount = 0
   const send = Effect.suspend(() => {
-    const input = workload.next({ rng, client, count: count++ })
+    const input = workload.next({ rng, client, count: requestCount })
+    requestCount += 1
     // Only the clerk knows what became of its earlier attempts, so no error proves that the request has had
     // no effect.
-    const asked = { client, input, output: (output: Output) => output, didNotHappen: () => false }
-    return Effect.result(recorder.record(clerk(input), asked))
+    const operation = { client, input, output: (output: Output) => output, didNotHappen: () => false }
+    return Effect.result(recorder.record(clerk(input), operation))
   })
   while ((yield* Clock.currentTimeMillis) < plan.durationMillis) {
     yield* send
-    yield* Effect.sleep(run.isStorm ? 1 : Math.ceil(intervalMillis * 2 * rng.next()) || 1)
+    // Pause for at least a millisecond, so that virtual time advances even if requests take no time.
+    const pauseMillis = run.isStorm ? 0 : Math.ceil(meanPauseMillis * 2 * rng.next())
+    yield* Effect.sleep(pauseMillis || 1)
   }
-  // A service that answers nobody is linearizable too. A clerk without retries may need a try for each node.
+
+  // A clerk without retries may need a try for each node, so failures are tolerated for half of
+  // `answerMillis`.
   const sendUntilAnswered = Effect.gen(function* () {
     const deadlineMillis = (yield* Clock.currentTimeMillis) + answerMillis / 2
-    for (let result = yield* send; result._tag === "Failure"; result = yield* Effect.delay(send, 100)) {
-      if ((yield* Clock.currentTimeMillis) < deadlineMillis) continue
-      const error = Cause.pretty(Cause.fail(result.failure))
-      yield* Run.failIf(
-        run,
-        `after the faults, the requests of client ${client} still fail: ${error}`,
-        "Liveness"
-      )
+    let result = yield* send
+    while (result._tag === "Failure") {
+      if ((yield* Clock.currentTimeMillis) >= deadlineMillis) {
+        const error = Cause.pretty(Cause.fail(result.failure))
+        yield* Run.failIf(
+          run,
+          `after the faults, the requests of client ${client} still fail: ${error}`,
+          "Liveness"
+        )
+      }
+      result = yield* Effect.delay(send, retryMillis)
     }
   })
+  // Another fiber runs this Effect, so it must bring this client's services along.
   return Effect.provideContext(sendUntilAnswered, yield* Effect.context())
 })
 
+/** Fails the run if the clients' operations are not linearizable, or if the checker has given up on them. */
 const checkHistory = <State, Input, Output>(
   { history, testbed }: Run.Run<History.Operation<Input, Output>>,
   model: Linearizability.Model<State, Input, Output>
 ): Effect.Effect<void> => {
   const verdict = Linearizability.check(model, history())
   if (verdict._tag === "Linearizable") return Effect.void
-  // The end of the run says nothing about a wrong answer in its middle.
+  // Show the events up to the return of the operation that could not be linearized. The last events of the
+  // run would say nothing about a wrong answer in its middle.
   const overdue = verdict._tag === "NotLinearizable" ? verdict.counterexample.overdue : undefined
   const events = testbed.trace.story(shownEvents, (overdue?.returnNanos ?? Infinity) / 1_000_000)
   const detail = Linearizability.render(model, verdict)
