@@ -12,9 +12,9 @@ import * as Position from "./internal/files/Position.ts"
 import * as Sqlite from "./internal/sql/Sqlite.ts"
 
 /**
- * Verifies the checksum of the node's own record in the database: its log position and sessions. The rows of
- * the application and of the schedule are not read. It changes no data, works while the node is running, and
- * succeeds if there is no database.
+ * Verifies the checksum of the record in which a node's database stores its log position and its sessions. It
+ * does not read the rows of the application or of the schedule. It changes no data, works while the node is
+ * running, and succeeds if the directory has no database.
  *
  * Fails with `DamagedStore`, or with `IoFailed` if the file cannot be read or this runtime has no suitable
  * SQLite.
@@ -35,6 +35,7 @@ export const verify = (directory: string): Effect.Effect<void, StorageError> =>
   Effect.gen(function* () {
     const generations = Files.findGenerations(yield* Disk.list(directory))
     if (generations.length === 0) return
+    // A directory can have several database files, `state.N.db`. The node uses the one with the highest N.
     const highest = Math.max(...generations)
     const path = Disk.join(directory, Files.nameOf(highest))
     const db = yield* Effect.acquireRelease(
@@ -45,8 +46,9 @@ export const verify = (directory: string): Effect.Effect<void, StorageError> =>
   }).pipe(Effect.scoped)
 
 /**
- * Without these parameters, even a read-only connection creates a WAL and rewrites its index, the `-shm`
- * file.
+ * Opens a database with as few changes to its directory as possible. Even a read-only connection normally
+ * creates a missing WAL, and rewrites the WAL's index, which is the `-shm` file. `immutable` prevents the
+ * former, and `readonly_shm` the latter. If there is a WAL without an index, SQLite has to build one.
  */
 const openReadOnly = (path: string) => {
   const url = process.getBuiltinModule("node:url").pathToFileURL(path)

@@ -39,10 +39,12 @@ export class NotADatabase extends Schema.TaggedError<NotADatabase>()("NotADataba
 }
 
 /**
- * Writes the database in a backup to the new file `path`, which only its owner can read. It has none of the
- * node's own tables. Memory use is bounded. The file appears only when it is complete, verified and durable.
- * Fails with `StorageError` if it already exists or cannot be written, and with `BackupError` if the backup
- * is damaged.
+ * Extracts the database from a backup, and writes it to the new SQLite file `path`. The file has the
+ * application's tables, but none of the node's own. Only its owner can read it, and it appears only when it
+ * is complete, verified and durable. The backup is streamed, so it need not fit in memory.
+ *
+ * Fails with `StorageError` if the file already exists or cannot be written, with `BackupError` if the backup
+ * is damaged, and with {@link NotADatabase} if the backup has no database that this release can read.
  *
  * **Example**
  *
@@ -67,26 +69,33 @@ export const toFile = <E>(
   path: string
 ): Effect.Effect<void, NotADatabase | StorageError | BackupError | E, Digest> =>
   Effect.gen(function* () {
-    // A database comes last.
+    // If one of a backup's state machines is a database, it is the last one.
     const machine = backup.header.snapshot.machines?.at(-1)?.name
     if (machine === undefined)
       return yield* new NotADatabase({ machine: "an unused cluster", detail: "it has no data" })
     yield* refuseOverwriting(path)
-    // A name of its own, because another conversion may be running.
-    const part = `${path}.${crypto.randomUUID().slice(0, 8)}.part`
-    yield* Effect.addFinalizer(() => Disk.orWarn(Disk.remove(part)))
+
+    // The file is written under a temporary name. That is random, because another conversion to the same path
+    // may be running.
+    const temporaryPath = `${path}.${crypto.randomUUID().slice(0, 8)}.part`
+    yield* Effect.addFinalizer(() => Disk.orWarn(Disk.remove(temporaryPath)))
     yield* Copies.writeImage(
       backupStateBytes(backup, machine),
-      part,
+      temporaryPath,
       (detail) => new NotADatabase({ machine, detail })
     )
-    yield* Copies.dropInternalTables(part)
+    yield* Copies.dropInternalTables(temporaryPath)
+
+    // Someone may have created the file in the meantime, and the rename would silently replace it.
     yield* refuseOverwriting(path)
-    yield* Disk.rename(part, path)
+    yield* Disk.rename(temporaryPath, path)
     return yield* Disk.syncNames(Disk.join(path, ".."))
   }).pipe(Effect.scoped)
 
-/** SQLite would apply the WAL or the journal of an earlier database of that name to the new one. */
+/**
+ * Fails if `path` exists. It also fails if an earlier database of that name has left a WAL or a journal,
+ * because SQLite would apply that to the new file.
+ */
 const refuseOverwriting = (path: string) =>
   Effect.suspend(() => {
     const found = [path, `${path}-wal`, `${path}-journal`].find(Disk.exists)
@@ -95,8 +104,8 @@ const refuseOverwriting = (path: string) =>
   })
 
 /**
- * The file cannot be read, is not a database, is damaged, or contains something that a migration would
- * reject.
+ * The SQLite file cannot be imported: it cannot be read, is not a database, is damaged, or contains something
+ * that would not be allowed in a migration. Invalid options are reported with this error too.
  *
  * @since 0.1.0
  * @category errors
@@ -111,12 +120,12 @@ export class ImportRejected extends Schema.TaggedError<ImportRejected>()("Import
 }
 
 /**
- * Returns the bytes of a backup whose state is the database in the SQLite file `path`, as of its last commit.
- * The file and its WAL are only read. A node that is restored from the backup compares its schema with the
- * machine's, and fails to start with `IncompatibleSchema` if they differ.
+ * Turns the SQLite file `path`, as of its last commit, into the bytes of a backup. The file and its WAL are
+ * only read. A node that is restored from the backup compares the file's schema with the one that its
+ * migrations create, and fails to start with `IncompatibleSchema` if they differ.
  *
- * Blocks the event loop while it checks and copies the file. Fails with `StorageError` if the copy cannot be
- * written.
+ * It blocks the event loop while it checks the file and makes a temporary copy of it. Fails with
+ * {@link ImportRejected} if the file is unsuitable, and with `StorageError` if the copy cannot be written.
  *
  * @since 0.1.0
  * @category functions
@@ -131,7 +140,7 @@ export const fromFile = Effect.fnUntraced(function* (
      * not run again.
      */
     readonly migrations: number
-    /** Holds a copy of the database until the Scope closes. */
+    /** The directory for the temporary copy of the database, which is removed when the Scope closes. */
     readonly directory: string
   }
 ): Effect.fn.Return<
@@ -139,32 +148,35 @@ export const fromFile = Effect.fnUntraced(function* (
   ImportRejected | StorageError,
   Scope.Scope
 > {
-  yield* Effect.mapError(
-    OptionSchema.decode(importSchema, options),
-    ({ message }) => new ImportRejected({ path, detail: message })
-  )
+  const reject = (detail: string) => new ImportRejected({ path, detail })
+  yield* Effect.mapError(OptionSchema.decode(importSchema, options), ({ message }) => reject(message))
+  const nowMillis = yield* Clock.currentTimeMillis
   const header = yield* Effect.mapError(
-    makeHeader(options.machine, options.migrations, yield* Clock.currentTimeMillis),
-    ({ message }) => new ImportRejected({ path, detail: message })
+    makeHeader(options.machine, options.migrations, nowMillis),
+    ({ message }) => reject(message)
   )
-  if (!Disk.exists(path)) return yield* new ImportRejected({ path, detail: "there is no such file" })
-  const part = Disk.join(options.directory, `import.${crypto.randomUUID().slice(0, 8)}.part`)
-  yield* Effect.acquireRelease(Disk.create(part), () => Disk.orWarn(Disk.removeDatabase(part)))
+  if (!Disk.exists(path)) return yield* reject("there is no such file")
+
+  const copyPath = Disk.join(options.directory, `import.${crypto.randomUUID().slice(0, 8)}.part`)
+  yield* Effect.acquireRelease(Disk.create(copyPath), () => Disk.orWarn(Disk.removeDatabase(copyPath)))
   yield* Effect.try({
-    try: () => Import.copy(path, part),
-    catch: (cause) =>
-      isFullDisk(cause)
-        ? toStorageError("copy", part)(cause)
-        : new ImportRejected({ path, detail: messageOf(cause) })
+    try: () => Import.copy(path, copyPath),
+    catch: (cause) => (isFullDisk(cause) ? toStorageError("copy", copyPath)(cause) : reject(messageOf(cause)))
   })
-  const { read, sizeBytes } = yield* Copies.serve(part, new Uint8Array())
+
+  // An imported database has no position in any log. `serve` only passes this argument through.
+  const noPosition = new Uint8Array()
+  const { read, sizeBytes } = yield* Copies.serve(copyPath, noPosition)
   const contents = Stream.unfold(0, (offset) =>
     offset === sizeBytes
       ? Effect.undefined
-      : Effect.map(read(offset, 2 ** 20), (chunk) => [chunk, offset + chunk.byteLength] as const)
+      : Effect.map(read(offset, chunkBytes), (chunk) => [chunk, offset + chunk.byteLength] as const)
   )
   return encode(header, contents)
 })
+
+/** `fromFile` reads its copy in chunks of this size. */
+const chunkBytes = 1024 * 1024
 
 const importSchema = Schema.Struct({
   machine: Schema.String,
@@ -172,8 +184,11 @@ const importSchema = Schema.Struct({
   directory: Schema.String
 })
 
-/** As if a single-node cluster had applied a single entry. A restore replaces the members and the index. */
-const makeHeader = (name: string, imported: number, nowMillis: number) =>
+/**
+ * An imported database comes from no cluster, so its backup gets the header of a made-up one: a single node
+ * that has applied a single entry. A restore replaces the members and the log index.
+ */
+const makeHeader = (machine: string, appliedMigrations: number, nowMillis: number) =>
   Schema.decodeUnknownEffect(BackupHeader)({
     clusterName: "effect-raft",
     groupId: "default",
@@ -189,9 +204,9 @@ const makeHeader = (name: string, imported: number, nowMillis: number) =>
       membership: ofVoters({ import: "import" }),
       machines: [
         {
-          name,
+          name: machine,
           version: 0,
-          migrations: { hashes: [], failures: [], imported },
+          migrations: { hashes: [], failures: [], imported: appliedMigrations },
           sessionBytes: 0,
           scheduleBytes: 0
         }

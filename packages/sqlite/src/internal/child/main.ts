@@ -1,26 +1,38 @@
 /**
- * The program of the child process, which runs the SQL that would block a node's event loop. It answers one
- * request at a time.
+ * The program of the child process, which runs the SQL that would block a node's event loop. `Child.ts`
+ * starts it and sends it requests, which it answers one at a time. If a call throws, the error is its reply,
+ * and the process keeps running.
  *
- * It is bundled into a string (see `ProgramUrls.ts`), so neither it nor what it imports may use a value of
- * another package.
+ * The build bundles this program into a string (see `ProgramUrls.ts`). So neither this file nor what it
+ * imports may import anything but types from another package.
  */
 import { stopwatch } from "../sql/Stopwatch.ts"
 import { ResultTooLarge } from "../sql/Values.ts"
 import * as Reader from "./Reader.ts"
 import * as Writer from "./Writer.ts"
 
-/** Reads a file into the page cache. The log has the disk to itself for half of the time. */
+/**
+ * Reads a file, so that it is in the operating system's page cache. After each read it sleeps for as long as
+ * the read took, so that the node's log has the disk to itself for half of the time.
+ */
 const prewarm = (path: string): void => {
   const fs = process.getBuiltinModule("node:fs")
-  const [descriptor, buffer] = [fs.openSync(path, "r"), new Uint8Array(1024 * 1024)]
+  const descriptor = fs.openSync(path, "r")
+  const buffer = new Uint8Array(1024 * 1024)
+  // Waiting for this array with a timeout is a synchronous sleep.
   const neverNotified = new Int32Array(new SharedArrayBuffer(4))
-  for (let beganMillis = stopwatch.now(); fs.readSync(descriptor, buffer) > 0; beganMillis = stopwatch.now())
+  while (true) {
+    const beganMillis = stopwatch.now()
+    const bytesRead = fs.readSync(descriptor, buffer)
+    if (bytesRead === 0) break
     Atomics.wait(neverNotified, 0, 0, stopwatch.now() - beganMillis)
+  }
   fs.closeSync(descriptor)
 }
 
 const { commit, migrate } = Writer.make()
+
+/** What the node can call. Each function is synchronous, and takes at most one argument. */
 const calls = {
   openSnapshot: Reader.open,
   compute: Reader.compute,
@@ -42,11 +54,18 @@ type Outcome =
       }
     }
 
-/** `id` is that of the request. The first request is the one that has loaded this program. */
+/** `id` is that of the request, and `cpuMillis` is the CPU time that this process has used so far. */
 export type Reply = Outcome & { readonly id: number; readonly cpuMillis: number }
 
-// A second thread reads the standard input, because this one may be inside a statement that takes hours. A
-// byte asks for the CPU time of this process, and the input ends only when the parent does.
+/**
+ * The id of the request that has loaded this program (see `bootstrap` in `Child.ts`). Its reply tells the
+ * node that the process is ready.
+ */
+const loadRequestId = 1
+
+// A second thread reads the standard input, because the main thread may be inside a statement that takes
+// hours. It answers each byte with a line that has this process's CPU time in milliseconds. The input ends
+// only when the parent process does, and the thread then kills this process, so that no orphan keeps running.
 const { Worker } = process.getBuiltinModule("node:worker_threads")
 const watchParent = `
   const fs = process.getBuiltinModule("node:fs")
@@ -60,17 +79,19 @@ const watchParent = `
   }`
 const watcher = new Worker(watchParent, { eval: true, execArgv: [] })
 
-// A terminal or systemd signals the whole group. The parent may still need this process while it drains or
-// reloads.
+// A terminal or systemd sends its signals to the whole process group. They are ignored here, because the node
+// may still need this process while it drains or reloads.
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP", "SIGUSR1", "SIGUSR2"]) process.on(signal, () => {})
 
-// Otherwise `top` would call it "exe", after the link through which it was started.
+// Otherwise `top` would call this process "exe", because it was started through `/proc/self/exe`.
 if (process.platform === "linux") process.title = "effect-raft-sql"
 
 const reply = (id: number, outcome: Outcome) => {
   const { system, user } = process.cpuUsage()
-  // The start counts for the first call, which has had to wait for it.
-  process.send!({ ...outcome, id, cpuMillis: id === 1 ? 0 : (system + user) / 1000 } satisfies Reply)
+  // The node charges a query with the growth of this number. The first query has had to wait for the start of
+  // this process, so the first reply says 0, and the start's CPU time is charged to that query.
+  const cpuMillis = id === loadRequestId ? 0 : (system + user) / 1000
+  process.send!({ ...outcome, id, cpuMillis } satisfies Reply)
 }
 
 process.on("message", ([name, request, id]: [keyof Calls, never, number]) => {
@@ -81,4 +102,6 @@ process.on("message", ([name, request, id]: [keyof Calls, never, number]) => {
     reply(id, { error: { message, errcode, isResultTooLarge: cause instanceof ResultTooLarge } })
   }
 })
-watcher.once("online", () => reply(1, { value: process.versions["sqlite"] }))
+
+// The process is ready only once the second thread runs.
+watcher.once("online", () => reply(loadRequestId, { value: process.versions["sqlite"] }))

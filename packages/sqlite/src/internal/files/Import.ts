@@ -1,4 +1,8 @@
-/** Checks and copies a database that no node has written. */
+/**
+ * Checks and copies an existing SQLite database, for `SqlBackup.fromFile`. Such a database was not built by a
+ * state machine's migrations, so it has to pass the checks that they would have had to pass. Everything here
+ * is synchronous, and throws an `Error` whose message tells the user why the file is rejected.
+ */
 import type { DatabaseSync, DatabaseSyncOptions } from "node:sqlite"
 import * as Catalog from "../sql/Catalog.ts"
 import { inMemory } from "../sql/Database.ts"
@@ -11,35 +15,41 @@ import * as Sqlite from "../sql/Sqlite.ts"
 import * as Position from "./Position.ts"
 
 /**
- * Copies the last commit of `source`, also one in its WAL, into the empty file `target`, which is then like
- * the copy of a node's database. Throws if a machine could not have it as its state.
+ * Copies the last commit of `source`, even if that is still in its WAL, into the empty file `target`. The
+ * result looks like the copy of a node's database, so `Copies.serve` can turn it into a snapshot. Throws if
+ * the database cannot be the state of a SQL machine.
  */
 export const copy = (source: string, target: string): void => {
-  // A connection that may write would move the WAL into the file when it closes.
+  // The source must not change. A connection that may write would move the WAL into the file when it closes.
   withConnection(source, { readOnly: true, timeout: 10_000 }, (db) => {
-    // Of the original, because a copy may leave out the rows of a damaged page.
+    // The original is checked, because the copy might just lack the rows of a damaged page, and look intact.
     const result = String(db.prepare("PRAGMA integrity_check(1)").get()?.["integrity_check"])
     if (result !== "ok") throw new Error(`it is damaged: ${result.replaceAll("\n", " ")}`)
-    // For a file with pages and without auto-vacuum this writes nothing, and applies to the copy.
-    if (
-      db
-        .prepare(
-          "SELECT 1 FROM pragma_auto_vacuum, pragma_page_count WHERE auto_vacuum = 0 AND page_count > 0"
-        )
-        .get()
-    )
-      db.exec("PRAGMA auto_vacuum = INCREMENTAL")
+    requestAutoVacuum(db)
     db.prepare("VACUUM INTO ?").run(target)
   })
   withConnection(target, {}, (db) => {
-    // Statistics would make the plans differ from those in tests and in `fullScans`.
+    // With the statistics of ANALYZE, SQLite would choose other query plans than in tests and in
+    // `SqlMachine.fullScans`.
     db.exec(`DROP TABLE IF EXISTS sqlite_stat1; DROP TABLE IF EXISTS sqlite_stat4`)
-    // A file from a node's directory has these tables.
+    // If the file comes from a node's directory, it has that node's own tables, whose reserved names
+    // `checkRules` would refuse.
     db.exec(`DROP TABLE IF EXISTS ${scrubTable}; ${Position.drop}`)
     db.exec(String(db.prepare(selectDropScript).get()?.["script"]))
     checkRules(db)
     db.exec(Position.create)
   })
+}
+
+/**
+ * Makes the next `VACUUM INTO` give its copy incremental auto-vacuum, which a node needs to shrink its file.
+ * The pragma is run only for a file that has pages and no auto-vacuum. There it writes nothing, so it works
+ * on a read-only connection.
+ */
+const requestAutoVacuum = (db: DatabaseSync): void => {
+  const query = "SELECT 1 FROM pragma_auto_vacuum, pragma_page_count WHERE auto_vacuum = 0 AND page_count > 0"
+  const lacksAutoVacuum = db.prepare(query).get() !== undefined
+  if (lacksAutoVacuum) db.exec("PRAGMA auto_vacuum = INCREMENTAL")
 }
 
 const withConnection = (
@@ -55,7 +65,7 @@ const withConnection = (
   }
 }
 
-/** What a migration checks. */
+/** Throws unless the schema and the rows are such that migrations could have created them. */
 const checkRules = (db: DatabaseSync): void => {
   if (db.prepare("PRAGMA encoding").get()?.["encoding"] !== "UTF-8")
     throw new Error("its encoding is not UTF-8; convert it with sqlite3's .dump command")
@@ -63,7 +73,11 @@ const checkRules = (db: DatabaseSync): void => {
     if (Catalog.isReserved(name)) throw new Error(`it has ${name}, but ${reservedNames}`)
   const objects = Catalog.listObjects(db)
   if (objects.length === 0) throw new Error("it has no tables")
-  inMemory([objects.map(({ sql }) => sql).join("\n;")]).db.close()
+  // Running the schema as a migration of an empty database applies all rules for SQL to it. The line break
+  // keeps a comment at the end of a definition from swallowing the semicolon.
+  const schemaScript = objects.map(({ sql }) => sql).join("\n;")
+  inMemory([schemaScript]).db.close()
+  // That database has no rows, so the checks of rows run on the copy.
   ForeignKeys.check(db)
   Migration.checkRowids(db)
 }
