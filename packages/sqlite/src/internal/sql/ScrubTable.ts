@@ -1,15 +1,23 @@
 /**
- * The table in which `Digest` keeps its progress, for the modules that must not import the hashing, such as
- * the child's.
+ * The table in which `Digest` keeps its progress. A large database is _scrubbed_: hashed a slice at a time,
+ * in repeated _passes_ over all its rows. This file is separate from `Digest` because the child process needs
+ * it, and must not import the hashing code.
  */
 import type { DatabaseSync } from "node:sqlite"
 import { reservedPrefix } from "./Rules.ts"
 
-/** Its rows are the hashes of the last pass and of this one, and then the cursor, if this one has begun. */
+/**
+ * It has a single column. Row 1 is the hash of the last complete pass, and row 2 is the running hash of the
+ * current pass. If that pass has begun, the remaining rows are its cursor: the name of a table, and the key
+ * of the last row that was hashed.
+ */
 export const scrubTable = `${reservedPrefix}scrub`
 
-/** After a migration the cursor may be no key of its table. Run it in the migration's transaction. */
+/**
+ * Deletes the cursor, so that the next slice starts at the first table again. Call it in the transaction of a
+ * migration, which may change the cursor's table so that the cursor is no longer a valid key.
+ */
 export const restartPass = (db: DatabaseSync): void => {
-  if (db.prepare("SELECT 1 FROM sqlite_schema WHERE name = ?").get(scrubTable) !== undefined)
-    db.exec(`DELETE FROM ${scrubTable} WHERE rowid > 2`)
+  const hasTable = db.prepare("SELECT 1 FROM sqlite_schema WHERE name = ?").get(scrubTable) !== undefined
+  if (hasTable) db.exec(`DELETE FROM ${scrubTable} WHERE rowid > 2`)
 }

@@ -1,4 +1,7 @@
-/** What handlers see of the database. */
+/**
+ * The public types through which handlers use the database, and the error for a violated constraint.
+ * `Database` implements `ReadSql` and `Sql`.
+ */
 import * as Schema from "effect/Schema"
 
 /**
@@ -20,15 +23,18 @@ export type Value = string | number | bigint | boolean | Uint8Array | null
 export type Row = Readonly<Record<string, string | number | bigint | Uint8Array | null>>
 
 /**
- * The database for a query, for `allow`, and as the state in a test. All functions are synchronous, run one
- * statement, and throw if it fails. Row types are not checked, but an answer is validated against its
- * Schema.
+ * Read-only access to the database, which queries and `allow` rules get, and which is the state in a test.
+ * All functions are synchronous, run one statement, and throw if it fails. The row type `A` is not checked,
+ * but a handler's answer is validated against its Schema.
  *
  * @since 0.1.0
  * @category models
  */
 export interface ReadSql {
-  /** A type-level marker that tells `Node.committed` that the log has no payloads. */
+  /**
+   * Exists only for the compiler. It tells the type of `Node.committed` that the log has no payloads of this
+   * state machine's commands.
+   */
   readonly "~evaluated"?: true
   /**
    * Returns all rows. Throws above 100,000 rows or 64 MiB. Each `${value}` is bound, and is never part of the
@@ -38,7 +44,7 @@ export interface ReadSql {
     text: TemplateStringsArray,
     ...values: ReadonlyArray<Value | ReadonlyArray<Value>>
   ) => Array<A>
-  /** Returns the first row. */
+  /** Returns the first row, or `undefined` if there is none. */
   // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller names the type of the row
   readonly get: <A = Row>(
     text: TemplateStringsArray,
@@ -47,7 +53,8 @@ export interface ReadSql {
   /** Like `all`, for a SQL string with a `?` for each {@link Value}, as produced by a query builder. */
   readonly execute: <A = Row>(text: string, values?: ReadonlyArray<unknown>) => Array<A>
   /**
-   * Like `execute`, with each row as an array. The other functions throw if two columns have the same name.
+   * Like `execute`, but returns each row as an array. Use it if two columns have the same name, because
+   * `all`, `get` and `execute` throw in that case.
    */
   readonly executeArrays: (
     text: string,
@@ -75,7 +82,10 @@ export interface Sql extends ReadSql {
  * @category errors
  */
 export class ConstraintViolated extends Schema.TaggedError<ConstraintViolated>()("ConstraintViolated", {
-  /** A primary key is "Unique". "Type" is a column type of a STRICT table, and "Trigger" a `RAISE`. */
+  /**
+   * A duplicate primary key is "Unique". "Type" means that a value does not fit its column in a STRICT table,
+   * and "Trigger" that a trigger has called `RAISE`.
+   */
   kind: Schema.Literals(["Unique", "NotNull", "Check", "ForeignKey", "Type", "Trigger"]),
   /**
    * The columns, such as "users.email"; the name of a CHECK constraint, or else its expression; or the
@@ -88,8 +98,8 @@ export class ConstraintViolated extends Schema.TaggedError<ConstraintViolated>()
   }
 
   /**
-   * What `MachineWeb` sends. Its callers may be anyone, so they get the `kind`, but no names or text of the
-   * schema.
+   * The form of this error that `MachineWeb` sends. Its callers may be anyone, so they get the `kind`, but no
+   * names or text from the schema.
    */
   toPublic(): ConstraintViolated {
     return new ConstraintViolated({ kind: this.kind, constraint: "" })

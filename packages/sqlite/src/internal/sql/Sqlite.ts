@@ -1,17 +1,24 @@
-/** Loads `node:sqlite` on first use, so that a remote client can import a state machine in any runtime. */
+/**
+ * Loads `node:sqlite` on first use, and checks that this runtime can run a SQL machine. The rest of the
+ * package must import only types from `node:sqlite`, so that a remote client can import the definition of a
+ * state machine in any runtime.
+ */
 import type { EngineVersion } from "@effect-raft/core/unstable"
 import type * as NodeSqlite from "node:sqlite"
 
 /**
- * Earlier versions can corrupt a database when one connection resets the WAL while another makes a
- * checkpoint.
+ * The oldest supported version of SQLite. Earlier ones can corrupt a database when one connection resets the
+ * WAL while another makes a checkpoint.
  */
 const leastVersion = "3.51.3"
 
 let loaded: typeof NodeSqlite | undefined
 
-/** Throws if this runtime is unsuitable. Import only types from `node:sqlite`. */
-export const load = (): typeof NodeSqlite => (loaded ??= suitable(globalThis.process))
+/** Returns the module `node:sqlite`. Throws if this runtime is not `suitable`. */
+export const load = (): typeof NodeSqlite => {
+  loaded ??= suitable(globalThis.process)
+  return loaded
+}
 
 export const describeEngine = (): EngineVersion => ({
   name: `SQLite ${process.versions["sqlite"]}`,
@@ -19,21 +26,28 @@ export const describeEngine = (): EngineVersion => ({
 })
 
 /**
- * Large sorts and the journals of large commands spill into unnamed files. Their directory is one for the
- * whole process.
+ * Returns a PRAGMA that makes SQLite put its temporary files into the directory of the database at `path`.
+ * Large sorts and the journals of large commands need such files, which have no names there. The setting
+ * applies to all connections of the process.
  */
-export const spillBeside = (path: string): string =>
-  `PRAGMA temp_store_directory = '${process.getBuiltinModule("node:path").dirname(path).replaceAll("'", "''")}'`
+export const spillBeside = (path: string): string => {
+  const directory = process.getBuiltinModule("node:path").dirname(path)
+  return `PRAGMA temp_store_directory = '${directory.replaceAll("'", "''")}'`
+}
 
+/** What `suitable` reads of the global `process`. Other runtimes may lack any part of it. */
 interface Runtime {
   readonly version?: string
   readonly versions?: Readonly<Record<string, string | undefined>>
   readonly getBuiltinModule?: (name: "node:sqlite") => typeof NodeSqlite | undefined
 }
 
+/**
+ * Returns the runtime's `node:sqlite` if it can run a SQL machine, and otherwise throws an error with advice.
+ */
 export const suitable = (runtime: Runtime | undefined): typeof NodeSqlite => {
-  // Both have a `node:sqlite`. But Deno's ignores an error during `iterate`, and neither can start the child
-  // for slow SQL.
+  // Bun and Deno both have a `node:sqlite`. But Deno's ignores an error during `iterate`, and neither runtime
+  // can start the child process for slow SQL.
   for (const name of ["Bun", "Deno"]) {
     const version = runtime?.versions?.[name.toLowerCase()]
     if (version !== undefined)

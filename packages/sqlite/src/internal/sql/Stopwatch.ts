@@ -1,8 +1,9 @@
 /**
- * The real clock, for measuring a synchronous statement and for its deadline. Virtual time stands still while
- * a statement runs, so by Effect's `Clock` an endless one would never end in a test.
+ * The real clock, for measuring a synchronous statement and for its deadline. Effect's `Clock` would not do:
+ * in a test, its virtual time stands still while a statement runs, so an endless statement would never reach
+ * its deadline.
  *
- * Waits between fibers use `Clock` instead. Never compare a reading of one clock with a reading of the other.
+ * Waits between fibers do use `Clock`. Never compare a reading of one clock with a reading of the other.
  */
 
 export interface Stopwatch {
@@ -11,14 +12,19 @@ export interface Stopwatch {
 }
 
 /**
- * It is `performance` itself, because a function around that would cost two more calls for each statement.
+ * Unless a test has replaced it, this is `performance` itself. The clock is read twice for each statement, so
+ * a wrapper would cost two more calls.
  */
 // oxlint-disable-next-line no-restricted-globals -- this is the one place that reads it
 export let stopwatch: Stopwatch = performance
 
-/** For tests. It applies to the whole process, until the returned function is called. */
+/**
+ * Replaces the clock for a test. That applies to the whole process, until the returned function is called.
+ */
 export const replace = (now: () => number): (() => void) => {
   const previous = stopwatch
   stopwatch = { now }
-  return () => void (stopwatch = previous)
+  return () => {
+    stopwatch = previous
+  }
 }

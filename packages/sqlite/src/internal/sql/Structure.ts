@@ -1,4 +1,8 @@
-/** A database as the state of a `StateMachine`. */
+/**
+ * Presents a SQLite `Database` to the core as the state of a `StateMachine`. The core's `Structure` and
+ * `DatabasePort` describe what each member must do. Most of them only delegate to other files of this
+ * package.
+ */
 import type * as StateMachine from "@effect-raft/core/StateMachine"
 import { type Migration, type Migrations, describeMigration } from "@effect-raft/core/unstable"
 import * as ComputedIndexes from "../files/ComputedIndexes.ts"
@@ -24,7 +28,9 @@ export const make = (
     statements: {
       list: (database, limit) => database.stats.list(limit),
       nowMillis: () => stopwatch.now(),
-      observe: (database, observer) => void (database.stats.observer = observer)
+      observe: (database, observer) => {
+        database.stats.observer = observer
+      }
     },
     evaluation,
     schedule: (database) => database.schedule,
@@ -40,6 +46,7 @@ export const make = (
       add: (chunk) => void chunks.push(chunk.slice()),
       finish: () => {
         const database = inMemory([], CopyFormat.unwrap(chunks))
+        // The snapshot may come from a version of SQLite that computes different index entries.
         ComputedIndexes.rebuildInMemory(database.db)
         return database
       }
@@ -47,6 +54,7 @@ export const make = (
   },
   trackReads: (database, read, onChange) => database.tracker.track(read, onChange),
   digest: (database) => {
+    // `Digest.compute` reads a bounded number of rows, so the work need not be split over several calls.
     const digest = database.maintain(Digest.compute)
     return () => digest
   }
@@ -65,13 +73,17 @@ const makeMigrations = (list: ReadonlyArray<Migration>): Migrations<Database> =>
       database.migrate(scripts, entry)
       return undefined
     } catch (cause) {
+      // A `ScriptFailed` happens on every node alike, so it is a result. Anything else stops this node.
       if (cause instanceof ScriptFailed) return cause.failure
       throw isFullDisk(cause) ? toStorageError("migrate", database.db.location() ?? "memory")(cause) : cause
     }
   }
 })
 
-/** Runs the migrations on an empty database, so that most mistakes are found before they are in the log. */
+/**
+ * Runs the migrations on an empty database, so that most errors in them are found before they are in the log.
+ * Also checks the names of the state machine's SQL functions. Throws at the first problem.
+ */
 const validate = (migrations: ReadonlyArray<Migration>, functions: Functions.Own): void => {
   const database = inMemory([])
   for (const [at, { name, sql }] of migrations.entries()) {
@@ -85,37 +97,58 @@ const validate = (migrations: ReadonlyArray<Migration>, functions: Functions.Own
   database.db.close()
 }
 
-/**
- * SQLite stores no count, and `count(*)` reads the whole table at once. So it is counted in slices, and not
- * beyond a limit.
- */
-const [sliceRows, maxRows] = [2_000, 1_000_000]
+/** How many rows `countRows` counts in one step. */
+const sliceRows = 2_000
 
+/** `countRows` stops counting a table at this many rows. */
+const maxCountedRows = 1_000_000
+
+/**
+ * Counts the rows of each table, for the dashboard. SQLite stores no count, and `count(*)` would block the
+ * node while it reads the whole table. So this counts one slice at a time, and yields the table's total so
+ * far after each.
+ */
 function* countRows(database: Database) {
   for (const { name, type, withoutRowid } of Catalog.tablesOf(database.db)) {
     if (type !== "table" || name.startsWith("sqlite_")) continue
-    // Only a rowid says where to continue, so other tables get one slice.
-    const key = withoutRowid === 1 ? "NULL" : "_rowid_"
-    let [rows, isPartial, after] = [0, false, [] as Array<bigint>]
-    do {
-      const range =
-        withoutRowid === 1 ? "" : `${after.length > 0 ? "WHERE _rowid_ > ?" : ""} ORDER BY _rowid_`
-      const slice = `SELECT ${key} AS id FROM ${Catalog.quote(name)} ${range} LIMIT ${sliceRows}`
-      const { count, last } = database.db
-        .prepare(`SELECT count(*) AS count, max(id) AS last FROM (${slice})`, { readBigInts: true })
-        .get(...after) as { count: bigint; last: bigint }
+    const hasRowid = withoutRowid === 0
+    let rows = 0
+    let afterRowid: bigint | undefined
+    while (true) {
+      const { count, last } = countSlice(database, name, hasRowid, afterRowid)
       rows += Number(count)
-      isPartial = Number(count) === sliceRows
-      after = [last]
+      const isPartial = Number(count) === sliceRows
       yield { name, rows, isPartial }
-    } while (isPartial && withoutRowid === 0 && rows < maxRows)
+      // The next slice begins after a rowid, so a table without rowids gets only one slice.
+      if (!isPartial || !hasRowid || rows >= maxCountedRows) break
+      afterRowid = last
+    }
   }
 }
 
-/** Bytes 18 and 19 of a SQLite file are 2 if it has a WAL, which a database in memory cannot have. */
+/**
+ * Counts up to `sliceRows` rows after `afterRowid`, or from the start. `last` is the highest rowid among
+ * them.
+ */
+const countSlice = (database: Database, table: string, hasRowid: boolean, afterRowid: bigint | undefined) => {
+  const key = hasRowid ? "_rowid_" : "NULL"
+  const condition = afterRowid === undefined ? "" : "WHERE _rowid_ > ?"
+  const values = afterRowid === undefined ? [] : [afterRowid]
+  const range = hasRowid ? `${condition} ORDER BY _rowid_` : ""
+  const slice = `SELECT ${key} AS id FROM ${Catalog.quote(table)} ${range} LIMIT ${sliceRows}`
+  return database.db
+    .prepare(`SELECT count(*) AS count, max(id) AS last FROM (${slice})`, { readBigInts: true })
+    .get(...values) as { count: bigint; last: bigint }
+}
+
+/** The database as the bytes of a SQLite file, in a form that can be opened in memory. */
 const imageOf = (database: Database): Uint8Array => {
-  // A file is committed only with a position. But of a restored database in memory, `serialize` sees only
-  // commits.
-  if (database.db.prepare("PRAGMA journal_mode").get()?.["journal_mode"] !== "wal") database.commit()
+  // For an in-memory database that was restored from a snapshot, `serialize` sees only what is committed. So
+  // an in-memory database is committed first. A file must not be, because each of its commits must record the
+  // position in the log.
+  const isFile = database.db.prepare("PRAGMA journal_mode").get()?.["journal_mode"] === "wal"
+  if (!isFile) database.commit()
+  // Bytes 18 and 19 of the header are 2 if the file has a WAL, which an in-memory database cannot have. Set
+  // both to 1, which means a rollback journal.
   return database.db.serialize().fill(1, 18, 20)
 }

@@ -1,6 +1,9 @@
 /**
- * The transaction of a connection, and its two savepoints: one for a batch that the leader evaluates, and
- * within it one for a command. Each is opened at the first write.
+ * The transaction of a connection, which stays open over many commands, and its two savepoints.
+ *
+ * The leader _evaluates_ commands in batches: it runs their handlers to find out what they write, and then
+ * undoes the writes. The savepoint `batch` undoes a whole batch. Within it, the savepoint `command` undoes a
+ * single command that has failed. Neither is opened before a statement writes.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as FullText from "./FullText.ts"
@@ -8,44 +11,63 @@ import * as FullText from "./FullText.ts"
 export type Transaction = ReturnType<typeof make>
 
 export const make = (db: DatabaseSync) => {
+  /**
+   * Prepares a statement, and returns a function that runs it and returns its first value, if it has one.
+   */
   const prepare = (text: string) => {
     const statement = db.prepare(text, { returnArrays: true })
     return () => (statement.get() as ReadonlyArray<unknown> | undefined)?.[0]
   }
-  const [beginImmediate, commit] = [prepare("BEGIN IMMEDIATE"), prepare("COMMIT")]
+  const beginImmediate = prepare("BEGIN IMMEDIATE")
+  const commit = prepare("COMMIT")
   const rollback = prepare("ROLLBACK")
-  const [pages, freePages] = [prepare("PRAGMA page_count"), prepare("PRAGMA freelist_count")]
+  const countPages = prepare("PRAGMA page_count")
+  const countFreePages = prepare("PRAGMA freelist_count")
   const pageBytes = Number(prepare("PRAGMA page_size")())
-  const idle = db.prepare("SELECT 1", { readBigInts: true })
+  /** For `lastChanges`. Without bigints, `run` would throw whenever the last inserted rowid is above 2^53. */
+  const noOp = db.prepare("SELECT 1", { readBigInts: true })
 
   const begin = (): void => {
     if (!db.isTransaction) beginImmediate()
   }
 
   const makeSavepoint = (name: string) => {
-    const [save, release] = [prepare(`SAVEPOINT ${name}`), prepare(`RELEASE ${name}`)]
+    const save = prepare(`SAVEPOINT ${name}`)
+    const release = prepare(`RELEASE ${name}`)
     const undo = prepare(`ROLLBACK TO ${name}`)
-    let isOutermost = false
+    /**
+     * Whether the latest opening of this savepoint also began the transaction, which then contains nothing
+     * else.
+     */
+    let hasBegunTransaction = false
     const savepoint = {
       isOpen: false,
       /** Whether an option of an FTS5 table may have been set since it was opened. */
       mayHaveSetOption: false,
+      /**
+       * Opens the savepoint unless it is open. `maySetOption` says whether the statement that is about to run
+       * may set an option of an FTS5 table.
+       */
       open: (maySetOption: boolean): void => {
         savepoint.mayHaveSetOption ||= maySetOption
         if (savepoint.isOpen) return
-        isOutermost = !db.isTransaction
+        hasBegunTransaction = !db.isTransaction
         begin()
         save()
         savepoint.isOpen = true
       },
+      /** Keeps or undoes what was written since the savepoint was opened. Does nothing if it is not open. */
       close: (isKept: boolean): void => {
         if (!savepoint.isOpen) return
+        // FTS5 would remember an option although it is rolled back. This call prevents that, and must come
+        // before the rollback.
         if (!isKept && savepoint.mayHaveSetOption) FullText.forgetOptionsOnRollback(db)
-        savepoint.isOpen = savepoint.mayHaveSetOption = false
+        savepoint.isOpen = false
+        savepoint.mayHaveSetOption = false
         if (!isKept) undo()
-        // No entry may follow an evaluation, and so no commit. An empty transaction would keep the write
-        // lock.
-        if (!isKept && isOutermost) rollback()
+        // If the transaction is now empty, end it. An evaluation is not always followed by a log entry, so
+        // there may be no commit, and the empty transaction would keep the write lock.
+        if (!isKept && hasBegunTransaction) rollback()
         else release()
       }
     }
@@ -60,14 +82,16 @@ export const make = (db: DatabaseSync) => {
       if (db.isTransaction) commit()
     },
     /**
-     * A file is committed only with a position in the log. A database in memory may be committed at any time.
+     * Whether the database is a file, which always has a WAL. A file may be committed only together with its
+     * position in the log, whereas an in-memory database may be committed at any time.
      */
     isFile: prepare("PRAGMA journal_mode")() === "wal",
-    usedBytes: (): number => (Number(pages()) - Number(freePages())) * pageBytes,
+    /** The size of the database without its free pages. */
+    usedBytes: (): number => (Number(countPages()) - Number(countFreePages())) * pageBytes,
     /**
-     * The rows that the last writing statement has changed. `node:sqlite` tells that only as the result of
-     * `run`.
+     * The number of rows that the latest writing statement has changed. `node:sqlite` reports that only in
+     * the result of `run`, so this runs a statement that changes nothing.
      */
-    lastChanges: (): number => Number(idle.run().changes)
+    lastChanges: (): number => Number(noOp.run().changes)
   }
 }
