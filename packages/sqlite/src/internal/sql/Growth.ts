@@ -1,6 +1,9 @@
 /**
- * Counts by how many bytes a command makes the rows grow, while the database is over its quota. Pages differ
- * between nodes, so temporary triggers count the values instead. They exist only for that time, on all nodes
+ * Finds out whether a command makes the rows grow. While the database is over its quota, `Database` refuses
+ * such a command with `QuotaExceeded`, unless the command is exempt (see `ApplyMeta.overQuota`).
+ *
+ * The number of pages differs between nodes, so temporary triggers count the bytes of the values instead.
+ * These triggers are among the `Guards`. They exist only while the database is over its quota, on all nodes
  * alike.
  */
 import type { DatabaseSync } from "node:sqlite"
@@ -16,9 +19,10 @@ export type Watch = () => () => boolean
  */
 const fixedBytes = 8
 
-const add = `${reservedPrefix}grow`
+const addFunction = `${reservedPrefix}grow`
 
 export interface Counter {
+  /** The bytes that the running command has added, minus those that it has removed. */
   bytes: number
 }
 
@@ -27,7 +31,10 @@ export interface Counter {
  * connection: SQLite holds it outside the heap, so the connection would never be garbage collected.
  */
 export const install = (db: DatabaseSync, counter: Counter): void =>
-  db.function(add, (bytes) => (counter.bytes += Number(bytes)))
+  db.function(addFunction, (bytes) => {
+    counter.bytes += Number(bytes)
+    return counter.bytes
+  })
 
 /**
  * Creates the counting triggers on all tables; `Catalog.dropGuards` removes them. A row that REPLACE deletes
@@ -38,35 +45,43 @@ export const watch = (db: DatabaseSync, counter: Counter): Watch => {
   for (const [at, { name, type }] of tables.entries())
     if (type === "table" && name !== "sqlite_sequence") createTriggers(db, name, at)
 
-  // A virtual table cannot have a trigger. Instead, one new row is counted for each of its shadow tables
-  // whose highest rowid has risen.
+  // A virtual table cannot have a trigger. Instead we look at its shadow tables, in which it keeps its data,
+  // and count one new row for each whose highest rowid has risen. In SQL, -9e999 is minus infinity. Adding
+  // 0.0 makes the rowid a float, because `node:sqlite` would refuse to read an integer above 2^53 as a
+  // number.
   const lookups = tables
     .filter(({ name, type }) => type === "shadow" && /_(content|docsize|rowid)$/.test(name))
     .map(({ name }) =>
       db.prepare(`SELECT ifnull(max(_rowid_), -9e999) + 0.0 AS highest FROM ${Catalog.quote(name)}`)
     )
-  const readHighest = () => lookups.map((lookup) => Number(lookup.get()?.["highest"]))
+  const readHighestRowids = () => lookups.map((lookup) => Number(lookup.get()?.["highest"]))
   return () => {
     counter.bytes = 0
-    const before = readHighest()
-    return () => counter.bytes + fixedBytes * readHighest().filter((id, at) => id > before[at]!).length > 0
+    const highestBefore = readHighestRowids()
+    return () => {
+      const newShadowRows = readHighestRowids().filter((rowid, at) => rowid > highestBefore[at]!).length
+      return counter.bytes + fixedBytes * newShadowRows > 0
+    }
   }
 }
 
-const createTriggers = (db: DatabaseSync, table: string, number: number): void => {
+/** `tableIndex` makes the names of the triggers unique. */
+const createTriggers = (db: DatabaseSync, table: string, tableIndex: number): void => {
   const columns = Catalog.storedColumnsOf(db, table)
   // Each column is added by its own statement, because one sum could exceed SQLite's limit on expression
   // depth.
-  const change = (sign: string, row: string) =>
-    [`${fixedBytes}`, ...columns.map((column) => sizeOf(`${row}.${column}`))]
-      .map((bytes) => `SELECT ${add}(${sign}${bytes});`)
+  const countRow = (sign: "" | "-", row: "new" | "old") =>
+    [`${fixedBytes}`, ...columns.map((column) => toSizeExpression(`${row}.${column}`))]
+      .map((bytes) => `SELECT ${addFunction}(${sign}${bytes});`)
       .join("")
-  const [added, removed] = [change("", "new"), change("-", "old")]
-  for (const [event, body] of Object.entries({ INSERT: added, UPDATE: added + removed, DELETE: removed }))
+  const addNewRow = countRow("", "new")
+  const subtractOldRow = countRow("-", "old")
+  const bodies = { INSERT: addNewRow, UPDATE: addNewRow + subtractOldRow, DELETE: subtractOldRow }
+  for (const [event, body] of Object.entries(bodies))
     db.exec(
-      `CREATE TEMP TRIGGER ${add}_${number}_${event} AFTER ${event} ON main.${Catalog.quote(table)} BEGIN ${body} END`
+      `CREATE TEMP TRIGGER ${addFunction}_${tableIndex}_${event} AFTER ${event} ON main.${Catalog.quote(table)} BEGIN ${body} END`
     )
 }
 
-const sizeOf = (value: string): string =>
+const toSizeExpression = (value: string): string =>
   `iif(typeof(${value}) IN ('text', 'blob'), octet_length(${value}), ${fixedBytes})`

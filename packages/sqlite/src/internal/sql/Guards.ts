@@ -1,6 +1,10 @@
 /**
- * The temporary triggers and the checks under which commands write. A statement must be replayed with the
- * triggers with which it was evaluated, because they change the order in which it visits rows.
+ * The _guards_ of a connection are the temporary triggers and the checks under which commands write.
+ * `Database.useGuards` creates them before the first command, and again when the schema has changed, or the
+ * database has gone over or back under its quota.
+ *
+ * A trigger changes the order in which a statement visits rows. So every node must replay a statement with
+ * the same triggers that the leader had when it ran the command's handler.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Keys from "../live/Keys.ts"
@@ -9,14 +13,22 @@ import * as DeferredKeys from "./DeferredKeys.ts"
 import * as Growth from "./Growth.ts"
 
 export interface Guards {
+  /** Whether these guards were made for a database that is over its quota. */
   readonly isOverQuota: boolean
+  /**
+   * Throws if a virtual table has the largest possible rowid, after which SQLite would choose random ones. In
+   * an ordinary table a trigger refuses that rowid, but a virtual table cannot have triggers.
+   */
   readonly checkVirtualRowids: () => void
+  /** Whether a deferred foreign key is violated now. It is `undefined` if the schema has no such key. */
   readonly hasDeferredViolation: (() => boolean) | undefined
-  /** Only over the quota. */
+  /**
+   * Finds out whether a command makes the rows grow. It is `undefined` unless the database is over its quota.
+   */
   readonly watchGrowth: Growth.Watch | undefined
 }
 
-/** Replaces those that the connection has. */
+/** Drops the connection's previous guards, and creates new ones for its current schema. */
 export const create = (
   db: DatabaseSync,
   isOverQuota: boolean,
@@ -25,6 +37,7 @@ export const create = (
 ): Guards => {
   Catalog.dropGuards(db)
   Catalog.guardRowids(db)
+  // These triggers add each written row to its statement's checksum, and report it to live queries.
   Keys.createTriggers(db)
   return {
     isOverQuota,
