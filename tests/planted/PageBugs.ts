@@ -134,8 +134,8 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a command resolves with its reply, without waiting for the live queries",
     package: "web",
     file: "page/Commands.ts",
-    find: "return Effect.raceFirst(shown.included.await, moveUntilIncluded)",
-    replace: "return Effect.sync(() => view.dropCommand(shown))"
+    find: "return Effect.raceFirst(inView.included.await, keepLeavingSilentServers)",
+    replace: "return Effect.sync(() => view.dropCommand(inView))"
   },
   {
     ...included,

@@ -1,14 +1,19 @@
 /**
- * A live list that grows page by page.
+ * A live list that grows page by page, for the `list` of `MachineAtoms.make`. In this file, a _page_ is a
+ * part of a list, and not a web page. A row's _cursor_ is its position in the list, such as its id.
  *
- * A page that is defined by its size loses rows when others are inserted before its end, and overlaps the
- * next page when some are deleted. So each page is a live query for a _range_: the rows `after` one cursor
- * and `through` another. Neighbours share their cursor, and all queries show the same state, so each row is
- * in exactly one range, whatever is written.
+ * If a page were defined by its size, it would lose its last row when another is inserted, and overlap the
+ * next page when one is deleted. So each page is a live query for a _range_: the rows `after` one cursor, up
+ * to and including the cursor `through`. Neighbouring ranges share a cursor, and all live queries show the
+ * same state of the state machine. So each row is in exactly one range, whatever is written.
  *
- * A _probe_ with a `limit` finds where a new page ends. Its first answer is also the answer of that range in
- * the same state. So the range takes the probe's place at once, and the view keeps that state until the range
- * has an answer of its own.
+ * To load a page, we first need to know where it ends:
+ *
+ * 1. A temporary query, the _probe_, asks for the `limit` rows after the last range.
+ * 2. The last row of its first answer gives the end of the new range. If the answer has fewer rows than a page,
+ *    the new range has no end, and the list is `done`.
+ * 3. The range replaces the probe. In that state, both have the same rows, so the range starts with the probe's
+ *    answer. The `View` keeps that state until the server has answered the range itself.
  */
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
@@ -29,8 +34,13 @@ export interface Definition {
   readonly pageSize: number
 }
 
+/** A running live query, and the function that removes it. */
 type Followed = ReturnType<LiveQueries["add"]>
 
+/**
+ * Starts a list, and loads its first page. `json` is its payload without the `fields`, and `key` the name by
+ * which optimistic updates find it.
+ */
 export const open = (
   { queries, view }: { readonly queries: LiveQueries; readonly view: View.View },
   { codec, cursor, name, pageSize }: Definition,
@@ -38,56 +48,77 @@ export const open = (
   onChange: (result: View.Result) => void
 ): Source => {
   const payload = codec.decode(json)
+  /** The loaded pages, in order. */
   let ranges: Array<Followed> = []
+  /** It is set while a page is loading. */
   let probe: Followed | undefined
-  /** The cursor at which the last range ends. */
-  let end: unknown
-  /** The last range, until its own first answer has been checked. */
-  let unchecked: View.Query | undefined
-  /** Whether the last range has no end. */
+  /**
+   * The cursor at which the last range ends. It is `undefined` if there is no range, or if that has no end.
+   */
+  let endCursor: unknown
+  /** The last range, if it has an end and `checkEnd` has yet to see its first answer from the server. */
+  let uncheckedRange: View.Query | undefined
+  /** Whether the last range has no end, so that there is no further page to load. */
   let done = false
-  /** A mistake of the application, such as a cursor that the contract does not allow. */
-  let mistake: View.Result | undefined
+  /**
+   * A failure that a bug in the application has caused, such as a cursor that the contract does not allow.
+   * The list shows it until it starts over.
+   */
+  let applicationFailure: View.Result | undefined
 
+  /**
+   * Starts a live query for the rows after the last range. `shown` is its result, if we know that already. If
+   * the payload is invalid, it fails the list and returns `undefined`.
+   */
   const follow = (bounds: object, shown?: View.Result): Followed | undefined => {
-    const encoded = codec.encode({ ...payload, after: end, ...bounds })
+    const encoded = codec.encode({ ...payload, after: endCursor, ...bounds })
     if (Exit.isSuccess(encoded)) return queries.add(answer, name, JSON.parse(encoded.value), shown)
-    mistake = AsyncResult.failure(encoded.cause)
+    applicationFailure = AsyncResult.failure(encoded.cause)
     return undefined
   }
 
-  /** A wrong comparison in the handler would silently lose or double one row of each page. */
-  const warn = (problem: string) =>
-    void Effect.runFork(
+  /**
+   * If the query's handler confuses `<` with `<=`, it silently loses or repeats one row of each page. So we
+   * check the rows at the edges of a new page, and warn the developer.
+   */
+  const warn = (problem: string): void => {
+    Effect.runFork(
       Effect.logWarning(`The list ${name} ${problem}. Check how its handler compares the cursors`)
     )
+  }
 
+  /** Adds the range that has the `rows` of the probe's answer. */
   const addRange = (rows: ReadonlyArray<unknown>): void => {
-    if (rows.length > 0 && Equal.equals(cursor(rows[0]), end)) warn("repeated the row at its `after` cursor")
+    if (rows.length > 0 && Equal.equals(cursor(rows[0]), endCursor))
+      warn("repeated the row at its `after` cursor")
     const through = rows.length < pageSize ? undefined : cursor(rows.at(-1))
     const range = follow({ through }, AsyncResult.success(rows))
     if (range !== undefined) ranges.push(range)
-    unchecked = through === undefined ? undefined : range?.query
-    end = through
+    uncheckedRange = through === undefined ? undefined : range?.query
+    endCursor = through
     done = through === undefined
   }
 
+  /** Checks that the first answer of the last range ends with the same row as that of its probe. */
   const checkEnd = (rows: ReadonlyArray<unknown>): void => {
-    unchecked = undefined
-    if (rows.length === 0 || !Equal.equals(cursor(rows.at(-1)), end))
+    uncheckedRange = undefined
+    if (rows.length === 0 || !Equal.equals(cursor(rows.at(-1)), endCursor))
       warn(
         "did not end a page with the row at its `through` cursor. This is expected only if the row was just moved or deleted"
       )
   }
 
+  /** Called when a new state has changed the result of a range or of the probe. */
   const onResult = (query: View.Query): void => {
     if (!AsyncResult.isSuccess(query.shown)) return
-    const [rows, isProbe] = [query.shown.value as ReadonlyArray<unknown>, query === probe?.query]
+    const rows = query.shown.value as ReadonlyArray<unknown>
+    const isProbe = query === probe?.query
     try {
-      if (query === unchecked) checkEnd(rows)
+      if (query === uncheckedRange) checkEnd(rows)
       if (isProbe) addRange(rows)
     } catch (defect) {
-      mistake = AsyncResult.fromExit(Exit.die(defect))
+      // Both call the application's `cursor` function, which may throw.
+      applicationFailure = AsyncResult.fromExit(Exit.die(defect))
     }
     if (!isProbe) return
     probe?.remove()
@@ -95,46 +126,52 @@ export const open = (
   }
 
   /**
-   * If the probe for a further page fails, the list keeps its rows and waits, because a failed query is asked
-   * again.
+   * The rows of all ranges, or the failure of one of them. A failure of the probe is shown only for the first
+   * page. For a later one, the list keeps its rows and waits, because `LiveQueries` retries a failed query.
    */
   const read = (): View.Result => {
-    if (mistake !== undefined) return mistake
+    if (applicationFailure !== undefined) return applicationFailure
     if (ranges.length === 0) return probe?.query.shown ?? AsyncResult.initial(true)
     const results = ranges.map(({ query }) => query.shown)
-    const missing = results.find(AsyncResult.isFailure) ?? results.find(AsyncResult.isInitial)
-    if (missing !== undefined) return missing
+    const withoutRows = results.find(AsyncResult.isFailure) ?? results.find(AsyncResult.isInitial)
+    if (withoutRows !== undefined) return withoutRows
     const rows = results.flatMap((result) => AsyncResult.getOrThrow(result) as ReadonlyArray<unknown>)
     return AsyncResult.success(rows)
   }
 
-  const toShown = (result: View.Result) =>
+  const toListResult = (result: View.Result) =>
     AsyncResult.map(result, (items) => ({ items, done, isLoadingMore: probe !== undefined }))
   const answer: View.Answer = {
     key,
     queries: new Set(),
     read,
     onResult,
-    // The cursors of one user's pages may span none or all of another user's rows.
+    // Another user has logged in, so start over. The old ranges might contain none of that user's rows, or
+    // all of them.
     onReset: () => {
       close()
       probe = follow({ limit: pageSize })
     },
-    onChange: (result) => onChange(toShown(result))
+    onChange: (result) => onChange(toListResult(result))
   }
 
+  /** Removes all queries. The list is then empty, and can start over with a new probe. */
   const close = (): void => {
     for (const followed of [...ranges, probe]) followed?.remove()
     ranges = []
-    probe = end = mistake = undefined
+    probe = undefined
+    endCursor = undefined
+    applicationFailure = undefined
     done = false
   }
 
   const loadMore = (): void => {
-    // A range that has grown beyond a limit would fail forever, so a list that has failed starts over.
+    // A list that has failed starts over. Retrying is not enough, because a range that has grown beyond a
+    // limit of the server would keep failing.
     if (AsyncResult.isFailure(read())) close()
     if (done || probe !== undefined) return
     probe = follow({ limit: pageSize })
+    // Show that the list is loading.
     view.show(answer)
   }
 

@@ -1,6 +1,7 @@
 /**
- * Turns a payload into JSON text as soon as the page gets it, so that it does not matter what the application
- * does to it later.
+ * Validates the payload of a command or query, and turns it into JSON text as soon as the application passes
+ * it to an atom. The text is a snapshot, so the application may modify its object afterwards. For a query,
+ * the text also serves as the key by which equal payloads share one atom.
  */
 import type { Contract } from "@effect-raft/core/Contract"
 import * as Effect from "effect/Effect"
@@ -14,14 +15,21 @@ import * as Rpcs from "../Rpcs.ts"
 import * as Connection from "./Connection.ts"
 
 export interface Codec {
+  /** The names of the payload's fields. */
   readonly fields: ReadonlyArray<string>
-  /** Also adds nested constructor defaults, which must be the same in each attempt. */
+  /**
+   * Fails with 400 if the payload is invalid. It adds the constructor defaults of nested fields here, once,
+   * so that every attempt of a command has the same input. Those of top-level fields are left to the server
+   * (see `Rpcs.toInput`).
+   */
   readonly encode: (payload: unknown) => Exit.Exit<string, ApiError>
   /** Makes a copy of a payload from its text. */
   readonly decode: (json: string) => object
 }
 
-/** Equal payloads of a query must have the same text, in whatever order their keys were written. */
+/**
+ * A replacer for `JSON.stringify` that gives equal payloads the same text, whatever the order of their keys.
+ */
 const sortKeys = (_key: string, value: unknown) =>
   Predicate.isObject(value)
     ? Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1)))
@@ -32,14 +40,16 @@ const toBadRequest = (issue: SchemaIssue.Issue) =>
 
 const makeCodec = (input: ReturnType<typeof Rpcs.toInput>, replacer?: typeof sortKeys): Codec => {
   const json = Schema.toCodecJson(input)
-  const [encode, decode] = [Schema.encodeUnknownEffect(json), Schema.decodeUnknownSync(json)]
-  /** A form or a store often has `undefined` for an optional field that is absent. */
+  const encode = Schema.encodeUnknownEffect(json)
+  const decode = Schema.decodeUnknownSync(json)
+  const isOptional = (key: string) => input.fields[key]?.ast.context?.isOptional === true
+  /**
+   * Drops the optional fields that are `undefined`. A form often has that for an absent value, but the
+   * field's Schema may allow only a missing key.
+   */
   const omitAbsent = (payload: unknown) =>
     Predicate.isObject(payload)
-      ? Record.filter(
-          payload,
-          (value, key) => value !== undefined || input.fields[key]?.ast.context?.isOptional !== true
-        )
+      ? Record.filter(payload, (value, key) => value !== undefined || !isOptional(key))
       : payload
   return {
     fields: Object.keys(input.fields),

@@ -1,4 +1,13 @@
-/** The socket, answers and pending commands of a page, which a login or logout discards. */
+/**
+ * Wires together the parts of a browser page's client, for `Atoms`:
+ *
+ * - `Connection` keeps a WebSocket to one of the servers open.
+ * - `LiveQueries` and `Commands` make their calls on that socket, and repeat them after failures.
+ * - `View` decides which results the page shows, and `Subscriptions` passes them to the atoms.
+ *
+ * Such a _session_ outlasts any number of sockets. The atom `reconnect` replaces it at a login or logout,
+ * which discards its answers and pending commands. It has nothing to do with Raft's client sessions.
+ */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -14,14 +23,14 @@ import * as Subscriptions from "./Subscriptions.ts"
 import * as View from "./View.ts"
 
 /**
- * How many one-time queries of a page run at once. The others wait, instead of using up the limit of their
- * caller.
+ * How many one-time queries of a page run at once. The others wait in the page, so that they do not use up
+ * the server's limit for the page's user.
  */
 const maxRunningQueries = 32
 
 /**
- * A listener that throws must not end the fiber that has changed its atom, because that fiber serves all the
- * others too.
+ * Changes atoms in one batch, and logs an exception of their listeners. Such an exception must not end the
+ * fiber that has changed the atoms, because that fiber serves all other atoms too.
  */
 export const runBatch = (changes: () => void) => {
   try {
@@ -34,7 +43,8 @@ export const runBatch = (changes: () => void) => {
 const showsDenial = ({ shown }: View.Query) =>
   AsyncResult.isFailure(shown) && Connection.isDenial(Cause.squash(shown.cause))
 
-const askOnce = Effect.fnUntraced(function* (
+/** Runs a one-time query. It repeats the call after a retryable error, without a time limit of its own. */
+const askWithRetries = Effect.fnUntraced(function* (
   connection: Connection.Connection,
   name: string,
   input: unknown
@@ -52,15 +62,16 @@ const askOnce = Effect.fnUntraced(function* (
 
 export type Session = ReturnType<typeof open>
 
-/** It connects when `ready` opens. */
+/** Starts a session, which runs until its `close` is called. It does not connect before `ready` opens. */
 export const open = (target: Connection.Target, decoders: LiveQueries.Decoders, ready: Latch.Latch) => {
   /** These are called when `isConnected` or the number of pending commands may have changed. */
   const statusListeners = new Set<() => void>()
-  /** These are called when a socket has a different caller than the one before it. */
+  /** These are called when a socket belongs to a different user than the one before it. */
   const callerListeners = new Set<() => void>()
   const closed = Latch.makeUnsafe()
   const isDenied = () => Array.from(view.queries).some(showsDenial)
 
+  /** Runs `changes` and the status listeners in one batch. A closed session no longer changes any atom. */
   const reportStatus = (changes?: () => void): void => {
     if (Latch.isOpen(closed)) return
     runBatch(() => {
@@ -69,11 +80,14 @@ export const open = (target: Connection.Target, decoders: LiveQueries.Decoders, 
     })
   }
 
+  /** Changes what the queries show. If one then shows a denial, the page looks for a newer login. */
   const batch = (changes: () => void): void => {
     reportStatus(changes)
     if (isDenied()) connection.checkLogin()
   }
 
+  // These parts refer to each other. That is safe, because none of them uses a callback while it is being
+  // made.
   const view: View.View = View.make({
     batch,
     isRenewing: () => connection.isRenewing(),
@@ -88,6 +102,7 @@ export const open = (target: Connection.Target, decoders: LiveQueries.Decoders, 
     onCallerChange: () =>
       batch(() => {
         view.reset()
+        // Copy the set, because a listener refreshes its atom, which adds a new listener.
         for (const listener of Array.from(callerListeners)) listener()
       }),
     isDenied
@@ -95,7 +110,7 @@ export const open = (target: Connection.Target, decoders: LiveQueries.Decoders, 
   const commands = Commands.make(connection, view, closed, reportStatus)
   const queries = LiveQueries.make(connection, view, decoders)
   const subscriptions = Subscriptions.make()
-  const running = Semaphore.makeUnsafe(maxRunningQueries)
+  const runningQueries = Semaphore.makeUnsafe(maxRunningQueries)
   const fibers = [commands.run, ready.whenOpen(connection.run)].map((effect) => Effect.runFork(effect))
 
   return {
@@ -106,13 +121,15 @@ export const open = (target: Connection.Target, decoders: LiveQueries.Decoders, 
     subscriptions,
     commands,
     askOnce: (name: string, input: unknown) =>
-      Effect.timeoutOrElse(running.withPermit(askOnce(connection, name, input)), {
+      Effect.timeoutOrElse(runningQueries.withPermit(askWithRetries(connection, name, input)), {
         duration: Connection.retryMillis,
         orElse: () => Effect.fail(Connection.noReply)
       }),
+    // The short gap while a healthy socket is being replaced does not count as an outage.
     isConnected: () => (connection.isOpen() || connection.isRenewing()) && !view.isStale(),
     close: () => {
-      // First, so that no command is sent when the one before it is dropped.
+      // Stop sending first. Opening `closed` drops the pending commands one by one, and dropping one could
+      // otherwise let the next one be sent.
       for (const fiber of fibers) fiber.interruptUnsafe()
       closed.openUnsafe()
       subscriptions.close()
