@@ -40,6 +40,7 @@ export const layer: Layer.Layer<never, never, ClusterMachine | RaftNode | NodeHt
   NodeHttp.layerApi(WorkflowsApi).pipe(
     Layer.provide([Handlers.layer, Metrics.layer]),
     Layer.provide(RaftWorkflows.layer),
-    // Otherwise only the first of several nodes in a process would get the routes.
+    // Effect memoizes layers. Without `fresh`, this one would be built only once, and only the first of
+    // several nodes in a process would get the routes.
     Layer.fresh
   )

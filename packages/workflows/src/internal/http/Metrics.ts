@@ -1,6 +1,9 @@
 /**
- * The gauges of messages and workflows. Every series has the node's name, because a process can have several
- * nodes. None has the name of a workflow: senders choose those, and a series cannot be removed.
+ * The gauges for messages and workflows in a node's `/metrics`.
+ *
+ * Every series is labelled with the node's id, because a process can run several nodes. No series is labelled
+ * with a workflow's name. Senders choose those names freely, and a series can never be removed, so their
+ * number could grow without limit.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
@@ -19,24 +22,31 @@ export const gauges = {
   workflows: Metric.gauge("cluster_workflows", { description: "Stored workflows, by state" })
 }
 
-/** Reads the node's own state, so that `/metrics` also answers without a leader. */
+/**
+ * The gauges are read from this node's own copy of the state, so that `/metrics` answers even when there is
+ * no leader.
+ */
 const stale = { consistency: "stale" } as const
 
-/** Samples the gauges for each request of `/metrics`. A node that has stopped keeps the last values. */
+/**
+ * Updates the gauges before each scrape of `/metrics`. If the state cannot be read, for example because the
+ * node has stopped, the gauges keep their last values.
+ */
 export const layer = Layer.effectDiscard(
   Effect.gen(function* () {
     const cluster = yield* ClusterMachine
     const { nodeId: node } = yield* RaftNode
-    const set = (gauge: Metric.Gauge<number>, value: number, attributes = {}) =>
+    const setGauge = (gauge: Metric.Gauge<number>, value: number, attributes = {}) =>
       Metric.update(Metric.withAttributes(gauge, { node, ...attributes }), value)
     const sample = Effect.gen(function* () {
       const usage = yield* cluster.MessageUsage({ nowMillis: yield* Clock.currentTimeMillis }, stale)
       const counts = yield* cluster.CountWorkflows(undefined, stale)
-      yield* set(gauges.bytes, usage.bytes)
-      yield* set(gauges.oldestSeconds, usage.oldestUnprocessedMillis / 1_000)
+      yield* setGauge(gauges.bytes, usage.bytes)
+      yield* setGauge(gauges.oldestSeconds, usage.oldestUnprocessedMillis / 1_000)
       for (const state of State.literals) {
-        const total = counts.reduce((sum, one) => sum + (one.state === state ? one.count : 0), 0)
-        yield* set(gauges.workflows, total, { state })
+        // `counts` has one row for each name and state, so add up the rows of all names.
+        const total = counts.reduce((sum, row) => sum + (row.state === state ? row.count : 0), 0)
+        yield* setGauge(gauges.workflows, total, { state })
       }
     })
     yield* NodeHttp.Server.use((server) =>

@@ -1,6 +1,9 @@
 /**
- * Snapshots of the state: one frame for each record, and an empty frame at the end. A frame is the length of
- * its contents (4 bytes, little-endian) and a record in binary form.
+ * Writes and restores the snapshots of `ClusterMachine`, and reports how full its state is.
+ *
+ * A snapshot has one _frame_ for each record of `ClusterState`. A frame consists of a header with the
+ * record's length (4 bytes, little-endian), followed by the record in binary form. An empty frame marks the
+ * end, so that restoring a truncated snapshot fails instead of silently losing records.
  */
 import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
 import type { Structure, StructureRestoration } from "@effect-raft/core/StateMachine"
@@ -9,32 +12,35 @@ import { ClusterRecord, ClusterState } from "./ClusterState.ts"
 
 const codec = BinaryCodec.fromSchema(ClusterRecord)
 const headerBytes = 4
-const chunkBytes = 64 * 1024
+/** Frames are collected into a chunk until it has at least this size. */
+const minChunkBytes = 64 * 1024
 
 export const structure: Structure<ClusterState> = {
-  // Its limits refuse only new work. The alarm of the heap would also stop the running workflows, whose end
-  // frees up space.
+  // Messages and queues have limits of their own, which refuse only new work. The node's general memory quota
+  // would also stop the running workflows, although they must finish before their space can be freed.
   hasOwnQuota: true,
+  // The share of each limit that is in use, for the warnings to operators.
   limits: {
     messages: ({ maxBytes, messages }) => (maxBytes === null ? 0 : messages.bytes / maxBytes),
     queues: ({ queues }) => queues.usedShare
   },
   snapshot: (state) => {
+    // Only the list is made now. Records are immutable, so they can be encoded later, as the iterator is
+    // consumed, while further commands are applied.
     const records = state.records()
-    // They are encoded while the iterator is consumed, not now.
-    return { [Symbol.iterator]: () => encode(records) }
+    return { [Symbol.iterator]: () => encodeChunks(records) }
   },
-  restore: () => new Reading()
+  restore: () => new SnapshotReader()
 }
 
-function* encode(records: ReadonlyArray<ClusterRecord>): Generator<Uint8Array> {
+function* encodeChunks(records: ReadonlyArray<ClusterRecord>): Generator<Uint8Array> {
   let frames: Array<Uint8Array> = []
   let bytes = 0
   for (const record of records) {
     const frame = frameOf(codec.encode(record))
     frames.push(frame)
     bytes += frame.byteLength
-    if (bytes < chunkBytes) continue
+    if (bytes < minChunkBytes) continue
     yield Bytes.concat(frames)
     frames = []
     bytes = 0
@@ -49,31 +55,46 @@ const frameOf = (contents: Uint8Array): Uint8Array => {
   return frame
 }
 
-/** Storage and network may have divided the bytes into other chunks. */
-class Reading implements StructureRestoration<ClusterState> {
+/**
+ * The offset at which the frame that begins at `start` ends. This may be beyond the bytes in `view`. If even
+ * the header is incomplete, the length is unknown, and the result is the end of the header.
+ */
+const endOfFrame = (view: DataView, start: number): number => {
+  const headerEnd = start + headerBytes
+  return headerEnd > view.byteLength ? headerEnd : headerEnd + view.getUint32(start, true)
+}
+
+/**
+ * Rebuilds the state from the chunks of a snapshot. Storage and the network may have split the bytes
+ * differently than `encodeChunks` did, so a chunk can end anywhere in a frame.
+ */
+class SnapshotReader implements StructureRestoration<ClusterState> {
   private readonly state = new ClusterState()
-  /** The beginning of a frame, until `missing` more bytes are there. */
-  private begun: Array<Uint8Array> = []
-  private missing = headerBytes
+  /** The bytes that have arrived but are not decoded yet. They start at the beginning of a frame. */
+  private pending: Array<Uint8Array> = []
+  /**
+   * How many more bytes are needed to complete the pending frame, or its header if that is incomplete. The
+   * pending chunks are joined only then, so that a large record is not copied again for each chunk.
+   */
+  private missingBytes = headerBytes
+  /** Whether the empty frame that ends the snapshot has arrived. */
   private isComplete = false
 
   add(chunk: Uint8Array): void {
-    this.begun.push(chunk)
-    this.missing -= chunk.byteLength
-    if (this.missing > 0) return
-    const bytes = Bytes.concat(this.begun)
+    this.pending.push(chunk)
+    this.missingBytes -= chunk.byteLength
+    if (this.missingBytes > 0) return
+    const bytes = Bytes.concat(this.pending)
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-    let at = 0
-    let end = headerBytes
+    let start = 0
+    let end = endOfFrame(view, start)
     while (end <= bytes.byteLength) {
-      end = at + headerBytes + view.getUint32(at, true)
-      if (end > bytes.byteLength) break
-      this.take(bytes.subarray(at + headerBytes, end))
-      at = end
-      end = at + headerBytes
+      this.restoreFrame(bytes.subarray(start + headerBytes, end))
+      start = end
+      end = endOfFrame(view, start)
     }
-    this.begun = [bytes.subarray(at)]
-    this.missing = end - bytes.byteLength
+    this.pending = [bytes.subarray(start)]
+    this.missingBytes = end - bytes.byteLength
   }
 
   finish(): ClusterState {
@@ -81,7 +102,7 @@ class Reading implements StructureRestoration<ClusterState> {
     return this.state
   }
 
-  private take(contents: Uint8Array): void {
+  private restoreFrame(contents: Uint8Array): void {
     if (contents.byteLength === 0) this.isComplete = true
     else this.state.restore(codec.decode(contents))
   }
