@@ -47,8 +47,8 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a web process does not say that it has opened its set at another node",
     package: "web",
     file: "SharedQuerySets.ts",
-    find: "isFirst = true\n        change = changeOpened",
-    replace: "change = changeOpened"
+    find: "isFirst = true\n        sendChange = sendToNode",
+    replace: "sendChange = sendToNode"
   },
   {
     ...oneState,

@@ -12,30 +12,36 @@ import type * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 import type { ApiError } from "./ApiError.ts"
 import * as Endpoints from "./internal/Endpoints.ts"
 
+// `internal/Endpoints.ts` builds the endpoints at run time, without types. The types below describe them to
+// the compiler, and must be kept in step with that file. `M` is one method of a contract, and `All` is all
+// its commands or all its queries, by name.
+
 type Codec<A> = Schema.Codec<A, unknown>
 type Success<M> = Codec<Contract.Success<M>>
 type Failure<M> = Codec<Contract.Failure<M> | ApiError>
+/** The response of a live query: server-sent events, each with a complete answer. */
 type Events<M> = HttpApiSchema.StreamSse<
   HttpApiSchema.SseEventFromData<Success<M>>,
   Failure<M>,
   Contract.Success<M>
 >
 
+/** The union of the endpoints of all commands. */
 type Commands<Id extends string, All> = {
   [N in keyof All & string]: HttpApiEndpoint.HttpApiEndpoint<
     N,
     "POST",
     `/${Id}/${string}`,
-    never,
-    never,
-    Codec<Contract.Input<All[N]>>,
-    Codec<{ readonly "idempotency-key"?: string }>,
+    never, // path parameters
+    never, // query parameters
+    Codec<Contract.Input<All[N]>>, // payload
+    Codec<{ readonly "idempotency-key"?: string }>, // headers
     Success<All[N]>,
     Failure<All[N]>
   >
 }[keyof All & string]
 
-/** A query without fields takes no payload. */
+/** One endpoint of a query. A query without fields takes no payload. */
 type Query<
   Id extends string,
   N extends string,
@@ -45,14 +51,17 @@ type Query<
   N,
   "GET",
   `/${Id}/${string}`,
-  never,
-  never,
-  [keyof Contract.Input<M>] extends [never] ? never : Codec<Contract.Input<M>>,
-  never,
+  never, // path parameters
+  never, // query parameters
+  [keyof Contract.Input<M>] extends [never] ? never : Codec<Contract.Input<M>>, // payload, sent in the URL
+  never, // headers
   Response,
   Failure<M>
 >
 
+/**
+ * The union of the endpoints of all queries. Each has two: one for a single answer, and one for a live query.
+ */
 type Queries<Id extends string, All> = {
   [N in keyof All & string]:
     | Query<Id, N, All[N], Success<All[N]>>
@@ -99,8 +108,8 @@ export const group = <const Id extends string, C extends Contract.Contract>(
 ): HttpApiGroup.HttpApiGroup<
   Id,
   Commands<Id, Contract.Methods<C, "commands">> | Queries<Id, Contract.Methods<C, "queries">>
-> =>
-  Endpoints.make(id, contract).reduce(
-    (all, endpoint) => all.add(endpoint),
-    HttpApiGroup.make(id) as unknown as HttpApiGroup.Top
-  ) as never
+> => {
+  let routes = HttpApiGroup.make(id) as unknown as HttpApiGroup.Top
+  for (const endpoint of Endpoints.make(id, contract)) routes = routes.add(endpoint)
+  return routes as never
+}

@@ -37,25 +37,37 @@ export interface Options {
   readonly immutable?: string | undefined
 }
 
-/** During a deploy, another server may have the file, so this response must not be cached. */
 const schema = OptionSchema.struct<Options>()({
   root: OptionSchema.string("the path of a directory"),
   immutable: Schema.optional(Schema.String)
 })
 
+/** During a deploy, another server may have the file, so this response must not be cached. */
 const notFound = HttpServerResponse.empty({ status: 404, headers: { "cache-control": "no-store" } })
 
-const acceptsGzip = (header = "") =>
-  header.split(",").some((coding) => /^gzip\b/i.test(coding.trim()) && !/q=0(\.0*)?$/i.test(coding.trim()))
+/** The gzip version of a file is kept only if it is smaller than this fraction of the original. */
+const maxCompressionRatio = 0.9
 
 /**
- * Browsers ask for HTML by name only when they navigate, not for scripts, images or `fetch`. `Sec-Fetch-Mode`
- * would be more exact, but they omit it over plain HTTP.
+ * Whether an `Accept-Encoding` header lists gzip. With a quality of zero, as in `gzip;q=0`, it refuses gzip.
+ */
+const acceptsGzip = (header = "") =>
+  header.split(",").some((item) => {
+    const coding = item.trim()
+    return /^gzip\b/i.test(coding) && !/q=0(\.0*)?$/i.test(coding)
+  })
+
+/**
+ * Whether a browser is navigating to the request's URL. Only then does it name HTML in `Accept`, and not for
+ * scripts, images or `fetch`. The header `Sec-Fetch-Mode` would be more exact, but browsers omit it over
+ * plain HTTP.
  */
 const isNavigation = ({ headers }: HttpServerRequest) => headers["accept"]?.includes("text/html") === true
 
+/** Chooses among the prepared responses of one file. */
 type Respond = (request: HttpServerRequest) => HttpServerResponse.HttpServerResponse
 
+/** Builds all responses for a file in advance, so that a request needs neither the disk nor compression. */
 const prepareFile = Effect.fnUntraced(function* (
   path: string,
   bytes: Uint8Array,
@@ -63,7 +75,8 @@ const prepareFile = Effect.fnUntraced(function* (
 ): Effect.fn.Return<Respond> {
   const type = Option.getOrElse(Mime.getType(path), () => "application/octet-stream")
   const contentType = type.startsWith("text/") ? `${type}; charset=utf-8` : type
-  // From the content, so that all servers agree on it.
+  // The ETag is a hash of the content, so that all servers agree on it. It is sent as a weak one (`W/`),
+  // because the plain and the compressed response share it.
   const tag = `"${hash("sha256", bytes, "base64url")}"`
   const headers = {
     "cache-control": isImmutable ? "public, max-age=31536000, immutable" : "no-cache",
@@ -73,8 +86,8 @@ const prepareFile = Effect.fnUntraced(function* (
   const unchanged = HttpServerResponse.empty({ status: 304, headers })
   const plain = HttpServerResponse.uint8Array(bytes, { contentType, headers })
   const zipped = yield* Effect.promise(() => promisify(gzip)(bytes))
-  const smallest =
-    zipped.length < 0.9 * bytes.length
+  const forGzipClients =
+    zipped.length < maxCompressionRatio * bytes.length
       ? HttpServerResponse.uint8Array(zipped, {
           contentType,
           headers: { ...headers, "content-encoding": "gzip" }
@@ -82,7 +95,7 @@ const prepareFile = Effect.fnUntraced(function* (
       : plain
   return (request) => {
     if (request.headers["if-none-match"]?.includes(tag) === true) return unchanged
-    return acceptsGzip(request.headers["accept-encoding"]) ? smallest : plain
+    return acceptsGzip(request.headers["accept-encoding"]) ? forGzipClients : plain
   }
 })
 
@@ -116,20 +129,30 @@ export const layer = (
     Effect.fnUntraced(function* (router) {
       const { immutable, root } = yield* OptionSchema.decode(schema, options)
       const fs = yield* FileSystem.FileSystem
+
+      /** The files by their paths within `root`, without a leading slash. */
       const files = new Map<string, Respond>()
       const names = (yield* fs.exists(root)) ? yield* fs.readDirectory(root, { recursive: true }) : []
       for (const name of names) {
-        if (name.endsWith(".map") || (yield* fs.stat(`${root}/${name}`)).type !== "File") continue
+        if (name.endsWith(".map")) continue
+        const { type } = yield* fs.stat(`${root}/${name}`)
+        if (type !== "File") continue
+        // On Windows, the names have backslashes.
         const path = name.replaceAll("\\", "/")
         const isImmutable = immutable !== undefined && path.startsWith(`${immutable}/`)
-        files.set(path, yield* prepareFile(path, yield* fs.readFile(`${root}/${name}`), isImmutable))
+        const bytes = yield* fs.readFile(`${root}/${name}`)
+        files.set(path, yield* prepareFile(path, bytes, isImmutable))
       }
+
+      const findFile = (path: string, request: HttpServerRequest): Respond | undefined => {
+        const file = files.get(path) ?? files.get(`${path}/index.html`)
+        if (file !== undefined) return file
+        return path === "" || isNavigation(request) ? files.get("index.html") : undefined
+      }
+
       yield* router.add("GET", "/*", (request) =>
         Effect.map(HttpRouter.params, ({ "*": path = "" }) => {
-          const respond =
-            files.get(path) ??
-            files.get(`${path}/index.html`) ??
-            (path === "" || isNavigation(request) ? files.get("index.html") : undefined)
+          const respond = findFile(path, request)
           return respond?.(request) ?? notFound
         })
       )

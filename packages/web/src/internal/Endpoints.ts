@@ -1,4 +1,10 @@
-/** The HTTP endpoints of a contract. Typed clients load this file, so it imports nothing of a node. */
+/**
+ * Builds the `HttpApi` endpoints of a contract, for `MachineHttp.group`, which documents the routes and gives
+ * them their types. OpenAPI and the typed client are derived from these endpoints. `HttpHandlers` and
+ * `SocketHandler` implement them.
+ *
+ * Typed clients load this file, also in browsers, so it must not import any server code.
+ */
 import type { Contract, Method } from "@effect-raft/core/Contract"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
@@ -11,26 +17,85 @@ import * as Errors from "./Errors.ts"
 type Field = Schema.Codec<unknown>
 type Fields = Readonly<Record<string, Field>>
 
+/** The status of a declared error that has no `httpApiStatus` annotation. */
+const defaultErrorStatus = { command: 409, query: 404 }
+
+/**
+ * The name of the WebSocket's endpoint. It is part of the group, so that the group's prefix and middleware
+ * apply to it.
+ */
+export const socket = "~socket"
+
+const commandHeaders = {
+  "idempotency-key": Schema.optionalKey(
+    Schema.String.annotate({ description: "A random UUID. A retry with the same key gets the first reply." })
+  )
+}
+
+/** All endpoints of a contract, under the path `/<id>`. */
+export const make = (
+  id: string,
+  { commands = {}, queries = {} }: Contract
+): ReadonlyArray<HttpApiEndpoint.Top> =>
+  [
+    HttpApiEndpoint.get(socket, `/${id}`, { error: Errors.schemas }).annotate(OpenApi.Exclude, true),
+    ...Object.entries(commands).map(([name, method]) => makeCommandEndpoint(id, name, method)),
+    ...Object.entries(queries).flatMap(([name, method]) => makeQueryEndpoints(id, name, method))
+  ] as never
+
+const makeCommandEndpoint = (id: string, name: string, method: Method) => {
+  const payload = Schema.Struct(toBodyFields(payloadOf(method).fields))
+  const results = toResults(method, defaultErrorStatus.command)
+  return HttpApiEndpoint.post(name, `/${id}/${name}`, { headers: commandHeaders, payload, ...results })
+}
+
+/** A query has one endpoint for a single answer, and one that streams its answers as server-sent events. */
+const makeQueryEndpoints = (id: string, name: string, method: Method) => {
+  const { fields } = payloadOf(method)
+  const payload = Record.isEmptyReadonlyRecord(fields) ? undefined : toUrlParameters(fields)
+  const { error, success } = toResults(method, defaultErrorStatus.query)
+  const events = HttpApiSchema.StreamSse({ data: success, error: toStreamError(method) })
+  return [
+    HttpApiEndpoint.get(name, `/${id}/${name}`, { payload, success, error }),
+    HttpApiEndpoint.get(`${name}.changes`, `/${id}/${name}/changes`, { payload, success: events, error })
+  ]
+}
+
+/**
+ * A method's payload as a Schema with `fields`. A contract may give such a Schema, only its fields, or
+ * nothing.
+ */
 export const payloadOf = ({ payload = {} }: Method) =>
   (Schema.isSchema(payload) ? payload : Schema.Struct(payload)) as unknown as Schema.Struct<Fields>
 
-/** A field with a constructor default can be left out, as in a call of the method. */
-const mapFields = (fields: Fields, f: (field: Field) => Schema.Top): Fields =>
-  Record.map(fields, (field) =>
-    field.ast.context?.isOptional === true || field.ast.context?.constructorDefault !== undefined
-      ? Schema.optionalKey(f(field))
-      : f(field)
-  ) as Fields
+/**
+ * Gives each field of a payload the Schema that it has in a request. An optional field stays optional. A
+ * field with a constructor default becomes optional, because a direct call of the method may leave it out
+ * too.
+ */
+const toRequestFields = (fields: Fields, convert: (field: Field) => Schema.Top): Fields =>
+  Record.map(fields, (field) => {
+    const { context } = field.ast
+    const mayBeOmitted = context?.isOptional === true || context?.constructorDefault !== undefined
+    return mayBeOmitted ? Schema.optionalKey(convert(field)) : convert(field)
+  }) as Fields
 
-const toBody = (fields: Fields): Fields => mapFields(fields, (field) => field)
+const toBodyFields = (fields: Fields): Fields => toRequestFields(fields, (field) => field)
+
+/** A URL has only strings, so any other value is written as JSON. */
+const toUrlParameters = (fields: Fields): Fields =>
+  toRequestFields(fields, (field) =>
+    isText(field.ast) ? field : Schema.fromJsonString(Schema.toCodecJson(field))
+  )
 
 /**
- * Whether each value of a field is a string in JSON, as a `Date` is. Such a parameter of a URL needs no
- * quotes.
+ * Whether every value of a field is a string in JSON, as a `Date` is. In a URL, such a field is written
+ * without quotes.
  */
 export const isText = (ast: SchemaAST.AST): boolean => {
   const encoded = SchemaAST.toEncoded(ast)
-  // The members are asked one by one, because in JSON the `undefined` of an optional field is `null`.
+  // Check the members of a union before they are converted to JSON. That conversion would turn the
+  // `undefined` of an optional field into `null`, and an optional string would no longer count as text.
   if (SchemaAST.isUnion(encoded))
     return encoded.types.every((member) => SchemaAST.isUndefined(member) || isText(member))
   if (SchemaAST.isEnum(encoded)) return encoded.enums.every(([, value]) => typeof value === "string")
@@ -42,54 +107,30 @@ export const isText = (ast: SchemaAST.AST): boolean => {
   )
 }
 
-/** A URL has only strings, so any other value is written as JSON. */
-const toParameters = (fields: Fields): Fields =>
-  mapFields(fields, (field) => (isText(field.ast) ? field : Schema.fromJsonString(Schema.toCodecJson(field))))
-
-/** `HttpApi` takes one status from each Schema, so the members of a union are listed. */
-const withStatus = (ast: SchemaAST.AST, status: number): ReadonlyArray<Schema.Top> => {
-  if ((SchemaAST.resolve(ast)?.httpApiStatus ?? ast.context?.annotations?.httpApiStatus) !== undefined)
-    return [Schema.make(ast)]
-  return SchemaAST.isUnion(ast) && ast.encoding === undefined
-    ? ast.types.flatMap((member) => withStatus(member, status))
-    : [HttpApiSchema.status(status)(Schema.make<Schema.Top>(ast))]
+/**
+ * The Schemas of a method's responses. Besides its declared errors, each method can fail with any `ApiError`.
+ */
+const toResults = ({ error, success }: Method, defaultStatus: number) => {
+  const declaredErrors = error === undefined ? [] : toErrorSchemas(error.ast, defaultStatus)
+  return {
+    success: (success ?? HttpApiSchema.NoContent) as unknown as Schema.Top,
+    error: [...Errors.schemas, ...declaredErrors]
+  }
 }
 
-const toResults = ({ error, success }: Method, status: number) => ({
-  success: (success ?? HttpApiSchema.NoContent) as unknown as Schema.Top,
-  error: [...Errors.schemas, ...(error === undefined ? [] : withStatus(error.ast, status))]
-})
-
-/** What can end the live query of `method`. */
-export const toStreamError = (method: Method) => Schema.Union(toResults(method, 404).error)
-
-const headers = {
-  "idempotency-key": Schema.optionalKey(
-    Schema.String.annotate({ description: "A random UUID. A retry with the same key gets the first reply." })
-  )
+/**
+ * Turns a declared error into Schemas that each have an HTTP status. `HttpApi` takes only one status from a
+ * Schema, so a union is split into its members, which may have different ones. A union stays whole if it has
+ * a status of its own, or an encoding, which its members would lack.
+ */
+const toErrorSchemas = (ast: SchemaAST.AST, defaultStatus: number): ReadonlyArray<Schema.Top> => {
+  const ownStatus = SchemaAST.resolve(ast)?.httpApiStatus ?? ast.context?.annotations?.httpApiStatus
+  if (ownStatus !== undefined) return [Schema.make(ast)]
+  if (SchemaAST.isUnion(ast) && ast.encoding === undefined)
+    return ast.types.flatMap((member) => toErrorSchemas(member, defaultStatus))
+  return [HttpApiSchema.status(defaultStatus)(Schema.make<Schema.Top>(ast))]
 }
 
-/** The socket is an endpoint of the group, so that the group's prefix and middleware apply to it. */
-export const socket = "~socket"
-
-export const make = (
-  id: string,
-  { commands = {}, queries = {} }: Contract
-): ReadonlyArray<HttpApiEndpoint.Top> =>
-  [
-    HttpApiEndpoint.get(socket, `/${id}`, { error: Errors.schemas }).annotate(OpenApi.Exclude, true),
-    ...Object.entries(commands).map(([name, method]) => {
-      const payload = Schema.Struct(toBody(payloadOf(method).fields))
-      return HttpApiEndpoint.post(name, `/${id}/${name}`, { headers, payload, ...toResults(method, 409) })
-    }),
-    ...Object.entries(queries).flatMap(([name, method]) => {
-      const { fields } = payloadOf(method)
-      const payload = Record.isEmptyReadonlyRecord(fields) ? undefined : toParameters(fields)
-      const { error, success } = toResults(method, 404)
-      const events = HttpApiSchema.StreamSse({ data: success, error: toStreamError(method) })
-      return [
-        HttpApiEndpoint.get(name, `/${id}/${name}`, { payload, success, error }),
-        HttpApiEndpoint.get(`${name}.changes`, `/${id}/${name}/changes`, { payload, success: events, error })
-      ]
-    })
-  ] as never
+/** The Schema of all errors that can end the event stream of a query. */
+export const toStreamError = (method: Method) =>
+  Schema.Union(toResults(method, defaultErrorStatus.query).error)

@@ -1,7 +1,14 @@
-/** The statuses of an `ApiError`. Typed clients load this file. */
+/**
+ * Constructs `ApiError`s, and describes their HTTP statuses for OpenAPI. Typed clients load this file, also
+ * in browsers, so it must not import any server code.
+ */
 import * as Schema from "effect/Schema"
 import { ApiError } from "../ApiError.ts"
 
+/**
+ * What each status means. The text appears in OpenAPI, and is the default message of an error with that
+ * status.
+ */
 const descriptions: Readonly<Record<number, string>> = {
   400: "The input is invalid. The call had no effect.",
   401: "The credentials are missing or wrong. The call had no effect.",
@@ -18,7 +25,10 @@ const descriptions: Readonly<Record<number, string>> = {
   507: "The storage is full. The call had no effect."
 }
 
-/** One Schema for each status, because `HttpApi` takes the status from the Schema. */
+/**
+ * The error Schemas of every endpoint. There is one for each status, because `HttpApi` takes the status from
+ * the Schema.
+ */
 export const schemas = Object.entries(descriptions).map(([status, description]) =>
   Schema.Struct({ ...ApiError.fields, status: Schema.Literal(Number(status)) }).annotate({
     identifier: `ApiError${status}`,
@@ -27,7 +37,10 @@ export const schemas = Object.entries(descriptions).map(([status, description]) 
   })
 )
 
-/** A failure without effect. */
+/**
+ * An error for a call that had no effect. If it may have had one, replace `outcome` in the result. A status
+ * that is not in `descriptions` needs a `message`.
+ */
 export const make = (
   status: ApiError["status"],
   message = descriptions[status]!,
@@ -40,6 +53,10 @@ export const make = (
   ...(field !== undefined && { field })
 })
 
+/**
+ * The error for a call that was refused because of overload. `isOverloaded` makes a page wait longer before
+ * it retries.
+ */
 export const overloaded: ApiError = {
   ...make(503, "The server is overloaded. The call had no effect; retry it later."),
   isOverloaded: true

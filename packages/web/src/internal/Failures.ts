@@ -1,4 +1,8 @@
-/** Turns a failure into what a web user may see of it, and tells operators the rest at a bounded rate. */
+/**
+ * Turns the failure of a call into an `ApiError` that is safe to show to a web user, and logs the details for
+ * operators. Anyone may be calling, so the error must not reveal the cluster's internals, and the rate of
+ * warnings and errors in the log is limited. `WebCalls` handles the errors that a contract declares.
+ */
 import { type AnyRaftError, type AnyReason, specificOf } from "@effect-raft/core/RaftError"
 import { BoundedLog, ErrorText, JsonCall, migrationOf } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
@@ -8,7 +12,10 @@ import * as Errors from "./Errors.ts"
 import type * as Refusals from "./Refusals.ts"
 import * as Rpcs from "./Rpcs.ts"
 
-/** The name of the node's limit that has refused a call, if one has. */
+/**
+ * If a node has refused the call because of one of its limits, the name of that limit, as a label for
+ * `Refusals`.
+ */
 const findLimit = (reason: AnyReason): string | undefined => {
   switch (reason._tag) {
     case "Overloaded":
@@ -25,10 +32,15 @@ const findLimit = (reason: AnyReason): string | undefined => {
   }
 }
 
-/** The cause of a 5xx can name addresses and data, so the caller, who may be anyone, does not get it. */
+/**
+ * Chooses the status and the message that the caller sees. The result's `outcome` is always "none";
+ * `failPublicly` replaces it with the true one.
+ */
 const toApiError = (error: AnyRaftError): ApiError => {
   const { message } = error
   const reason = specificOf(error.reason)
+  // 410 tells the caller not to repeat a command that has run, although its reply is too large to send, or
+  // was too large to keep for this retry.
   if (reason._tag === "AnswerTooLarge") return Errors.make(reason.isApplied ? 410 : 400, message)
   if (reason._tag === "CommandFailed" && reason.isReplyDropped === true) return Errors.make(410)
   if (reason._tag === "CommandFailed" && reason.isOverLimit === true)
@@ -36,32 +48,40 @@ const toApiError = (error: AnyRaftError): ApiError => {
       400,
       "The command needs more time, rows or bytes than a single command may use. It had no effect."
     )
+
   const status = JsonCall.toStatus(error)
   const migration = migrationOf(reason)
   if (migration !== undefined) {
-    // The names of the migration and its machine would tell a stranger about the schema.
+    // Give only the migration's number. Its name, or that of its machine, would tell any visitor about the
+    // database schema.
     const seconds = Math.round(migration.runningMillis / 1000)
     const cause = `Writes wait for migration ${migration.position} of the database, which has been running for ${seconds} s.`
-    const effect =
+    const advice =
       error.outcome === "none" ? "The call had no effect; retry it later." : Errors.make(status).message
     // Pages retry more slowly after `overloaded`, which suits a migration too.
     const shown = reason._tag === "Overloaded" ? Errors.overloaded : Errors.make(status)
-    return { ...shown, message: `${cause} ${effect}` }
+    return { ...shown, message: `${cause} ${advice}` }
   }
+  // `Overloaded` can also mean that this caller has used up its own quota, which has the status 429.
   if (reason._tag === "Overloaded" && status === 503) return Errors.overloaded
   if (reason._tag === "VersionNotActive")
     return Errors.make(
       status,
       "The call needs a version that the cluster is not running yet. It had no effect."
     )
-  return Errors.make(status, status < 500 ? message : undefined)
+  // The message of a server error can contain addresses and data, so the caller gets the standard text for
+  // the status instead.
+  return status < 500 ? Errors.make(status, message) : Errors.make(status)
 }
 
 /** Tells clients and proxies not to repeat a refused request at once. */
 export const withRetryAfter = (response: HttpServerResponse.HttpServerResponse) =>
   response.status === 503 ? HttpServerResponse.setHeader(response, "retry-after", "1") : response
 
-/** For a route of the application's own. Those of a contract have Schemas for their errors. */
+/**
+ * The HTTP response for an error in one of the application's own routes. The routes of a contract don't need
+ * this, because `HttpApi` encodes their errors with their Schemas.
+ */
 export const toResponse = (error: ApiError) =>
   withRetryAfter(
     HttpServerResponse.jsonUnsafe(error, { status: error.status, headers: { "cache-control": "no-store" } })
@@ -69,10 +89,20 @@ export const toResponse = (error: ApiError) =>
 
 export type Failures = ReturnType<typeof make>
 
-/** `name` says what has failed, and must not come from the request. */
+/**
+ * Returns the functions that log a failure and then fail with its `ApiError`.
+ *
+ * Their argument `name` says what has failed, such as a method. It must not come from the request: the log is
+ * limited for each name, so a caller who could vary it could fill the log.
+ */
 export const make = (report: Refusals.Report) => {
   const logError = BoundedLog.make("Error")
 
+  /**
+   * Handles a `RaftError`. A refusal by a limit is reported as such, and any other 500 is logged as an error.
+   * The statuses above 500 are expected while the cluster is unavailable, and are logged only for debugging.
+   * Those below 500 concern only the caller, and are not logged.
+   */
   const failPublicly = Effect.fnUntraced(function* (name: string, error: AnyRaftError) {
     const shown: ApiError = { ...toApiError(error), outcome: error.outcome }
     const limit = findLimit(error.reason)
@@ -83,14 +113,21 @@ export const make = (report: Refusals.Report) => {
   })
 
   /**
-   * For the stream of a page's states. A query that may have stalled its node is not retryable elsewhere. But
-   * a page asks again after any error, so a 500 would protect no node, and would replace all its answers when
-   * a node was only frozen.
+   * Like `failPublicly`, for the stream in which a page gets the results of all its live queries
+   * (`Rpcs.states`).
+   *
+   * `QueryStalled` means that a node has stopped responding during a query. It is normally a 500, because the
+   * query may be the cause, and a retry would then block the next node too. But a page reopens this stream
+   * after any error, so here a 500 would protect no node. It would only replace all the page's answers with
+   * an error, even if the node was frozen for another reason. After a 503, the page keeps them.
    */
   const failStates = (error: AnyRaftError) =>
     error.reason._tag === "QueryStalled" ? Effect.fail(Errors.make(503)) : failPublicly(Rpcs.states, error)
 
-  /** The socket would send a defect to the page as it is. */
+  /**
+   * Logs a defect, and fails with a plain 500 instead. Otherwise the WebSocket would send the defect to the
+   * page as it is. The outcome is unknown, because the defect may have occurred after a command was applied.
+   */
   const hideDefect = (name: string, defect: unknown): Effect.Effect<never, ApiError> =>
     Effect.andThen(
       logError(name, `${name} failed: ${ErrorText.describeError(defect)}`, defect),

@@ -1,6 +1,7 @@
 /**
- * Tells operators that a limit has refused a call or closed a connection. A stranger can cause that at any
- * rate.
+ * Tells operators that a limit of the web server has refused a call, or has closed or slowed down a
+ * connection. Any visitor can cause that as often as they like. So a metric counts every case, but only a few
+ * are logged.
  */
 import { BoundedLog } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
@@ -13,7 +14,9 @@ const refusals = Metric.counter("web_refusals_total", {
 })
 
 /**
- * `limit` is one of a few fixed names, such as that of an option. `what` must not quote the caller's input.
+ * Reports one refusal. `limit` is one of a few fixed names, such as that of an option, because it becomes a
+ * label of the metric. `what` completes the sentence "The web server …", as in "closed a connection …". It is
+ * logged, so it must not quote the caller's input.
  */
 export type Report = (limit: string, what: string) => Effect.Effect<void>
 
