@@ -1,6 +1,9 @@
 /**
  * Point-in-time recovery from backups and log segments outside the cluster.
  *
+ * `make` creates the archive that you give to each node. `summarize` and `list` tell which times it can
+ * restore, `log` shows the entries around a time, and `export` computes a backup of the state at that time.
+ *
  * @since 0.1.0
  */
 export type { Settings } from "./internal/archiver/Archiver.ts"

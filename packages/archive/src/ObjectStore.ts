@@ -13,8 +13,8 @@ import * as StoreUrl from "./internal/stores/StoreUrl.ts"
 
 export {
   /**
-   * A call to a store failed. `reason` is `NotFound` if no object has the key, `Misconfigured` if the URL,
-   * the key or the credentials are wrong, and otherwise `Unavailable`: a later call may succeed.
+   * A call to an object store failed. `reason` is `NotFound` if no object has the key, `Misconfigured` if the
+   * URL, the key or the credentials are wrong, and otherwise `Unavailable`: a later call may succeed.
    *
    * @since 0.1.0
    * @category errors
@@ -31,8 +31,9 @@ export type {
    */
   ObjectInfo,
   /**
-   * The operations of a store. A key consists of names joined by `/`; no name is empty or begins with a dot.
-   * A `put` or `delete` that fails may have taken effect, and may be repeated.
+   * The operations of an object store. A key consists of names joined by `/`. No name may be empty, begin
+   * with a dot or contain a backslash. A `put` or `delete` that fails may have taken effect, and may be
+   * repeated.
    *
    * @since 0.1.0
    * @category models
@@ -41,7 +42,7 @@ export type {
 }
 
 /**
- * The store of an archive.
+ * The object store that holds an archive.
  *
  * @since 0.1.0
  * @category services
@@ -51,7 +52,7 @@ export class ObjectStore extends Context.Service<ObjectStore, Service>()(
 ) {}
 
 /**
- * An empty store in memory, for tests.
+ * An empty in-memory object store, for tests.
  *
  * @since 0.1.0
  * @category constructors
@@ -59,7 +60,8 @@ export class ObjectStore extends Context.Service<ObjectStore, Service>()(
 export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValidation(MemoryStore.make()))
 
 /**
- * Opens a store without contacting it. Each step of a call, such as one request, times out after a minute.
+ * Opens an object store without contacting it. Each step of a call, such as one request, times out after a
+ * minute. The URL has one of two forms:
  *
  * - `file:DIRECTORY` needs a file system with hard links. The directory is created if its parent exists.
  * - `s3://BUCKET/PREFIX?endpoint=URL&region=NAME`, where all but the bucket is optional, needs the package

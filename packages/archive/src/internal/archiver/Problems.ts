@@ -1,16 +1,21 @@
 /**
- * Retries the archiver's tasks, and remembers which of them fail. Anybody may read a status, so only the log
- * has the store's error.
+ * Retries the archiver's tasks, and remembers which of them are failing, for `archive.problem` in the node's
+ * status. Anybody may read a status, so it says only which task fails. The object store's error goes only to
+ * the node's log. `Restorer` uses this module too, but only for its retries.
+ *
+ * Two of the errors are about a _fork_: a cluster on copied or rolled-back disks has uploaded a different log
+ * to this cluster's history (see `Forks`). They have descriptions of their own in the status.
  */
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 
+/** The pause after a task's first failure. It doubles with each further one, up to the caller's limit. */
 const firstBackoffMillis = 250
-/** A failure that lasts is logged again after so many attempts. */
+/** A task that keeps failing is logged again after this many attempts. */
 const attemptsPerWarning = 100
 
-/** One of these objects is not from this cluster's log. */
+/** This node has found a fork: at least one of the objects in `keys` is not from this cluster's log. */
 export class ForkFound extends Schema.TaggedError<ForkFound>()("ForkFound", {
   keys: Schema.Array(Schema.String)
 }) {
@@ -24,7 +29,10 @@ export class ForkFound extends Schema.TaggedError<ForkFound>()("ForkFound", {
   }
 }
 
-/** Some leader has found a fork of this history, although this one sees none. */
+/**
+ * This leader sees no fork itself, but has found the marker at `key`, with which some leader has recorded
+ * one. Only the retention fails with this error. Uploads go on.
+ */
 export class ForkMarked extends Schema.TaggedError<ForkMarked>()("ForkMarked", { key: Schema.String }) {
   override get message() {
     return (
@@ -37,12 +45,15 @@ export class ForkMarked extends Schema.TaggedError<ForkMarked>()("ForkMarked", {
 export type Problems = ReturnType<typeof make>
 
 export const make = () => {
-  /** The tasks that fail, each with its error if a fork is the reason. */
-  const failing = new Map<string, ForkFound | ForkMarked | undefined>()
+  /**
+   * The tasks that have failed and are being retried. The value is the latest error if that was about a fork,
+   * and `undefined` for any other failure. A task is removed when it succeeds or is interrupted.
+   */
+  const failingTasks = new Map<string, ForkFound | ForkMarked | undefined>()
 
   /**
-   * Runs `attempt` until it succeeds. `task` completes the phrase "it cannot …". A defect must not end the
-   * archiving either.
+   * Runs `attempt` until it succeeds. Defects are retried too, because they must not end the archiving
+   * either. `task` identifies the task, and completes the phrase "it cannot …" in messages.
    */
   const retry = Effect.fnUntraced(
     function* <A, E>(task: string, attempt: Effect.Effect<A, E>, maxBackoffMillis: number) {
@@ -53,35 +64,44 @@ export const make = () => {
           return exit.value
         }
         const error = Cause.squash(exit.cause)
-        const fork = error instanceof ForkFound || error instanceof ForkMarked ? error : undefined
-        const isNew = failing.get(task)?._tag !== fork?._tag
-        failing.set(task, fork)
-        if (isNew || failures % attemptsPerWarning === 0) {
-          const cause = Cause.hasDies(exit.cause)
-            ? Cause.pretty(exit.cause)
-            : Cause.prettyErrors(exit.cause)[0]?.message
-          yield* Effect.logWarning(`The archiver cannot ${task}, and will keep retrying: ${cause}`)
-        }
+        const forkError = error instanceof ForkFound || error instanceof ForkMarked ? error : undefined
+        // A fork error tells the operator what to do, so it is logged at once, even if the task was already
+        // failing for another reason.
+        const hasKindChanged = failingTasks.get(task)?._tag !== forkError?._tag
+        failingTasks.set(task, forkError)
+        if (hasKindChanged || failures % attemptsPerWarning === 0)
+          yield* Effect.logWarning(
+            `The archiver cannot ${task}, and will keep retrying: ${describeCause(exit.cause)}`
+          )
         yield* Effect.sleep(Math.min(maxBackoffMillis, firstBackoffMillis * 2 ** failures))
       }
     },
     (effect, task) =>
       Effect.ensuring(
         effect,
-        Effect.sync(() => failing.delete(task))
+        Effect.sync(() => failingTasks.delete(task))
       )
   )
 
-  return {
-    retry,
-    describe: (): string | null => {
-      const forks = [...failing.values()]
-      if (forks.some((fork) => fork instanceof ForkFound))
-        return "it has found a fork: a cluster with copied or rolled-back disks uses the same archive; its log says what to do"
-      // A marker can stay for days, and must not hide that uploads fail.
-      for (const [task, fork] of failing)
-        if (fork === undefined) return `it cannot ${task}; its log has the cause`
-      return forks[0] === undefined ? null : `its retention is paused, because ${forks[0].message}`
-    }
+  /**
+   * The most serious current problem, or `null` if no task is failing. A fork that this node has found comes
+   * first. A fork marker comes last, because it can stay for days, and must not hide that uploads are
+   * failing.
+   */
+  const describe = (): string | null => {
+    const forkErrors = [...failingTasks.values()]
+    if (forkErrors.some((forkError) => forkError instanceof ForkFound))
+      return "it has found a fork: a cluster with copied or rolled-back disks uses the same archive; its log says what to do"
+    for (const [task, forkError] of failingTasks)
+      if (forkError === undefined) return `it cannot ${task}; its log has the cause`
+    // Any error that is left is a `ForkMarked`.
+    const [forkMarked] = forkErrors
+    return forkMarked === undefined ? null : `its retention is paused, because ${forkMarked.message}`
   }
+
+  return { retry, describe }
 }
+
+/** A defect is logged with its stack trace, and an expected error with only its message. */
+const describeCause = <E>(cause: Cause.Cause<E>): string | undefined =>
+  Cause.hasDies(cause) ? Cause.pretty(cause) : Cause.prettyErrors(cause)[0]?.message

@@ -1,12 +1,20 @@
 /**
- * Decides what an empty node does when all bootstrap members are empty. It may create a cluster only if it
- * has seen that the archive has no history under its cluster's name and group, because otherwise the data was
- * lost, and an empty cluster would hide that. With `restore` it never creates an empty cluster: it restores,
- * or waits.
+ * The archive's `CreationGuard`: it decides what a node does when it and all other bootstrap members are
+ * empty.
+ *
+ * Such nodes cannot tell their first start from the loss of all their disks, and in the second case a new,
+ * empty cluster would hide the loss. The archive can tell, because it then has a _history_ (the backups and
+ * log of a cluster) under the same cluster name and group. So a node may create a cluster only after it has
+ * seen that there is no such history. If there is one, or the archive cannot be read, the node reports why it
+ * is waiting, and tries again. The guard never fails.
+ *
+ * With the setting `restore`, the node never creates an empty cluster. It restores the named history, or
+ * waits. A history can be restored only once: the restore writes a marker into the archive, and the history
+ * is then _spent_.
  *
  * A restore waits until its history has stopped growing, because a history that grows belongs to a running
- * cluster. An idle cluster uploads nothing, and so looks like a lost one. It finds the restore's marker
- * instead (see Archiver).
+ * cluster. An idle cluster uploads nothing, so it looks like a lost one, and its history does get restored.
+ * Its nodes then find the marker, and report it (see `Archiver`).
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { BackupError } from "@effect-raft/core/Backup"
@@ -26,9 +34,14 @@ import type * as RestoreSetting from "./RestoreSetting.ts"
 
 export type RestoreError = ArchiveError | BackupError | ObjectStoreError | StorageError
 
+/** What the guard needs if the node has the setting `restore`. */
 export interface Restore {
   readonly setting: RestoreSetting.RestoreSetting
-  /** Only the lowest bootstrap member has it. When it has succeeded, the node is about to be closed. */
+  /**
+   * Restores the history, which the guard has seen end at `lastIndex`. Only the bootstrap member whose id
+   * sorts first has this function. The others wait, and then join that member's cluster. When it has
+   * succeeded, `Start` closes the node, and starts it again on the restored data.
+   */
   readonly run?:
     | ((
         setting: RestoreSetting.RestoreSetting,
@@ -38,110 +51,110 @@ export interface Restore {
     | undefined
 }
 
-/** Anybody may read a status, which gets `reason`. So only the log has the `cause`. */
+/** What all attempts of one guard share. */
+interface Parts {
+  readonly store: Service
+  readonly restore: Restore | undefined
+  readonly quietMillis: number
+  /** This node's id, cluster name and group. */
+  readonly owner: StoreOwner
+  /** Publishes, in the node's status, why it is not creating a cluster. */
+  readonly report: (reason: string) => void
+}
+
+/** The outcome of an attempt after which the node must keep waiting. */
 interface Blocker {
+  /** Completes the phrase "it is not creating a cluster, because …". It goes to the status and the log. */
   readonly reason: string
+  /** The message of the underlying error. It goes only to the log, because anybody may read a status. */
   readonly cause?: string
   /**
-   * Passed to the next attempt. A failed listing ends the watch, because a running cluster may be unable to
-   * upload then.
+   * Passed on to the next attempt. It is absent after a failed listing, so that the quiet time starts again.
+   * While the archive fails, a running cluster may be unable to upload too, and its silence proves nothing.
    */
   readonly watch?: Watch
 }
 
-/** Since when the history to restore has ended at `lastIndex`, by the monotonic clock. */
+/** Records that the history to restore has ended at `lastIndex` ever since `sinceMillis`. */
 interface Watch {
   readonly history: string
   readonly lastIndex: number
+  /** By the monotonic clock. */
   readonly sinceMillis: number
+  /**
+   * Whether this watch has replaced one with a different `lastIndex`. It affects only the reported reason.
+   */
   readonly hasGrown: boolean
 }
 
-/** The pause between two attempts. A slow listing or replay gets a longer one. */
+/**
+ * The pause after an attempt is a multiple of the attempt's duration, within these bounds. So a slow listing
+ * or a failing replay is repeated less often.
+ */
 const pause = { minMillis: 3_000, maxMillis: 300_000, timesDuration: 10 }
-/** A blocker that lasts is logged again after so many attempts. */
+/** A reason that stays the same is logged again after this many attempts. */
 const attemptsPerWarning = 100
 
 /**
- * How long a history must not grow before it is restored: the time between two segments, and enough for an
- * election and an upload.
+ * The _quiet time_: how long a history must not have grown before it is restored. A cluster with writes
+ * uploads a segment every `intervalMillis`, and the extra ten seconds allow for an election and the upload
+ * itself.
  */
 export const toQuietMillis = (intervalMillis: number): number => intervalMillis + 10_000
 
-/** The value of `CreationGuard` for the nodes of this archive. */
+/**
+ * Makes the guard. Its effect repeats `findBlocker`, and completes only when the node may create a cluster.
+ */
 export const make = (store: Service, restore?: Restore, quietMillis = toQuietMillis(0)) =>
   Effect.fnUntraced(
     function* (owner: StoreOwner, report: (reason: string) => void) {
-      const parts = { ...restore, store, quietMillis, owner, report }
+      const parts: Parts = { store, restore, quietMillis, owner, report }
+      /** The outcome of the previous attempt. */
       let previous: Blocker | undefined
       for (let attempts = 0; ; attempts++) {
         const [duration, blocker] = yield* Effect.timed(findBlocker(parts, previous?.watch))
         if (blocker === undefined) return
+
         const { cause, reason } = blocker
         report(cause === undefined ? reason : `${reason}; the node's log has the cause`)
         if (reason !== previous?.reason || attempts % attemptsPerWarning === 0)
           yield* Effect.logWarning(
             `${owner.nodeId} has no data but is not creating a cluster, because ${reason}${cause === undefined ? "" : `: ${cause}`}`
           )
-        // The second look at a history is due when it has been quiet for long enough.
+
+        // When a watch has just begun, the restore can start as soon as the quiet time is over. A slow
+        // listing must not make the pause longer than that.
         const isNewWatch = blocker.watch !== undefined && blocker.watch !== previous?.watch
+        const maxPauseMillis = isNewWatch ? Math.max(pause.minMillis, quietMillis) : pause.maxMillis
+        const pauseMillis = Math.max(pause.minMillis, pause.timesDuration * Duration.toMillis(duration))
         previous = blocker
-        const { minMillis, timesDuration } = pause
-        const maxMillis = isNewWatch ? Math.max(minMillis, quietMillis) : pause.maxMillis
-        yield* Effect.sleep(
-          Math.min(maxMillis, Math.max(minMillis, timesDuration * Duration.toMillis(duration)))
-        )
+        yield* Effect.sleep(Math.min(maxPauseMillis, pauseMillis))
       }
     },
     Effect.annotateLogs({ fiber: "archive" })
   )
 
-interface Parts extends Partial<Restore> {
-  readonly store: Service
-  readonly quietMillis: number
-  readonly owner: StoreOwner
-  readonly report: (reason: string) => void
-}
-
 /**
- * A listing without a history proves nothing by itself, so it must contain a probe that this node has just
- * written. The probe's key sorts after those of all histories, so a listing that was cut short lacks it. It
- * also shows that the node can write.
+ * Makes one attempt. Returns `undefined` if the node may create a cluster, and otherwise why it must wait. If
+ * it is time for this node to restore the history, the attempt does that too, and returns only if the restore
+ * fails.
  */
-const readGroup = Effect.fnUntraced(function* (store: Service, owner: StoreOwner, named: string | undefined) {
-  const requests = Requests.make(store)
-  const prefix = Keys.toHistoryPrefix(owner)
-  const probe = `${prefix}probe-${owner.nodeId}`
-  const listed = yield* requests.putAndList(probe, new Uint8Array(1), prefix)
-  const objects = listed.filter(({ key }) => Keys.isOfGroup(key, owner))
-  // A listing of segments that is cut short would look like an earlier end. So it must reach a later key too.
-  const message = `The archive ${store.url} has cut a listing short. Check its server, and any proxy in front of it.`
-  const list: Service["list"] = (segments, after) =>
-    store.list(prefix, after).pipe(
-      Stream.concat(Stream.fail(new ObjectStoreError({ reason: "Unavailable", message }))),
-      Stream.takeWhile(({ key }) => key.startsWith(segments))
-    )
-  const restorable = Catalog.toOutlines(objects).filter(({ backups }) => backups.length > 0)
-  const histories = yield* Reader.readEnds({ ...store, list }, restorable, named)
-  // A probe that was not listed stays, so that the next attempt succeeds on a server whose listings lag
-  // behind.
-  yield* requests.delete(probe)
-  return { histories, objects }
-})
-
 const findBlocker = Effect.fnUntraced(
   function* (
-    { owner, quietMillis, report, run, setting: restore, store }: Parts,
+    { owner, quietMillis, report, restore, store }: Parts,
     previous: Watch | undefined
   ): Effect.fn.Return<Blocker | undefined, RestoreError> {
-    const askedMillis = yield* Monotonic.currentMillis
-    const { histories, objects } = yield* readGroup(store, owner, restore?.history)
+    const listingStartMillis = yield* Monotonic.currentMillis
+    const { histories, objects } = yield* readGroup(store, owner, restore?.setting.history)
+    // Any object counts, even a marker in a history without a backup, because it shows that a cluster has
+    // existed.
     if (objects.length === 0 && restore === undefined) return undefined
 
     const advice = yield* advise(store, histories, objects)
     if (restore === undefined) return { reason: `the archive has a history of this cluster. ${advice}` }
-    const { history } = restore
-    if (isContinued(history, objects))
+    const { run, setting } = restore
+    const { history } = setting
+    if (hasBeenRestored(history, objects))
       return {
         reason: `the restore setting has already been used: the history ${history} was restored before. ${advice}`
       }
@@ -150,23 +163,24 @@ const findBlocker = Effect.fnUntraced(
         reason: `restore names ${history}, which the archive does not have for the cluster ${owner.clusterName} and the group ${owner.groupId}. ${advice}`
       }
 
+    // The watch goes on if the history still ends at the same index. Otherwise a new one begins.
     const lastIndex = Catalog.findLastIndex(histories, history)
     const isWatched = previous?.history === history
     const watch =
       isWatched && previous.lastIndex === lastIndex
         ? previous
         : { history, lastIndex, sinceMillis: yield* Monotonic.currentMillis, hasGrown: isWatched }
-    if (Math.max(0, askedMillis - watch.sinceMillis) < quietMillis) {
-      const seconds = Math.ceil(quietMillis / 1000)
-      const reason = watch.hasGrown
-        ? `the history ${history} is still growing, so its cluster is probably running. The restore begins when the history has not grown for ${seconds} seconds. To replace that cluster, stop all its nodes. To make a copy of it, remove restore and the archive's URL, and restore a backup file`
-        : `it is checking for ${seconds} seconds that no running cluster is writing to ${history} before the restore begins`
-      return { reason, watch }
-    }
+    // A listing may miss what is uploaded while it runs. So only the time from the end of the watch's first
+    // listing to the start of this one is known to have been quiet. For a new watch, that is 0.
+    const quietSoFarMillis = Math.max(0, listingStartMillis - watch.sinceMillis)
+    if (quietSoFarMillis < quietMillis) return { reason: describeWatch(watch, quietMillis), watch }
+
     if (run === undefined)
       return { reason: `it is waiting for the first bootstrap member to restore ${history}`, watch }
     report(`it is restoring ${history}`)
-    return yield* run(restore, owner, lastIndex).pipe(
+    // The guard must not complete after a restore, because the node would then create an empty cluster. It
+    // waits until the node is closed.
+    return yield* run(setting, owner, lastIndex).pipe(
       Effect.andThen(Effect.never),
       Effect.catch((error) => Effect.succeed({ ...toBlocker(error), watch }))
     )
@@ -174,31 +188,77 @@ const findBlocker = Effect.fnUntraced(
   Effect.catch((error) => Effect.succeed(toBlocker(error)))
 )
 
-const toBlocker = (error: RestoreError): Blocker => {
-  const cause = error.message
-  if (error._tag === "ObjectStoreError") return { reason: "it cannot use the archive", cause }
-  return error._tag === "ArchiveError" && error.nearest !== undefined
-    ? { reason: `restore asks for a state that the archive does not have: ${cause}` }
-    : { reason: "the restore failed and will be retried", cause }
+/**
+ * Reads what the archive has under this node's cluster name and group. `objects` has all objects there, but
+ * only the first segment of each history. `histories` has the histories that have a backup, with their last
+ * segments. `namedHistory` is the one that the setting `restore` names.
+ *
+ * A listing without a history proves nothing by itself, because a faulty server or proxy may have cut it
+ * short. So the node first writes a _probe_ object, and the listing must contain it. The probe's key sorts
+ * after those of all histories of the group, since "p" follows the hex digits of their cluster ids. A listing
+ * that was cut short therefore lacks it. The probe also shows that the node can write.
+ */
+const readGroup = Effect.fnUntraced(function* (
+  store: Service,
+  owner: StoreOwner,
+  namedHistory: string | undefined
+) {
+  const requests = Requests.make(store)
+  const groupPrefix = Keys.toHistoryPrefix(owner)
+  const probeKey = `${groupPrefix}probe-${owner.nodeId}`
+  const listed = yield* requests.putAndList(probeKey, new Uint8Array(1), groupPrefix)
+  const objects = listed.filter(({ key }) => Keys.isOfGroup(key, owner))
+  const restorable = Catalog.toOutlines(objects).filter(({ backups }) => backups.length > 0)
+  const histories = yield* Reader.readEnds(withCompleteListings(store, groupPrefix), restorable, namedHistory)
+  // After a failure, the probe deliberately stays. On a server whose listings lag behind, a later attempt can
+  // then find it.
+  yield* requests.delete(probeKey)
+  return { histories, objects }
+})
+
+/**
+ * Makes a listing of segments fail if the server cuts it short, because the history would otherwise seem to
+ * end earlier than it does. The listing covers the whole group, and must go on until it reaches a key beyond
+ * those that were asked for. There always is one while the probe exists. Callers must pass an `after` that
+ * begins with their `prefix`, as `Listing.listSegments` does.
+ */
+const withCompleteListings = (store: Service, groupPrefix: string): Service => {
+  const message = `The archive ${store.url} has cut a listing short. Check its server, and any proxy in front of it.`
+  const list: Service["list"] = (prefix, after) =>
+    store.list(groupPrefix, after).pipe(
+      Stream.concat(Stream.fail(new ObjectStoreError({ reason: "Unavailable", message }))),
+      Stream.takeWhile(({ key }) => key.startsWith(prefix))
+    )
+  return { ...store, list }
 }
 
-const isContinued = (history: string, objects: ReadonlyArray<ObjectInfo>): boolean => {
+/** Whether `objects` contains the marker that makes this history spent. */
+const hasBeenRestored = (history: string, objects: ReadonlyArray<ObjectInfo>): boolean => {
   const marker = Keys.toContinuedKey(history)
   return objects.some(({ key }) => key === marker)
 }
 
-const describeEarlierRestore = Effect.fnUntraced(function* (store: Service, name: string, lastIndex: number) {
-  const text = yield* Stream.mkString(Stream.decodeText(store.get(Keys.toContinuedKey(name))))
-  if (!/^\d+$/.test(text)) return "restored before, and may have grown since"
-  return lastIndex > Number(text)
-    ? "restored before, and has grown since, so it may have writes that the restored cluster lacks"
-    : "restored before"
-})
+/** The reason to report while the history has not yet been quiet for long enough. */
+const describeWatch = ({ hasGrown, history }: Watch, quietMillis: number): string => {
+  const seconds = Math.ceil(quietMillis / 1000)
+  return hasGrown
+    ? `the history ${history} is still growing, so its cluster is probably running. The restore begins when the history has not grown for ${seconds} seconds. To replace that cluster, stop all its nodes. To make a copy of it, remove restore and the archive's URL, and restore a backup file`
+    : `it is checking for ${seconds} seconds that no running cluster is writing to ${history} before the restore begins`
+}
+
+const toBlocker = (error: RestoreError): Blocker => {
+  const cause = error.message
+  if (error._tag === "ObjectStoreError") return { reason: "it cannot use the archive", cause }
+  // This error names the nearest times that can be restored, so its message is part of the reason.
+  if (error._tag === "ArchiveError" && error.nearest !== undefined)
+    return { reason: `restore asks for a state that the archive does not have: ${cause}` }
+  return { reason: "the restore failed and will be retried", cause }
+}
 
 /**
- * Names every history, beginning with the one that ends last. It recommends none, because only a person knows
- * which history is the real one: a history that was restored before may be that of production, and its
- * successor that of a drill.
+ * Tells the operator what they can do. The advice names every history, beginning with the one that ends last.
+ * It recommends none, because only a person knows which is the real one: a spent history may be that of
+ * production, and its successor that of a drill.
  */
 const advise = Effect.fnUntraced(function* (
   store: Service,
@@ -206,26 +266,41 @@ const advise = Effect.fnUntraced(function* (
   objects: ReadonlyArray<ObjectInfo>
 ) {
   const choices: Array<string> = []
-  const markers = new Set<string>()
-  const others = new Set(objects.map(({ key }) => key.slice(0, key.indexOf("/"))))
+  const spentMarkers = new Set<string>()
+  /** Starts with the names of all histories. The loop removes those that have a backup. */
+  const withoutBackup = new Set(objects.map(({ key }) => key.slice(0, key.indexOf("/"))))
   for (const { isSpent, name, span } of histories.map(toSummary).toReversed()) {
     if (span === null) continue
-    others.delete(Keys.withoutBranch(name))
-    if (isSpent) markers.add(Keys.toContinuedKey(name))
+    withoutBackup.delete(Keys.withoutBranch(name))
+    if (isSpent) spentMarkers.add(Keys.toContinuedKey(name))
     const note = isSpent ? `; ${yield* describeEarlierRestore(store, name, span.lastIndex)}` : ""
     choices.push(`${name} (${formatTime(span.firstMillis)} to ${formatTime(span.lastMillis)}${note})`)
   }
-  return [
+
+  const sentences = [
     "If the nodes had data, check that their volumes are mounted.",
     choices.length === 0
       ? "The archive has nothing to restore; check its URL."
-      : `If the data is lost, set restore (--restore, RESTORE) on all nodes to ${choices.join(" or ")}.`,
-    ...(markers.size === 0
-      ? []
-      : [
-          `A history can be restored only once. To restore it again, stop the cluster that was restored from it, and delete its marker from the archive: ${[...markers].join(" or ")}.`
-        ]),
-    ...Array.from(others, (name) => `The history ${name} has no backup, so it cannot be restored.`),
-    "To start an empty cluster instead, give the archive a new prefix, and do not set restore"
-  ].join(" ")
+      : `If the data is lost, set restore (--restore, RESTORE) on all nodes to ${choices.join(" or ")}.`
+  ]
+  if (spentMarkers.size > 0)
+    sentences.push(
+      `A history can be restored only once. To restore it again, stop the cluster that was restored from it, and delete its marker from the archive: ${[...spentMarkers].join(" or ")}.`
+    )
+  for (const name of withoutBackup)
+    sentences.push(`The history ${name} has no backup, so it cannot be restored.`)
+  sentences.push("To start an empty cluster instead, give the archive a new prefix, and do not set restore")
+  return sentences.join(" ")
+})
+
+/**
+ * A note about a spent history that now ends at `lastIndex`. Its marker contains the index at which it ended
+ * when it was restored. If it has grown since, the original cluster kept running after that restore.
+ */
+const describeEarlierRestore = Effect.fnUntraced(function* (store: Service, name: string, lastIndex: number) {
+  const markerText = yield* Stream.mkString(Stream.decodeText(store.get(Keys.toContinuedKey(name))))
+  if (!/^\d+$/.test(markerText)) return "restored before, and may have grown since"
+  return lastIndex > Number(markerText)
+    ? "restored before, and has grown since, so it may have writes that the restored cluster lacks"
+    : "restored before"
 })
