@@ -98,8 +98,8 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     claim: "the setting is spent before the first write is acknowledged (the module Restorer)",
     package: "archive",
     file: "creation/Restorer.ts",
-    find: 'yield* Problems.make().retry("record the restore", mark, maxMarkerBackoffMillis)',
-    replace: "yield* Effect.ignore(mark)",
+    find: 'yield* Problems.make().retry("record the restore", writeMarker, maxMarkerBackoffMillis)',
+    replace: "yield* Effect.ignore(writeMarker)",
     unseen,
     test: "archive/test/creation/restore",
     title: "dies before it has written the marker"

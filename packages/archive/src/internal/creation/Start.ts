@@ -1,5 +1,11 @@
 /**
- * Starts a node whose data is in files, and starts it again after a restore. Restorer has the steps.
+ * Starts a node that has an archive and keeps its data in files. `archiver/Layer.ts` calls it to build the
+ * node's layer.
+ *
+ * Usually the node is built once. For a restore from the archive it is built twice. The first node is empty,
+ * and its _guard_, which decides whether empty nodes may create a cluster, stages the restored data in a
+ * hidden folder. That node is then closed, the data is moved into place, and the second node starts on it.
+ * `Restorer` explains the order of these steps.
  */
 import { fromReason, NoLeader } from "@effect-raft/core/RaftError"
 import { RaftNode, type RaftStatus } from "@effect-raft/core/RaftNode"
@@ -16,25 +22,31 @@ import * as Restorer from "./Restorer.ts"
 import type * as RestoreSetting from "./RestoreSetting.ts"
 
 /**
- * The layer of a node and its admin API. The API and the application get the service that `mapNode` returns.
+ * Makes the layer of a node and its admin API. In place of the node's own service, the API and the
+ * application get the one that `mapNode` returns.
  */
 export type MakeNode<E> = (
   mapNode: (node: RaftNode["Service"]) => RaftNode["Service"]
 ) => Layer.Layer<RaftNode, E>
 
 export interface Options<E> {
+  /** The object store that holds the archive. */
   readonly store: Service
+  /** The setting `restore`, if it is set. */
   readonly setting: RestoreSetting.RestoreSetting | undefined
   readonly place: Restorer.Place
   readonly makeNode: MakeNode<E>
-  /** Builds a node with its guard. */
+  /** Builds a new instance of the node, whose guard gets `restore`. */
   readonly build: (
     node: Layer.Layer<RaftNode, E>,
     restore: Guard.Restore | undefined
   ) => Effect.Effect<Context.Context<RaftNode>, E, Scope.Scope>
 }
 
-/** Returns false if the node stops first. `RaftNode.failure` reports why. */
+/**
+ * Waits for a status for which `holds` is true. Returns false if the node stops first. The error is dropped
+ * here, because `RaftNode.failure` reports it.
+ */
 const awaitStatus = (node: RaftNode["Service"], holds: (status: RaftStatus) => boolean) =>
   node.statusChanges.pipe(
     Stream.filter(holds),
@@ -42,40 +54,61 @@ const awaitStatus = (node: RaftNode["Service"], holds: (status: RaftStatus) => b
     Effect.match({ onSuccess: (found) => found._tag === "Some", onFailure: () => false })
   )
 
+/** Whether no learner is waiting for its promotion, as the other members are after a restore. */
 const hasAllVoters = ({ membership }: RaftStatus): boolean =>
   membership.learners.every(({ autoPromote }) => autoPromote !== true)
 
+/**
+ * Returns the services of the running node. On the node that is to restore, it returns only once that node
+ * belongs to a cluster, or has stopped.
+ */
 export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, setting, store }: Options<E>) {
   const restorer = Restorer.make(store, place)
+  // Each iteration builds one node. The loop repeats only if that node has staged a restore.
   while (true) {
+    /**
+     * True from a restore until the other members have become voters. The node is not ready meanwhile,
+     * because as the only voter it would acknowledge writes that no other node has.
+     */
     let lacksVoters = yield* restorer.finish
     const notReady = Effect.fail(fromReason(new NoLeader({ waitedMillis: 0 })))
-    const layer = makeNode((own) => ({
-      ...own,
-      // Without a cluster, `ready` would wait for a leader until it times out.
-      ready: Effect.flatMap(own.status, ({ bootstrapBlockedReason }) =>
-        lacksVoters || bootstrapBlockedReason !== null ? notReady : own.ready
+    const layer = makeNode((original) => ({
+      ...original,
+      // `ready` also fails at once while the creation of the cluster is blocked. The original would wait for
+      // a leader until it times out.
+      ready: Effect.flatMap(original.status, ({ bootstrapBlockedReason }) =>
+        lacksVoters || bootstrapBlockedReason !== null ? notReady : original.ready
       )
     }))
+
     const staged = yield* Deferred.make<true>()
-    const run: Guard.Restore["run"] =
-      setting !== undefined && Restorer.isRestorer(place)
-        ? (...given) =>
-            Effect.asVoid(Effect.andThen(restorer.stage(...given), Deferred.succeed(staged, true)))
-        : undefined
-    const scope = yield* Scope.fork(yield* Effect.scope)
-    const context = yield* Scope.provide(build(layer, setting && { setting, run }), scope)
+    const stageAndSignal: Guard.Restore["run"] = (restoreSetting, owner, endIndex) =>
+      restorer
+        .stage(restoreSetting, owner, endIndex)
+        .pipe(Effect.andThen(Deferred.succeed(staged, true)), Effect.asVoid)
+    const mayRestore = setting !== undefined && Restorer.isRestorer(place)
+    const restore =
+      setting === undefined ? undefined : { setting, run: mayRestore ? stageAndSignal : undefined }
+
+    const nodeScope = yield* Scope.fork(yield* Effect.scope)
+    const context = yield* Scope.provide(build(layer, restore), nodeScope)
     const node = Context.get(context, RaftNode)
 
-    // The application keeps the services that it is built with, so it gets no node that a restore may still
-    // replace.
-    const joined = awaitStatus(node, ({ clusterId }) => clusterId !== null)
-    if (run !== undefined && (yield* Effect.raceFirst(Deferred.await(staged), Effect.as(joined, false)))) {
-      yield* Scope.close(scope, Exit.void)
-      continue
+    if (mayRestore) {
+      // The application keeps the services that it is built with, so it must not get a node that a restore
+      // may still replace. Wait until the guard has staged a restore, or until the node has a cluster and so
+      // needs none.
+      const joined = awaitStatus(node, ({ clusterId }) => clusterId !== null)
+      const hasStaged = yield* Effect.raceFirst(Deferred.await(staged), Effect.as(joined, false))
+      if (hasStaged) {
+        yield* Scope.close(nodeScope, Exit.void)
+        continue
+      }
     }
+
     const becomeReady = Effect.gen(function* () {
-      if (!(yield* awaitStatus(node, hasAllVoters))) return
+      const arePromoted = yield* awaitStatus(node, hasAllVoters)
+      if (!arePromoted) return
       lacksVoters = false
       yield* Effect.catch(restorer.forget, ({ message }) => Effect.logWarning(message))
     })

@@ -1,5 +1,9 @@
 /**
- * Tells what an archive contains: quickly from the ends of its histories, or exactly from all their names.
+ * Implements `Archive.summarize` and `Archive.list`, which tell what an archive contains. A _history_ is
+ * everything that one cluster has uploaded: its backups, and the _segments_ that hold its log.
+ *
+ * An old history can have hundreds of thousands of segments. So `summarize` lists only the last ones, while
+ * `list` goes through the names of all, and can therefore find the gaps.
  */
 import * as Effect from "effect/Effect"
 import type * as ObjectStore from "../../ObjectStore.ts"
@@ -9,9 +13,9 @@ import * as Reader from "./Reader.ts"
 import { type Counted, scan, sumBytes } from "./Scan.ts"
 
 /**
- * The objects of one cluster. A restored or recovered cluster has a history of its own. If a cluster with
- * copied disks has written to the same history, each branch of that fork is listed as a separate history:
- * `NAME~1` and `NAME~2`.
+ * An overview of one history: everything that one cluster has uploaded to the archive. A restored or
+ * recovered cluster has a history of its own. If a cluster with copied disks has written to the same history,
+ * each branch of that fork is listed as a separate history: `NAME~1` and `NAME~2`.
  *
  * @since 0.1.0
  * @category models
@@ -23,8 +27,12 @@ export interface HistorySummary {
    * contain gaps. `null` if there is no backup, so that nothing can be restored.
    */
   readonly span: Catalog.Range | null
+  /** The number of backups. */
   readonly backups: number
-  /** Whether the setting `restore` has already been used for this history, and so refuses it. */
+  /**
+   * Whether this history has been restored with the setting `restore`, which works only once for each
+   * history.
+   */
   readonly isSpent: boolean
 }
 
@@ -37,18 +45,21 @@ export interface HistorySummary {
 export interface HistoryInfo extends HistorySummary {
   /** The inclusive ranges that can be exported, oldest first. There is a gap between any two ranges. */
   readonly ranges: ReadonlyArray<Catalog.Range>
+  /** The number of segments, the objects that hold the log. */
   readonly segments: number
+  /** The total size of the backups and segments. */
   readonly sizeBytes: number
 }
 
+/** `history` must include its last segments, as those from `Reader.readEnds` do. */
 export const toSummary = (history: Catalog.Outline): HistorySummary => {
   const { backups, isSpent, name } = history
-  const [first] = backups
+  const [oldest] = backups
   const { lastIndex, lastMillis } = Catalog.findEnd(history)
   return {
     name,
-    span: first
-      ? { firstIndex: first.lastIndex, firstMillis: first.lastMillis, lastIndex, lastMillis }
+    span: oldest
+      ? { firstIndex: oldest.lastIndex, firstMillis: oldest.lastMillis, lastIndex, lastMillis }
       : null,
     backups: backups.length,
     isSpent
@@ -79,13 +90,15 @@ export const toSummary = (history: Catalog.Outline): HistorySummary => {
 export const summarize = Effect.fnUntraced(function* (
   store: ObjectStore.Service
 ): Effect.fn.Return<ReadonlyArray<HistorySummary>, ArchiveError | ObjectStore.ObjectStoreError> {
-  return (yield* Reader.readEnds(store, yield* Reader.readOutlines(store))).map(toSummary)
+  const outlines = yield* Reader.readOutlines(store)
+  const histories = yield* Reader.readEnds(store, outlines)
+  return histories.map(toSummary)
 })
 
 /**
  * Like {@link summarize}, but also finds the gaps. For that it lists every segment, which takes minutes for a
- * week of steady writes in S3. Its memory doesn't grow with their number, unless a history has a fork. It
- * reads only the few segments that overlap, so it does not check for damage.
+ * week of steady writes in S3. Its memory use doesn't grow with the number of segments, unless a history has
+ * a fork. It downloads only the few segments that overlap, so it does not check the archive for damage.
  *
  * **Example**
  *
@@ -110,15 +123,18 @@ export const list = Effect.fnUntraced(function* (
   const histories: Array<Counted> = []
   for (const outline of yield* Reader.readOutlines(store)) {
     const scanned = yield* scan(store, outline, (object) => Reader.readSegment(store, object))
-    if (scanned !== undefined) histories.push(scanned)
-    else
-      for (const branch of yield* Reader.readBranches(store, outline))
-        histories.push({ ...branch, count: branch.segments.length })
+    if (scanned !== undefined) {
+      histories.push(scanned)
+      continue
+    }
+    // The scan has found a fork. Telling its branches apart takes the names of all segments at once.
+    const branches = yield* Reader.readBranches(store, outline)
+    for (const branch of branches) histories.push({ ...branch, segmentCount: branch.segments.length })
   }
   return histories.sort(Catalog.byEnd).map((history) => ({
     ...toSummary(history),
     ranges: Catalog.findRanges(history),
-    segments: history.count,
+    segments: history.segmentCount,
     sizeBytes: sumBytes(history.backups) + sumBytes(history.segments)
   }))
 })

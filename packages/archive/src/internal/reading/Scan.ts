@@ -1,4 +1,11 @@
-/** Goes through the names of all segments of a history, without keeping them in memory. */
+/**
+ * Goes through the names of all segments of a history, without keeping them all in memory. A _history_ is
+ * everything that one cluster has uploaded to an archive, and its _segments_ are the objects that hold the
+ * log. A week of steady writes leaves about 800,000 of them.
+ *
+ * `Archive.list` uses the scan to find gaps. Both it and `Reader` use it to learn whether a history has a
+ * _fork_, that is, objects from two different logs.
+ */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type * as ObjectStore from "../../ObjectStore.ts"
@@ -9,43 +16,62 @@ import * as Listing from "../Listing.ts"
 export const sumBytes = (objects: ReadonlyArray<Catalog.Listed>): number =>
   objects.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
 
-/** A history with the number of its segments, which may have been joined. */
+/** A history in which one element of `segments` may stand for a whole run of segments (see {@link scan}). */
 export interface Counted extends Catalog.Outline {
-  readonly count: number
+  /** The number of segments in the archive. */
+  readonly segmentCount: number
 }
 
-/** How many names of segments {@link scan} has in memory. */
-const stepSegments = 5_000
+/** How many names of segments {@link scan} handles at a time. */
+const segmentsPerBatch = 5_000
 
-/** Joins all segments that continue each other into one. Returns `undefined` as soon as it finds a fork. */
+/**
+ * Returns the history with one element in `segments` for each _run_: a sequence of segments without a gap. A
+ * run reaches from its first entry to its last, and has the total size of its segments. That is enough to
+ * compute ranges and sizes, but a run can't be downloaded, because its key and hashes are those of its first
+ * segment.
+ *
+ * Returns `undefined` as soon as it finds a fork. `read` downloads segments that overlap, to compare them.
+ */
 export const scan = Effect.fnUntraced(function* (
   store: ObjectStore.Service,
   outline: Catalog.Outline,
   read: Forks.ReadSegment
 ) {
-  const joined: Array<Catalog.SegmentObject> = []
-  let count = 0
-  /** The segment that reaches furthest, which those of the next step must not contradict. */
-  let furthest: Array<Catalog.SegmentObject> = []
-  const step = Effect.fnUntraced(function* (segments: ReadonlyArray<Catalog.SegmentObject>) {
-    const fork = yield* Forks.find({ ...outline, segments: [...furthest, ...segments] }, read)
-    count += segments.length
-    for (const segment of segments) {
-      const run = joined.at(-1)
-      if (segment.lastIndex > (run?.lastIndex ?? 0)) furthest = [segment]
-      if (run === undefined || segment.firstIndex > run.lastIndex + 1) joined.push(segment)
-      else {
-        const { lastIndex, lastMillis } = furthest[0]!
-        joined[joined.length - 1] = { ...run, lastIndex, lastMillis, sizeBytes: sumBytes([run, segment]) }
-      }
+  const runs: Array<Catalog.SegmentObject> = []
+  let segmentCount = 0
+  /**
+   * The segment with the highest last index so far. Segments are listed by their first index and may overlap,
+   * so it need not be the one that was listed last.
+   */
+  let furthest: Catalog.SegmentObject | undefined
+
+  const addToRuns = (segment: Catalog.SegmentObject): void => {
+    const run = runs.at(-1)
+    if (segment.lastIndex > (run?.lastIndex ?? 0)) furthest = segment
+    if (run === undefined || segment.firstIndex > run.lastIndex + 1) {
+      runs.push(segment)
+      return
     }
+    const { lastIndex, lastMillis } = furthest!
+    runs[runs.length - 1] = { ...run, lastIndex, lastMillis, sizeBytes: sumBytes([run, segment]) }
+  }
+
+  /** Adds the segments to the runs, and returns a fork if it finds one. */
+  const scanBatch = Effect.fnUntraced(function* (batch: ReadonlyArray<Catalog.SegmentObject>) {
+    // Include the end of the earlier batches, or a fork between two batches would go unnoticed.
+    const segments = furthest === undefined ? batch : [furthest, ...batch]
+    const fork = yield* Forks.find({ ...outline, segments }, read)
+    segmentCount += batch.length
+    for (const segment of batch) addToRuns(segment)
     return fork
   })
-  const fork = yield* Listing.listSegments(store, outline.name, Listing.everything).pipe(
-    Stream.grouped(stepSegments),
-    Stream.mapEffect(step),
-    Stream.filter((found) => found !== undefined),
+
+  const firstFork = yield* Listing.listSegments(store, outline.name, Listing.everything).pipe(
+    Stream.grouped(segmentsPerBatch),
+    Stream.mapEffect(scanBatch),
+    Stream.filter((fork) => fork !== undefined),
     Stream.runHead
   )
-  return fork._tag === "Some" ? undefined : { ...outline, segments: joined, count }
+  return firstFork._tag === "Some" ? undefined : { ...outline, segments: runs, segmentCount }
 })

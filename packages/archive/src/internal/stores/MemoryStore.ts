@@ -1,3 +1,7 @@
+/**
+ * The object store behind `ObjectStore.makeMemory`, for tests. It copies bytes on their way in and out, so
+ * that a caller who reuses a buffer can't change an object.
+ */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { Service } from "./Service.ts"
@@ -9,10 +13,12 @@ export const make = (): Service => {
   const objects = new Map<string, Uint8Array>()
   return {
     url,
-    put: (key, content) =>
-      Effect.map(Stream.runCollect(Stream.map(content, (chunk) => new Uint8Array(chunk))), (chunks) => {
+    put: (key, content) => {
+      const copies = Stream.map(content, (chunk) => new Uint8Array(chunk))
+      return Effect.map(Stream.runCollect(copies), (chunks) => {
         if (!objects.has(key)) objects.set(key, Buffer.concat(chunks))
-      }),
+      })
+    },
     get: (key) =>
       Stream.suspend(() => {
         const bytes = objects.get(key)
@@ -27,6 +33,9 @@ export const make = (): Service => {
             .map((key) => ({ key, sizeBytes: objects.get(key)!.byteLength }))
         )
       ),
-    delete: (key) => Effect.sync(() => void objects.delete(key))
+    delete: (key) =>
+      Effect.sync(() => {
+        objects.delete(key)
+      })
   }
 }

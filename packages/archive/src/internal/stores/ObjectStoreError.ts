@@ -1,3 +1,7 @@
+/**
+ * The error with which every object store fails, and the timeout that the file store and the S3 store share.
+ * `ObjectStore.ts` exports the error to users, and explains its reasons.
+ */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 
@@ -12,7 +16,10 @@ export const notFound = (url: string, key: string): ObjectStoreError =>
 export const misconfigured = (message: string): ObjectStoreError =>
   new ObjectStoreError({ reason: "Misconfigured", message })
 
-/** Bounds one step of a call, such as a request or the read of a chunk. */
+/**
+ * Limits one step of a call, such as a request or the read of a chunk, to a minute. The call as a whole has
+ * no limit here, because a large backup may take much longer.
+ */
 export const withTimeout = <A>(
   url: string,
   step: Effect.Effect<A, ObjectStoreError>

@@ -1,3 +1,7 @@
+/**
+ * The interface of an _object store_, the bucket or directory that holds an archive. `FileStore`, `S3Store`
+ * and `MemoryStore` implement it, and `ObjectStore.ts` exports it to users.
+ */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import { misconfigured, type ObjectStoreError } from "./ObjectStoreError.ts"
@@ -18,6 +22,7 @@ export interface Service {
     key: string,
     content: Stream.Stream<Uint8Array, E>
   ) => Effect.Effect<void, ObjectStoreError | E>
+  /** The contents of an object. Fails with the reason `NotFound` if there is none with this key. */
   readonly get: (key: string) => Stream.Stream<Uint8Array, ObjectStoreError>
   /**
    * The objects at any depth whose keys begin with `prefix` and sort after `after`, in the order of their
@@ -28,8 +33,11 @@ export interface Service {
   readonly delete: (key: string) => Effect.Effect<void, ObjectStoreError>
 }
 
+/** A part of a key between slashes: it is not empty, does not begin with a dot, and has no backslash. */
+const namePattern = /^[^.\\][^\\]*$/
+
 const validateKey = (key: string): Effect.Effect<void, ObjectStoreError> =>
-  key.split("/").every((name) => /^[^.\\][^\\]*$/.test(name))
+  key.split("/").every((name) => namePattern.test(name))
     ? Effect.void
     : Effect.fail(
         misconfigured(
@@ -37,7 +45,10 @@ const validateKey = (key: string): Effect.Effect<void, ObjectStoreError> =>
         )
       )
 
-/** Keeps calls inside the store's directory or prefix. */
+/**
+ * Rejects keys such as "../x" that could reach outside the store's directory or prefix. A backslash could do
+ * that too, because it separates paths on Windows.
+ */
 export const withKeyValidation = (store: Service): Service => ({
   ...store,
   put: (key, content) => Effect.andThen(validateKey(key), store.put(key, content)),
