@@ -1,14 +1,19 @@
 /**
- * The program of the worker thread that `Thread.ts` starts. It holds one connection to a database.
+ * The program of the worker thread that `Thread.ts` starts. It holds one connection to a database. Each
+ * request names one of the functions in `calls`, and the reply has what that function has returned or
+ * thrown.
  *
- * It is bundled into a string (see `ProgramUrls.ts`), so neither it nor what it imports may use a value of
- * another package.
+ * The program is bundled into a string (see `ProgramUrls.ts`), so neither it nor what it imports may use a
+ * value of another package.
  */
 import type { DatabaseSync, SQLInputValue } from "node:sqlite"
 
 export interface WorkerData {
   readonly path: string
-  /** Shared with the main thread, which stores 1 in it to interrupt a copy. */
+  /**
+   * One integer in shared memory. The main thread sets it to 1 to interrupt a copy, and to 0 before each
+   * request.
+   */
   readonly interrupted: Int32Array
 }
 
@@ -20,71 +25,96 @@ const fs = process.getBuiltinModule("node:fs")
 const { interrupted, path } = threads.workerData as WorkerData
 const port = threads.parentPort!
 
+/** SQLITE_ERROR, the code of an error in a statement, such as an unknown function. */
+const statementErrorCode = 1
 /** SQLITE_IOERR and SQLITE_FULL. */
 const failedWriteCodes = new Set([10, 13])
 
-/** `open` is the first call, and no other follows if it fails. */
+/** How long a statement waits for a lock that another connection holds. */
+const busyTimeoutMillis = 10_000
+
+/** Set by `open`, which is the first call. No other call follows if it fails. */
 let db: DatabaseSync
+/** Set once `exec` has met an I/O error or a full disk, for example in a checkpoint. See `close`. */
 let hasWriteFailed = false
 
 const open = (): void => {
-  db = new sqlite.DatabaseSync(path, { timeout: 10_000 })
+  db = new sqlite.DatabaseSync(path, { timeout: busyTimeoutMillis })
 }
 
 const exec = (script: string): void => {
   try {
     db.exec(script)
   } catch (cause) {
-    if (failedWriteCodes.has(((cause as SqliteError).errcode ?? 0) & 0xff)) hasWriteFailed = true
+    // The low byte of an extended result code is the primary code.
+    const primaryCode = ((cause as SqliteError).errcode ?? 0) & 0xff
+    if (failedWriteCodes.has(primaryCode)) hasWriteFailed = true
     throw cause
   }
 }
 
 const get = (text: string, values: Array<SQLInputValue>) => db.prepare(text).get(...values)
 
+/**
+ * Copies the database into `target` in steps of `stepBytes`. It fsyncs between the steps, because one large
+ * fsync would stall those of the log. Throws if it is interrupted, or if less than `reserveBytes` are free.
+ */
 const copy = async (target: string, stepBytes: number, reserveBytes: number): Promise<void> => {
   const file = fs.openSync(target, "r+")
-  const progress = () => {
+  const afterStep = () => {
     if (Atomics.load(interrupted, 0) === 1) throw new Error("interrupted")
     fs.fdatasyncSync(file)
     const { bavail, blocks, bsize } = fs.statfsSync(target)
+    // Some network file systems report no size.
     if (blocks > 0 && bavail * bsize < reserveBytes)
       throw new Error("the disk has become too full for a copy of the database; free up space")
   }
   try {
     const pageBytes = get("PRAGMA page_size", [])!["page_size"] as number
-    await sqlite.backup(db, target, { rate: stepBytes / pageBytes, progress })
+    await sqlite.backup(db, target, { rate: stepBytes / pageBytes, progress: afterStep })
   } finally {
     fs.closeSync(file)
   }
 }
 
+/**
+ * Returns the first finding of SQLite's `quick_check`, or "ok". The caller looks only for damaged pages.
+ *
+ * SQLite cannot compile the check if the schema calls a function that this connection lacks. So we define
+ * each such function as a stub, and try again. If the check fails with any other error in the statement, the
+ * result is that error's message.
+ */
 const check = (): string => {
+  // A violated CHECK constraint is not a damaged page, so these need not be evaluated.
   db.exec("PRAGMA ignore_check_constraints = ON")
-  const stubs = new Set<string>()
+  const stubbedFunctions = new Set<string>()
   while (true) {
     try {
       return get("PRAGMA quick_check(1)", [])!["quick_check"] as string
     } catch (cause) {
       const { errcode, message } = cause as SqliteError
-      if (errcode !== 1) throw cause
+      if (errcode !== statementErrorCode) throw cause
       // SQLite names the function only in its message.
       const name = /^unknown function: (.+)\(\)$/.exec(message)?.[1]
-      if (name === undefined || stubs.has(name)) return message
-      stubs.add(name)
+      if (name === undefined || stubbedFunctions.has(name)) return message
+      stubbedFunctions.add(name)
       db.function(name, { deterministic: true, varargs: true }, () => null)
     }
   }
 }
 
 /**
- * The last connection to close would finish a failed checkpoint without writing its earlier pages again, and
- * then delete the WAL, which has their only durable copy. A read-only one leaves the WAL alone.
+ * Closes the connection. After a failed write, it makes sure that the WAL stays on the disk.
+ *
+ * The last connection to close runs a checkpoint, and then deletes the WAL. If an earlier checkpoint has
+ * failed, this one would continue it without writing its earlier pages again, although the WAL has their only
+ * durable copy. A read-only connection leaves the WAL alone, so we open one and close it last.
  */
 const close = (): void => {
   const reader = hasWriteFailed
-    ? new sqlite.DatabaseSync(path, { readOnly: true, timeout: 10_000 })
+    ? new sqlite.DatabaseSync(path, { readOnly: true, timeout: busyTimeoutMillis })
     : undefined
+  // A connection takes no lock on the database until its first read.
   reader?.exec("PRAGMA schema_version")
   db.close()
   reader?.close()
@@ -101,6 +131,7 @@ const answer = async ([id, name, ...values]: Request): Promise<void> => {
   try {
     port.postMessage({ id, value: await call(...values) })
   } catch (cause) {
+    // A posted `Error` would lose its codes, so it is sent as a plain object.
     const { code, errcode, message } = cause as SqliteError
     port.postMessage({ id, error: { message, code, errcode } })
   }

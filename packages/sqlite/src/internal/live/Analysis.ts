@@ -1,9 +1,13 @@
 /**
- * What statements read and write, for one schema.
+ * Finds out which rows a statement may read, and which tables it may write. `ReadTracker` uses that to decide
+ * which live queries a command affects, and `Scans` to report what queries depend on. An analysis is valid
+ * for one schema.
  *
- * The tables of a statement are those that its compiled program opens, which includes views, triggers and the
- * actions of foreign keys. The authorizer is not enough: it does not report a table of which a join uses only
- * the columns in USING.
+ * The tables of a statement are those that its compiled program opens, which includes the tables behind
+ * views, triggers and the actions of foreign keys. SQLite's authorizer would not be enough: it does not
+ * report a table of which a join uses only the columns in USING.
+ *
+ * `Keys` defines _key columns_, and the triggers that report their values for each written row.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "../sql/Catalog.ts"
@@ -12,106 +16,149 @@ import * as Keys from "./Keys.ts"
 import * as Program from "./Program.ts"
 import * as Searches from "./Searches.ts"
 
-interface Written {
+/** A table that a statement may write. */
+interface WrittenTable {
   readonly table: Keys.Table
-  /** The key columns of which the triggers may miss a value. */
-  readonly unreported: ReadonlyArray<number>
+  /** The key columns in which the statement may remove a value without the triggers reporting it. */
+  readonly unreportedColumns: ReadonlyArray<number>
 }
 
 export type Analysis = ReturnType<typeof make>
 
 export const make = (db: DatabaseSync) => {
-  const all = Catalog.tablesOf(db)
+  const allTables = Catalog.tablesOf(db)
   const listNames = (type: Catalog.Table["type"]) =>
-    all.flatMap((each) => (each.type === type ? each.name : []))
-  // A program does not name the virtual tables that it uses, so all of them count as one, with their shadow
-  // tables.
-  const virtual: Keys.Table = {
+    allTables.filter((table) => table.type === type).map(({ name }) => name)
+  const virtualNames = listNames("virtual").join(", ")
+  // A program does not name the virtual tables that it uses. So all of them count as one table without key
+  // columns, together with the shadow tables in which they store their data.
+  const anyVirtualTable: Keys.Table = {
     id: -1,
-    name: listNames("virtual").join(", "),
+    name: virtualNames,
     indexes: [],
     keys: new Map(),
     hasRowidAlias: false
   }
-  const btrees = readBtrees(
-    db,
-    new Map([
-      ...Keys.readTables(db).map((table) => [table.name, table] as const),
-      ...listNames("shadow").map((name) => [name, virtual] as const)
-    ])
-  )
+  const tablesByName = new Map([
+    ...Keys.readTables(db).map((table) => [table.name, table] as const),
+    ...listNames("shadow").map((name) => [name, anyVirtualTable] as const)
+  ])
+  const btrees = readBtrees(db, tablesByName)
   const definitions = Catalog.definitionsOf(db)
-  const reads = new Map<string, ReadonlyArray<Searches.Search>>()
-  const writes = new Map<string, ReadonlyArray<Written>>()
 
   const findReads = (text: string): ReadonlyArray<Searches.Search> => {
     const program = Program.explain(db, text)
     const searches = Searches.find(program, btrees)
-    if (virtual.name === "" || !program.some(({ opcode }) => opcode === "VOpen")) return searches
-    // FTS5 reads its content table with statements of its own.
-    const content = Catalog.listContentReads(db).flatMap((read) =>
+    const mayReadVirtualTable = virtualNames !== "" && program.some(({ opcode }) => opcode === "VOpen")
+    if (!mayReadVirtualTable) return searches
+    // An FTS5 table may take its text from an ordinary table, its _content table_. FTS5 reads that with
+    // statements of its own, which this program does not show. So any row of any content table counts as
+    // read.
+    const contentSearches = Catalog.listContentReads(db).flatMap((read) =>
       Searches.find(Program.explain(db, read), btrees)
     )
-    return [...searches, { table: virtual }, ...content.map(({ table }) => ({ table }))]
+    return [...searches, { table: anyVirtualTable }, ...contentSearches.map(({ table }) => ({ table }))]
   }
 
-  const findWrites = (text: string): ReadonlyArray<Written> => {
-    const opened = Program.explain(db, text).flatMap(({ opcode, p1, p2 }) => {
-      if (opcode === "VUpdate") return virtual
-      if (opcode === "Clear") return btrees.get(p1)?.table ?? []
-      return opcode === "OpenWrite" ? (btrees.get(p2)?.table ?? []) : []
-    })
+  const findWrittenTable = ({ opcode, p1, p2 }: Program.Instruction): Keys.Table | undefined => {
+    switch (opcode) {
+      case "VUpdate":
+        return anyVirtualTable
+      // Deletes all rows of the b-tree whose root page is P1.
+      case "Clear":
+        return btrees.get(p1)?.table
+      // Opens a cursor to write the b-tree whose root page is P2.
+      case "OpenWrite":
+        return btrees.get(p2)?.table
+      default:
+        return undefined
+    }
+  }
+
+  const findWrites = (text: string): ReadonlyArray<WrittenTable> => {
+    const opened = Program.explain(db, text).flatMap((instruction) => findWrittenTable(instruction) ?? [])
     const tables = Array.from(new Set(opened))
-    // REPLACE may also be in a constraint, or in a trigger of one of these tables or of a view.
+    // REPLACE need not be in the statement itself. It may also be in a constraint or a trigger of a written
+    // table, or in a trigger of a view.
     const owners = [...tables.map(({ name }) => name), ...listNames("view")].map((name) => name.toLowerCase())
-    const texts = [
+    const involvedSql = [
       text,
-      ...definitions.flatMap(({ name, sql }) => (owners.includes(name.toLowerCase()) ? sql : []))
+      ...definitions.filter(({ name }) => owners.includes(name.toLowerCase())).map(({ sql }) => sql)
     ]
-    const mayReplace = texts.some((each) => /\bREPLACE\b(?!\s*\()/i.test(Rules.mask(each)))
-    const namesRowid = texts.some((each) => /\b(rowid|oid|_rowid_)\b/i.test(each))
+    // With a parenthesis after it, the word is the function `replace`.
+    const mayReplace = involvedSql.some((sql) => /\bREPLACE\b(?!\s*\()/i.test(Rules.mask(sql)))
+    const namesRowid = involvedSql.some((sql) => /\b(rowid|oid|_rowid_)\b/i.test(sql))
     return tables.map((table) => ({
       table,
-      unreported: mayReplace ? listReplacedKeys(table, namesRowid) : []
+      unreportedColumns: mayReplace ? listColumnsUnreportedByReplace(table, namesRowid) : []
     }))
   }
 
+  // The results so far, by the text of the statement.
+  const cachedReads = new Map<string, ReadonlyArray<Searches.Search>>()
+  const cachedWrites = new Map<string, ReadonlyArray<WrittenTable>>()
+
   return {
-    readsOf: (text: string) => reads.get(text) ?? reads.set(text, findReads(text)).get(text)!,
-    writesOf: (text: string) => writes.get(text) ?? writes.set(text, findWrites(text)).get(text)!,
+    readsOf: (text: string): ReadonlyArray<Searches.Search> => {
+      const cached = cachedReads.get(text)
+      if (cached !== undefined) return cached
+      const searches = findReads(text)
+      cachedReads.set(text, searches)
+      return searches
+    },
+    writesOf: (text: string): ReadonlyArray<WrittenTable> => {
+      const cached = cachedWrites.get(text)
+      if (cached !== undefined) return cached
+      const tables = findWrites(text)
+      cachedWrites.set(text, tables)
+      return tables
+    },
     toSearchKeys: Keys.makeSearchKeys(db),
     forgetStatements: (): void => {
-      reads.clear()
-      writes.clear()
+      cachedReads.clear()
+      cachedWrites.clear()
     }
   }
 }
 
 /**
- * REPLACE deletes a row without a trigger. That row is known to equal the new one only in columns that every
- * unique constraint has.
+ * REPLACE deletes each row that conflicts with the new one, and fires no trigger for that deletion. So only
+ * the keys of the new row are reported. We don't know which unique constraint has had the conflict, so the
+ * deleted row is known to have the same key only in a column that is part of every unique constraint. This
+ * function returns the other key columns.
  */
-const listReplacedKeys = ({ hasRowidAlias, indexes, keys }: Keys.Table, namesRowid: boolean) => {
-  const constraints = indexes.filter(({ isUnique }) => isUnique).map(({ declared }) => declared)
-  if (keys.has(Keys.rowid) && (hasRowidAlias || namesRowid)) constraints.push([Keys.rowid])
-  return Array.from(keys.keys()).filter((key) => !constraints.every((columns) => columns.includes(key)))
+const listColumnsUnreportedByReplace = (
+  { hasRowidAlias, indexes, keys }: Keys.Table,
+  namesRowid: boolean
+) => {
+  const uniqueConstraints = indexes.filter(({ isUnique }) => isUnique).map(({ declared }) => declared)
+  // The rowid is unique too, but it can conflict only if the statement can choose it.
+  if (keys.has(Keys.rowid) && (hasRowidAlias || namesRowid)) uniqueConstraints.push([Keys.rowid])
+  const isInEveryConstraint = (column: number) =>
+    uniqueConstraints.every((columns) => columns.includes(column))
+  return Array.from(keys.keys()).filter((column) => !isInEveryConstraint(column))
 }
 
-/** The b-trees of these tables and of all their indexes, by root page. */
+/**
+ * SQLite stores each table and each index in a b-tree, and a program refers to a b-tree by the number of its
+ * root page. Returns the b-trees of the given tables and of their indexes, by that number.
+ */
 const readBtrees = (
   db: DatabaseSync,
-  tables: ReadonlyMap<unknown, Keys.Table>
+  tablesByName: ReadonlyMap<unknown, Keys.Table>
 ): ReadonlyMap<number, Searches.Btree> => {
   const rows = db
     .prepare("SELECT name, tbl_name AS owner, rootpage FROM sqlite_schema WHERE rootpage > 0")
     .all()
-  const names = new Set(rows.map(({ name }) => name))
+  const namesInSchema = new Set(rows.map(({ name }) => name))
   const btrees = new Map<number, Searches.Btree>()
   for (const { name, owner, rootpage } of rows) {
-    const table = tables.get(owner)
+    const table = tablesByName.get(owner)
     if (table === undefined) continue
-    // The primary key of a table WITHOUT ROWID has no row of its own in the schema.
-    const index = table.indexes.find((each) => (names.has(each.name) ? each.name : owner) === name)
+    // A table WITHOUT ROWID is stored in the index of its primary key. That index has no row of its own in
+    // the schema, so its b-tree has the name of the table.
+    const btreeNameOf = (index: Keys.Index) => (namesInSchema.has(index.name) ? index.name : owner)
+    const index = table.indexes.find((each) => btreeNameOf(each) === name)
     btrees.set(Number(rootpage), { table, index })
   }
   return btrees

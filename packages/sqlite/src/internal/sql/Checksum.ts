@@ -1,23 +1,37 @@
 /**
- * The checksum of the rows that a statement writes, in their order. The leader logs it, and every node
- * compares it with that of its own replay. The triggers of `live/Keys` feed it, so it does not cover virtual
- * tables, which cannot have triggers.
+ * The checksum of the rows that a statement writes, in the order in which it writes them. The leader puts it
+ * into the log with the statement. Every node computes it again when it replays the statement, and so notices
+ * if it has written different rows.
  *
- * What it covers and how it is computed are part of the log's format.
+ * The triggers of `live/Keys` pass each written row to `add`. Virtual tables cannot have triggers, so the
+ * checksum does not cover them.
+ *
+ * What it covers and how it is computed are part of the log's format, including all constants in this file.
  */
 import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
 
 /**
- * Stands for a text or blob that an UPDATE has left alone, so that a large value is not copied to JavaScript.
+ * An integer that stands for a text or blob which an UPDATE has left alone, so that a large value need not be
+ * copied to JavaScript.
  */
-const unchanged = "-7046029254386353131"
+const unchangedMarker = "-7046029254386353131"
 
-/** Numbers sort before the empty text. They always count as changed, because 1 equals 1.0. */
+/**
+ * A SQL expression for the new value of a column, or for `unchangedMarker` if it is a text or blob that has
+ * not changed.
+ *
+ * `>= ''` is true only for texts and blobs, because numbers sort before the empty text. A number is always
+ * passed on, because `=` would not notice a change from 1 to 1.0.
+ */
 const ifChanged = (column: string): string =>
-  `CASE WHEN new.${column} >= '' AND new.${column} = old.${column} COLLATE BINARY THEN ${unchanged} ELSE new.${column} END`
+  `CASE WHEN new.${column} >= '' AND new.${column} = old.${column} COLLATE BINARY THEN ${unchangedMarker} ELSE new.${column} END`
 
-/** The expressions with which a trigger describes a written row: which row it was, and what it is now. */
+/**
+ * For each event, the SQL expressions (_terms_) with which a trigger describes a written row. An UPDATE or
+ * DELETE gives the old rowid or primary key, which says which row it was. An INSERT or UPDATE gives the new
+ * values.
+ */
 export const listTerms = (db: DatabaseSync, table: string, hasRowid: boolean) => {
   const oldKey = (hasRowid ? ["_rowid_"] : Catalog.keyColumnsOf(db, table)).map((column) => `old.${column}`)
   const columns = [...(hasRowid ? ["_rowid_"] : []), ...Catalog.storedColumnsOf(db, table)]
@@ -28,32 +42,48 @@ export const listTerms = (db: DatabaseSync, table: string, hasRowid: boolean) =>
   }
 }
 
-const types = { null: 1, integer: 2, real: 3, text: 4, blob: 5 }
+/**
+ * Each value begins with the code of its type, so that equal bits of different types give different
+ * checksums.
+ */
+const typeCodes = { null: 1, integer: 2, real: 3, text: 4, blob: 5 }
+
+/** Scratch space in which a number is split into two words of 32 bits. */
 const bits = new DataView(new ArrayBuffer(8))
-/** Up to this length, a loop is faster than a native call. */
+
+/**
+ * A text of up to this length is mixed in character by character, which is faster than a native call. Of a
+ * longer text, and of any blob, we mix in the CRC-32.
+ */
 const maxShortChars = 48
 
-/** Loaded on first use, because a remote client may import the machine in a browser. */
+/** Loaded on first use, because a remote client may import the state machine in a browser. */
 let crc32: ((data: string | Uint8Array) => number) | undefined
 
-/** Both steps can be undone, so one different word always gives a different checksum. */
+/**
+ * Mixes a word of 32 bits into the checksum. Multiplying by an odd constant and the shift with XOR can both
+ * be undone, so two inputs that differ in a single word always have different checksums.
+ */
 const mix = (checksum: number, word: number): number => {
   const product = Math.imul(checksum ^ word, 0x9e3779b1)
   return product ^ (product >>> 15)
 }
 
-/** Continues a checksum, which begins at 0 and is a signed integer of 32 bits. */
+/** Adds one value to a checksum. A checksum begins at 0, and is a signed integer of 32 bits. */
 export const add = (checksum: number, value: SQLOutputValue): number => {
-  if (value === null) return mix(checksum, types.null)
+  if (value === null) return mix(checksum, typeCodes.null)
   if (typeof value === "bigint" || typeof value === "number") {
     if (typeof value === "bigint") bits.setBigInt64(0, value)
     else bits.setFloat64(0, value)
-    const typed = mix(checksum, typeof value === "bigint" ? types.integer : types.real)
-    return mix(mix(typed, bits.getInt32(0)), bits.getInt32(4))
+    const withType = mix(checksum, typeof value === "bigint" ? typeCodes.integer : typeCodes.real)
+    return mix(mix(withType, bits.getInt32(0)), bits.getInt32(4))
   }
-  let next = mix(mix(checksum, typeof value === "string" ? types.text : types.blob), value.length)
-  if (typeof value !== "string" || value.length > maxShortChars)
-    return mix(next, (crc32 ??= process.getBuiltinModule("node:zlib").crc32)(value))
+  const typeCode = typeof value === "string" ? typeCodes.text : typeCodes.blob
+  let next = mix(mix(checksum, typeCode), value.length)
+  if (typeof value !== "string" || value.length > maxShortChars) {
+    crc32 ??= process.getBuiltinModule("node:zlib").crc32
+    return mix(next, crc32(value))
+  }
   for (let at = 0; at < value.length; at++) next = mix(next, value.charCodeAt(at))
   return next
 }
