@@ -1,5 +1,11 @@
 /**
- * The key-value store for the commands, on the native client. Errors carry their exit code.
+ * Connects the CLI to the key-value store of a running cluster, for commands such as `get`, `put` and `lock`.
+ *
+ * The user names nodes by their HTTP URLs, the _endpoints_, but the store is called with the native client,
+ * which speaks the library's own protocol over TCP. `Discovery` bridges the two, by reading a node's address
+ * for native clients from its HTTP status.
+ *
+ * Every failure becomes a `CommandFailed`, which carries the message for the user and the exit code.
  */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
@@ -20,16 +26,18 @@ import * as ExitCode from "../ExitCode.ts"
 import { failureOf, type Nodes, statusMillis } from "./Operator.ts"
 import * as UserFlag from "../flags/UserFlag.ts"
 
-/** Calls the store at these nodes. */
+/** Calls `f` with the store at these nodes. This is {@link run} for the common case. */
 export const use = <A>(
   nodes: Nodes,
   f: (kv: Kv["Service"]) => Effect.Effect<A, KvError>
 ): Effect.Effect<A, ExitCode.CommandFailed> => run(nodes, Kv.use(f))
 
 /**
- * Runs an effect with the store at these nodes, unless they belong to several clusters. After the first node
- * has named its cluster, the others have `graceMillis` to do so. The default is short, so that a silent node
- * does not slow every command.
+ * Runs an effect with the store at these nodes. It fails before the effect starts if the nodes report
+ * different clusters, because a call would then go to whichever cluster answers first.
+ *
+ * Once one node has reported its cluster, the others have `graceMillis` to report theirs. The default is
+ * short, so that a node that does not answer doesn't slow down every command.
  */
 export const run = <A, R>(
   nodes: Nodes,
@@ -38,27 +46,36 @@ export const run = <A, R>(
 ): Effect.Effect<A, ExitCode.CommandFailed, Exclude<R, Kv>> =>
   Effect.gen(function* () {
     const http = yield* Layer.build(ClientEndpoint.layerHttp(nodes.tls))
-    const given = yield* Effect.provideContext(Effect.forEach(nodes.endpoints, Admin.makeNode), http)
+    const endpoints = yield* Effect.provideContext(Effect.forEach(nodes.endpoints, Admin.makeNode), http)
     const { timeoutMillis = 10_000 } = nodes
-    const askMillis = Math.min(statusMillis, Math.floor(timeoutMillis / 2))
-    const [took, { clusterId, ordered }] = yield* Effect.timed(
-      survey(given, nodes.clusterId, askMillis, graceMillis)
+
+    // The survey waits for a node for at most half of the timeout, so that time is left for the call itself.
+    const surveyMillis = Math.min(statusMillis, Math.floor(timeoutMillis / 2))
+    const [elapsed, { clusterId, ordered }] = yield* Effect.timed(
+      surveyClusters(endpoints, nodes.clusterId, surveyMillis, graceMillis)
     )
-    // The wait for silent nodes is a part of the timeout. A timer may be a millisecond early.
-    const isSilent = clusterId === undefined && askMillis > 1 && Duration.toMillis(took) >= askMillis - 1
-    const remainingMillis = isSilent ? timeoutMillis - askMillis : timeoutMillis
+    // If the survey has waited in vain, that wait counts towards the user's timeout. A timer may fire a
+    // millisecond early, hence the `- 1`. With a limit of 1 ms or less, that test would always be true.
+    const surveyTimedOut =
+      clusterId === undefined && surveyMillis > 1 && Duration.toMillis(elapsed) >= surveyMillis - 1
+    const remainingMillis = surveyTimedOut ? timeoutMillis - surveyMillis : timeoutMillis
+
+    // The transport keeps in this map the client addresses from which it awaits a reply, by endpoint.
     const unanswered = new Map<string, string>()
     return yield* Effect.provide(
       effect,
-      layer(ordered, { ...nodes, clusterId }, remainingMillis, unanswered)
+      layerKv(ordered, { ...nodes, clusterId }, remainingMillis, unanswered)
     ).pipe(
       Effect.mapError(commandFailed),
       Effect.mapError((error) =>
         unanswered.size > 0 ? explainUnavailable(error, Discovery.describeUnanswered(unanswered)) : error
       ),
       Effect.mapError((error) =>
-        isSilent
-          ? explainUnavailable(error, `Before that, no endpoint reported its cluster within ${askMillis} ms`)
+        surveyTimedOut
+          ? explainUnavailable(
+              error,
+              `Before that, no endpoint reported its cluster within ${surveyMillis} ms`
+            )
           : error
       )
     )
@@ -67,16 +84,9 @@ export const run = <A, R>(
     Effect.mapError((error) => withTlsHint(commandFailed(error), nodes))
   )
 
-const explainUnavailable = (error: ExitCode.CommandFailed, detail: string): ExitCode.CommandFailed =>
-  error.exitCode === ExitCode.unavailable
-    ? new ExitCode.CommandFailed({
-        message: `${error.message}. ${detail}`,
-        exitCode: error.exitCode
-      })
-    : error
-
-const layer = (
-  nodes: ReadonlyArray<Admin.Node>,
+/** The store on a native client that tries `endpoints` in the given order. */
+const layerKv = (
+  endpoints: ReadonlyArray<Admin.Node>,
   { clusterId, tls, user }: Nodes,
   timeoutMillis: number,
   unanswered: Map<string, string>
@@ -85,17 +95,20 @@ const layer = (
     Effect.gen(function* () {
       const hasCertificate = tls !== undefined && Option.isSome(tls.certificate)
       const transport = Effect.map(RaftClientTransport, (tcp) =>
-        Discovery.makeTransport(nodes, tcp, { hasCertificate, timeoutMillis, unanswered })
+        Discovery.makeTransport(endpoints, tcp, { hasCertificate, timeoutMillis, unanswered })
       )
       const client = KvMachine.layerClient({
-        endpoints: nodes.map(({ url }) => url),
+        endpoints: endpoints.map(({ url }) => url),
         clusterId,
         timeout: timeoutMillis,
-        // Longer than the client's default, because it includes the status and the check of a password.
+        // At least the client's default of 1 second, and usually more, because here connecting also includes
+        // the request for the node's status and the check of a password.
         connectTimeout: Math.max(1_000, Math.ceil(timeoutMillis / 4)),
-        // A stale read shows the state of the node that was given.
+        // Queries are not redirected to the leader, so that a stale read shows the state of a node that the
+        // user named.
         queryAt: "any",
-        // Most commands make a single call, for which a session would triple the log entries.
+        // Exactly-once commands need a session. Most CLI commands make a single call, for which a session
+        // would triple the number of log entries. Without one, a lost reply ends in `OutcomeUnknown`.
         exactlyOnce: false
       })
       const authorization = user && (yield* UserFlag.toAuthorization(user))
@@ -108,36 +121,51 @@ const layer = (
   )
 
 /**
- * Asks all nodes at once for their cluster, unless one is configured: they must agree. Those that have
- * answered come first in `ordered`, so that a dead node does not delay the call. Why a node does not answer
- * is left to that call.
+ * Asks the endpoints concurrently which cluster they belong to, and fails if their answers differ. Nobody is
+ * asked if the user has configured a cluster id, or if there is only one endpoint.
+ *
+ * Returns the cluster's id, if it is known, and the endpoints with those that have answered first, so that a
+ * dead node does not delay the call that follows. An endpoint that doesn't answer is no error here. If that
+ * call needs it, the call reports what is wrong.
  */
-const survey = Effect.fnUntraced(function* (
-  nodes: ReadonlyArray<Admin.Node>,
-  configured: string | undefined,
-  askMillis: number,
+const surveyClusters = Effect.fnUntraced(function* (
+  endpoints: ReadonlyArray<Admin.Node>,
+  configuredId: string | undefined,
+  timeoutMillis: number,
   graceMillis: number
 ) {
-  if (configured !== undefined || nodes.length === 1) return { clusterId: configured, ordered: nodes }
-  const answered = yield* Latch.make()
-  const late = Effect.as(answered.whenOpen(Effect.sleep(graceMillis)), [])
+  if (configuredId !== undefined || endpoints.length === 1)
+    return { clusterId: configuredId, ordered: endpoints }
+  const firstAnswer = yield* Latch.make()
+  const giveUpAfterGrace = Effect.as(firstAnswer.whenOpen(Effect.sleep(graceMillis)), [])
+  // Returns one answer, or none if the node has no cluster yet, fails, or is too slow.
   const ask = (node: Admin.Node) =>
-    Discovery.readStatus(node, askMillis).pipe(
+    Discovery.readStatus(node, timeoutMillis).pipe(
       Effect.map(({ clusterId }) => (clusterId === null ? [] : [{ url: node.url, clusterId }])),
-      Effect.tap((found) => (found.length > 0 ? answered.open : Effect.void)),
+      Effect.tap((found) => (found.length > 0 ? firstAnswer.open : Effect.void)),
       Effect.orElseSucceed(() => []),
-      Effect.raceFirst(late)
+      Effect.raceFirst(giveUpAfterGrace)
     )
-  const answers = (yield* Effect.forEach(nodes, ask, { concurrency: 16 })).flat()
+  const answers = (yield* Effect.forEach(endpoints, ask, { concurrency: 16 })).flat()
   const rank = ({ url }: Admin.Node) => (answers.some((answer) => answer.url === url) ? 0 : 1)
   return {
     clusterId: yield* Effect.mapError(checkSameCluster(answers), (error) => failureOf(error)),
-    ordered: nodes.toSorted((one, other) => rank(one) - rank(other))
+    ordered: endpoints.toSorted((one, other) => rank(one) - rank(other))
   }
 })
 
+/** Appends `detail` to the message if the error says that no node could be reached. */
+const explainUnavailable = (error: ExitCode.CommandFailed, detail: string): ExitCode.CommandFailed =>
+  error.exitCode === ExitCode.unavailable
+    ? new ExitCode.CommandFailed({
+        message: `${error.message}. ${detail}`,
+        exitCode: error.exitCode
+      })
+    : error
+
 /**
- * Without the flags for TLS, commands trust only public authorities, and have no certificate for the native
+ * Suggests the TLS flags if no node could be reached, an endpoint uses HTTPS, and `--tls-ca` is missing.
+ * Without those flags, the CLI trusts only public CAs, and has no client certificate for the native
  * protocol.
  */
 const withTlsHint = (error: ExitCode.CommandFailed, { endpoints, tls }: Nodes): ExitCode.CommandFailed =>
@@ -150,6 +178,7 @@ const withTlsHint = (error: ExitCode.CommandFailed, { endpoints, tls }: Nodes): 
       })
     : error
 
+/** Gives an error its exit code. An error in setting up the client counts as wrong usage. */
 export const commandFailed = (
   error: KvError | CredentialsInvalid | Admin.EndpointsInvalid | InvalidOptions | ExitCode.CommandFailed
 ): ExitCode.CommandFailed => {
@@ -165,12 +194,15 @@ export const commandFailed = (
   }
 }
 
+/** The exit code for an error of the store. As a rule, an error that can be retried means `unavailable`. */
 const exitCodeOf = ({ isRetryable, reason }: KvError): number => {
   switch (reason._tag) {
     case "OutcomeUnknown":
       return ExitCode.outcomeUnknown
     case "Compacted":
       return ExitCode.failed
+    // If a retry can't help with one of these, the user has to change the request, the credentials or the
+    // nodes.
     case "InvalidInput":
     case "Denied":
     case "Unreachable":

@@ -1,6 +1,12 @@
 /**
- * The nodes of a local cluster. Each can be started, killed, restarted and watched. Closing the Scope stops
- * all of them at the same time.
+ * A cluster of child processes on this host, as `effect-raft up` and `effect-raft chaos` run it.
+ *
+ * A {@link Member} stands for one node across restarts: it can be started, paused, killed and started again,
+ * and each start creates a new `NodeProcess`. The nodes' names, ports and directories come from a
+ * `ClusterPlan`.
+ *
+ * A process that exits, or can't be spawned, is not an error here. Its member enters the state `Ended`, and
+ * the caller decides whether to restart it. Closing the cluster's Scope stops all nodes at the same time.
  */
 import * as Effect from "effect/Effect"
 import type * as FileSystem from "effect/FileSystem"
@@ -12,7 +18,11 @@ import { type CommandFailed, fail } from "../ExitCode.ts"
 import type { ClusterPlan, NodePlan } from "./ClusterPlan.ts"
 import * as NodeProcess from "./NodeProcess.ts"
 
-/** The state of a node's process. */
+/**
+ * The state of a node's process. It goes from `NotStarted` through `Starting` to `Running`, which means that
+ * the node is ready. It can reach `Ended` from either of the last two, and a restart leads back to
+ * `Starting`.
+ */
 export type ProcessState =
   | { readonly _tag: "NotStarted" }
   | { readonly _tag: "Starting" }
@@ -26,46 +36,56 @@ export interface Member {
   /** Starts the process, unless it is starting or running, and returns at once. */
   readonly start: Effect.Effect<void>
   /**
-   * Ends when the node is ready; fails with the last line of its log if it ends before, and after three
-   * minutes.
+   * Waits until the node is ready. Fails if the process has ended instead, with a description of how it
+   * ended, or if three minutes pass.
    */
   readonly ready: Effect.Effect<void, CommandFailed>
-  /** Ends when the process has exited. */
+  /** Waits until the state is `Ended`, and returns how the process ended. */
   readonly ended: Effect.Effect<NodeProcess.Ending>
-  /** Sends a signal to the process, if it is running, and waits for its end. */
+  /** Sends a signal to the process and waits for it to exit. Does nothing unless the state is `Running`. */
   readonly kill: (signal: "SIGTERM" | "SIGKILL") => Effect.Effect<void>
-  /** Stops the process where it is, with SIGSTOP, if it is running. Its `processState` stays the same. */
+  /** Freezes the process with SIGSTOP, if it is running. Its `processState` stays `Running`. */
   readonly pause: Effect.Effect<void>
   /** Continues a paused process. */
   readonly resume: Effect.Effect<void>
   readonly isPaused: () => boolean
-  /** The nodes to which its messages get lost, also after a restart. Without a fault there are none. */
+  /**
+   * The ids of the nodes to which this node drops its messages, to simulate a broken link. The list starts
+   * empty, and stays in force when the node restarts.
+   */
   readonly cut: SubscriptionRef.SubscriptionRef<ReadonlyArray<string>>
 }
 
 export interface Cluster {
   readonly plan: ClusterPlan
-  /** The nodes run a user's program, so they have no store, and their links cannot be cut. */
+  /**
+   * Whether the nodes run a user's program (`up --program`) instead of `effect-raft serve`. They then don't
+   * serve the CLI's key-value store, and their links cannot be cut.
+   */
   readonly hasProgram?: boolean
-  /** The nodes of the plan, and those that were added since. */
+  /** The nodes of the plan, followed by those that `add` has added. The array grows in place. */
   readonly members: ReadonlyArray<Member>
-  /** Adds a node of a larger plan, which is to join the cluster. It is not started. */
+  /**
+   * Adds a member for `node`, which is part of the enlarged plan `cluster`. The caller must start it, and add
+   * it to the Raft membership.
+   */
   readonly add: (cluster: ClusterPlan, node: NodePlan) => Effect.Effect<Member>
 }
 
-/** The nodes of the plan; none is started. */
+/** Creates a member for each node of the plan, without starting any. `command` is what the nodes will run. */
 export const make = Effect.fnUntraced(function* (
   plan: ClusterPlan,
   command: NodeProcess.StartOptions["command"]
 ) {
-  avoidProxy()
-  const processes = yield* Scope.fork(yield* Effect.scope, "parallel")
+  bypassProxyForLoopback()
+  // With parallel finalizers, the nodes stop at the same time instead of one after another.
+  const processScope = yield* Scope.fork(yield* Effect.scope, "parallel")
   const context = yield* Effect.context<ChildProcessSpawner | FileSystem.FileSystem>()
   const members: Array<Member> = []
   const add = (options: Pick<NodeProcess.StartOptions, "cluster" | "join" | "node">) =>
     makeMember({ ...options, command }).pipe(
       Effect.tap((member) => Effect.sync(() => members.push(member))),
-      Scope.provide(processes),
+      Scope.provide(processScope),
       Effect.provideContext(context)
     )
   yield* Effect.forEach(plan.nodes, (node) => add({ cluster: plan, node }))
@@ -78,16 +98,17 @@ export const make = Effect.fnUntraced(function* (
 })
 
 /**
- * With `NODE_USE_ENV_PROXY`, `fetch` would send the requests for these nodes to a proxy, which cannot reach
- * them. It prefers this variable to `NO_PROXY`, and reads it again when it has changed.
+ * If `NODE_USE_ENV_PROXY` is set, `fetch` would send the requests for these nodes to the user's proxy, which
+ * cannot reach this host's loopback address. This sets the lower-case variable, because `fetch` prefers it to
+ * `NO_PROXY`, and reads it again when it has changed.
  */
-const avoidProxy = (): void => {
+const bypassProxyForLoopback = (): void => {
   const { no_proxy, NO_PROXY } = process.env
   process.env["no_proxy"] = `127.0.0.1,${no_proxy ?? NO_PROXY ?? ""}`
 }
 
-/** How long a node may take to start on a busy machine. */
-const startMillis = 180_000
+/** How long a node may take to become ready. It is generous, because the host may be busy. */
+const startTimeoutMillis = 180_000
 
 const makeMember = Effect.fnUntraced(function* (options: Omit<NodeProcess.StartOptions, "cut">) {
   const scope = yield* Effect.scope
@@ -96,12 +117,18 @@ const makeMember = Effect.fnUntraced(function* (options: Omit<NodeProcess.StartO
   const cut = yield* SubscriptionRef.make<ReadonlyArray<string>>([])
   const enter = (to: ProcessState) => SubscriptionRef.set(processState, to)
 
-  const live = Effect.gen(function* () {
+  /**
+   * Runs one process from its start to its exit, and keeps `processState` up to date. `Ended` is set only
+   * after the inner Scope has closed, so the fiber that waits for readiness cannot overwrite it with
+   * `Running`.
+   */
+  const runProcess = Effect.gen(function* () {
     const process = yield* NodeProcess.start({ ...options, cut: SubscriptionRef.changes(cut) })
     yield* Effect.forkScoped(Effect.andThen(process.ready, enter({ _tag: "Running", process })))
     return yield* process.ended
   }).pipe(
     Effect.scoped,
+    // The process could not be spawned.
     Effect.catch((error) => Effect.succeed({ by: `the system: ${error.message}`, lastOutput: "" })),
     Effect.flatMap((ending) => enter({ _tag: "Ended", ending })),
     Effect.provideContext(context),
@@ -112,30 +139,42 @@ const makeMember = Effect.fnUntraced(function* (options: Omit<NodeProcess.StartO
     Effect.flatMap(SubscriptionRef.get(processState), (now) =>
       now._tag === "Running" ? act(now.process) : Effect.void
     )
-  /** Only one of several callers starts it. */
-  const claim = SubscriptionRef.modify(processState, (now): readonly [boolean, ProcessState] =>
+
+  /**
+   * Moves to `Starting` unless a process exists, and returns whether it did. That is atomic, so concurrent
+   * callers of `start` create only one process.
+   */
+  const claimStart = SubscriptionRef.modify(processState, (now): readonly [boolean, ProcessState] =>
     now._tag === "NotStarted" || now._tag === "Ended" ? [true, { _tag: "Starting" }] : [false, now]
   )
-  let paused: NodeProcess.NodeProcess | undefined
-  const ended = firstOf(processState, (now) =>
+
+  /**
+   * The process that was last paused and not resumed. It is not a boolean, so that the successor of a process
+   * that was killed while paused does not count as paused.
+   */
+  let pausedProcess: NodeProcess.NodeProcess | undefined
+
+  const ended = awaitState(processState, (now) =>
     now._tag === "Ended" ? Effect.succeed(now.ending) : undefined
   )
+
   return {
     plan: options.node,
     processState,
     cut,
+    // An interruption between the claim and the fork would leave the node `Starting` without a process.
     start: Effect.uninterruptible(
-      Effect.flatMap(claim, (isClaimed) =>
-        isClaimed ? Effect.asVoid(Effect.forkIn(live, scope)) : Effect.void
+      Effect.flatMap(claimStart, (isClaimed) =>
+        isClaimed ? Effect.asVoid(Effect.forkIn(runProcess, scope)) : Effect.void
       )
     ),
-    ready: firstOf(processState, (now) => readiness(options.node, now)).pipe(
+    ready: awaitState(processState, (now) => readiness(options.node, now)).pipe(
       Effect.timeoutOrElse({
-        duration: startMillis,
+        duration: startTimeoutMillis,
         orElse: () =>
           Effect.fail(
             fail(
-              `Node ${options.node.id} is not ready after ${startMillis / 1_000} s; its log is ${options.node.logFile}`
+              `Node ${options.node.id} is not ready after ${startTimeoutMillis / 1_000} s; its log is ${options.node.logFile}`
             )
           )
       })
@@ -143,20 +182,21 @@ const makeMember = Effect.fnUntraced(function* (options: Omit<NodeProcess.StartO
     ended,
     kill: (signal) => whileRunning((process) => Effect.andThen(process.kill(signal), ended)),
     pause: whileRunning((process) => {
-      paused = process
+      pausedProcess = process
       return process.pause
     }),
     resume: whileRunning(({ resume }) => {
-      paused = undefined
+      pausedProcess = undefined
       return resume
     }),
     isPaused: () => {
       const now = SubscriptionRef.getUnsafe(processState)
-      return now._tag === "Running" && now.process === paused
+      return now._tag === "Running" && now.process === pausedProcess
     }
   } satisfies Member
 })
 
+/** The result of `Member.ready` in this state, or `undefined` if it has to keep waiting. */
 const readiness = (
   node: NodePlan,
   processState: ProcessState
@@ -167,15 +207,19 @@ const readiness = (
   return undefined
 }
 
-/** Waits for the first state, the current one included, that has an answer. */
-const firstOf = <A, E>(
+/**
+ * Waits for the first state, beginning with the current one, for which `resultFor` returns an Effect, and
+ * runs that Effect.
+ */
+const awaitState = <A, E>(
   processState: SubscriptionRef.SubscriptionRef<ProcessState>,
-  answer: (processState: ProcessState) => Effect.Effect<A, E> | undefined
+  resultFor: (processState: ProcessState) => Effect.Effect<A, E> | undefined
 ): Effect.Effect<A, E> =>
   SubscriptionRef.changes(processState).pipe(
-    Stream.map(answer),
+    Stream.map(resultFor),
     Stream.filter((found) => found !== undefined),
     Stream.runHead,
+    // The stream of changes never ends, so it always has a head.
     Effect.flatMap(Effect.fromOption),
     Effect.orDie,
     Effect.flatten

@@ -1,8 +1,17 @@
 /**
- * The nodes of a local cluster with their ports and directories.
+ * The _plan_ of a cluster on this host: the names, ports and directories of its nodes. `effect-raft up` and
+ * `effect-raft chaos` get theirs from {@link claim}.
  *
- * The plan is stored in the cluster's directory as `cluster.json`, so that a later start has the same nodes
- * and ports. A flag that contradicts it is an error.
+ * All ports follow from one _base port_ P. The nodes are numbered from 1, and node i is named `n<i>`:
+ *
+ * - P + i is its port for other nodes.
+ * - P + 100 + i is its HTTP port. P + 100 itself is the port of the dashboard.
+ * - P + 200 + i is its port for native clients.
+ * - P + 300 + i is its port for the etcd API, or for the web server of a user's program (`up --program`).
+ *
+ * The cluster's name, the base port and the number of nodes are saved as `cluster.json` in the cluster's
+ * directory, so that a later start has the same nodes and ports. A flag that contradicts the saved plan is an
+ * error.
  */
 import { Directories } from "@effect-raft/storage-file/unstable"
 import * as Cause from "effect/Cause"
@@ -17,16 +26,20 @@ import type * as Host from "effect/net/Host"
 import { type CommandFailed, fail, fileErrorText, misuse } from "../ExitCode.ts"
 import * as Ports from "./Ports.ts"
 
-/** A node with its addresses for other nodes, HTTP, native and etcd clients, and its directory. */
+/** The addresses and files of one node. */
 export interface NodePlan {
   readonly id: string
+  /** The address at which the other nodes reach it. */
   readonly peer: Host.HostPort
   readonly http: Host.HostPort
+  /** The address for native clients. */
   readonly clients: Host.HostPort
+  /** The address of the etcd API, or of the web server of a user's program. */
   readonly etcd: Host.HostPort
+  /** `http` as a URL. */
   readonly url: string
   readonly directory: string
-  /** The standard error of the node's processes. */
+  /** The file to which the log output of the node's processes is appended. */
   readonly logFile: string
 }
 
@@ -34,23 +47,21 @@ export interface ClusterPlan {
   readonly clusterName: string
   readonly directory: string
   readonly basePort: number
-  /** The address of the dashboard of `effect-raft up`. */
+  /** The address of the dashboard, which the CLI itself serves. */
   readonly dashboard: Host.HostPort
   readonly nodes: ReadonlyArray<NodePlan>
 }
 
-/**
- * HTTP ports start 100 above the ports for other nodes, those for native clients 200, and those of the etcd
- * API 300.
- */
+/** The largest number of nodes in a plan. */
 export const maxNodes = 9
 
 /** The highest base port that leaves room for all ports. */
 export const maxBasePort = 65_535 - 300 - maxNodes
 
-/** Chooses the base port of a new cluster. */
+/** Chooses the base port of a new cluster with this many nodes, if the user has not given one. */
 export type ChooseBasePort = (nodes: number) => Effect.Effect<number, CommandFailed, Scope.Scope>
 
+/** The contents of `cluster.json`. `nodes` is their number. {@link layOut} derives everything else. */
 const SavedPlan = Schema.Struct({
   clusterName: Schema.String,
   basePort: Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: maxBasePort })),
@@ -62,61 +73,66 @@ const planFileName = "cluster.json"
 
 const SavedPlanJson = Schema.fromJsonString(SavedPlan)
 
-const peerPort = (base: number, position: number) => base + position
-const httpPort = (base: number, position: number) => base + 100 + position
-const clientsPort = (base: number, position: number) => base + 200 + position
-const etcdPort = (base: number, position: number) => base + 300 + position
+const peerPort = (base: number, nodeNumber: number) => base + nodeNumber
+const httpPort = (base: number, nodeNumber: number) => base + 100 + nodeNumber
+const clientsPort = (base: number, nodeNumber: number) => base + 200 + nodeNumber
+const etcdPort = (base: number, nodeNumber: number) => base + 300 + nodeNumber
 
-/** The dashboard is before the HTTP port of the first node. */
+/** The dashboard takes the HTTP port that a node with the number 0 would have. */
 const dashboardPort = (base: number) => httpPort(base, 0)
 
 /** All ports of a cluster of `nodes` nodes. */
 export const portsFrom = (base: number, nodes: number): ReadonlyArray<number> => [
   dashboardPort(base),
-  ...positions(nodes).flatMap((position) =>
-    [peerPort, httpPort, clientsPort, etcdPort].map((portOf) => portOf(base, position))
+  ...nodeNumbers(nodes).flatMap((nodeNumber) =>
+    [peerPort, httpPort, clientsPort, etcdPort].map((portOf) => portOf(base, nodeNumber))
   )
 ]
 
-const positions = (nodes: number): ReadonlyArray<number> => Array.from({ length: nodes }, (_, at) => at + 1)
+/** The numbers from 1 to `nodes`. */
+const nodeNumbers = (nodes: number): ReadonlyArray<number> => Array.from({ length: nodes }, (_, at) => at + 1)
 
 /** The user's flags. Missing ones are taken from the saved plan, or from the defaults. */
-export interface Wishes {
+export interface PlanFlags {
   readonly directory: string
   readonly clusterName?: string | undefined
   readonly nodes?: number | undefined
   readonly basePort?: number | undefined
 }
 
-/** The plan of the cluster in this directory, after it is saved and its ports are free. */
-export const claim = Effect.fnUntraced(function* (wishes: Wishes, chooseBasePort: ChooseBasePort) {
-  const plan = yield* resolve(wishes, chooseBasePort)
-  // In this order, so that a plan with unusable ports is not saved.
+/**
+ * Returns the plan of the cluster in `flags.directory`, after checking that its ports are free and saving it.
+ */
+export const claim = Effect.fnUntraced(function* (flags: PlanFlags, chooseBasePort: ChooseBasePort) {
+  const plan = yield* resolve(flags, chooseBasePort)
+  // The check comes first. If a plan with unusable ports were saved, it would contradict the `--base-port`
+  // with which the user tries again.
   yield* requireFreePorts(plan)
   yield* keep(plan)
   return plan
 })
 
-/** The saved plan of the cluster in this directory, or a new one. */
+/** Returns the plan that is saved in `flags.directory`, or a new one if there is none. It writes nothing. */
 export const resolve = Effect.fnUntraced(
-  function* (wishes: Wishes, chooseBasePort: ChooseBasePort) {
+  function* (flags: PlanFlags, chooseBasePort: ChooseBasePort) {
     const path = yield* Path.Path
-    const directory = path.resolve(wishes.directory)
+    const directory = path.resolve(flags.directory)
     const file = path.join(directory, planFileName)
-    const saved = yield* read(file)
+    const saved = yield* readSavedPlan(file)
     if (saved !== undefined) {
-      yield* refuseContradiction(wishes, saved, file)
+      yield* refuseContradiction(flags, saved, file)
       return layOut(path, directory, saved)
     }
-    const nodes = wishes.nodes ?? 3
-    const basePort = wishes.basePort ?? (yield* chooseBasePort(nodes))
+    const nodes = flags.nodes ?? 3
+    const basePort = flags.basePort ?? (yield* chooseBasePort(nodes))
     yield* refuseBlockedPorts(basePort, nodes)
-    return layOut(path, directory, { clusterName: wishes.clusterName ?? "effect-raft", basePort, nodes })
+    return layOut(path, directory, { clusterName: flags.clusterName ?? "effect-raft", basePort, nodes })
   },
-  (resolved, { directory }) => Effect.catchTag(resolved, "PlatformError", unusable(directory))
+  (resolved, { directory }) => Effect.catchTag(resolved, "PlatformError", failAsUnusable(directory))
 )
 
-const read = Effect.fnUntraced(function* (file: string) {
+/** Returns `undefined` if the file does not exist. */
+const readSavedPlan = Effect.fnUntraced(function* (file: string) {
   const fs = yield* FileSystem.FileSystem
   if (!(yield* fs.exists(file))) return undefined
   return yield* Schema.decodeEffect(SavedPlanJson)(yield* fs.readFileString(file)).pipe(
@@ -126,7 +142,7 @@ const read = Effect.fnUntraced(function* (file: string) {
   )
 })
 
-/** Saves the plan for the next start. */
+/** Saves the plan for the next start, and creates the cluster's directory if necessary. */
 export const keep = Effect.fnUntraced(
   function* ({ basePort, clusterName, directory, nodes }: ClusterPlan) {
     const fs = yield* FileSystem.FileSystem
@@ -134,75 +150,83 @@ export const keep = Effect.fnUntraced(
     const file = path.join(directory, planFileName)
     const saved: SavedPlan = { clusterName, basePort, nodes: nodes.length }
     yield* Effect.mapError(Directories.makeDirectory(directory), ({ reason }) =>
-      unusableAs(directory, reason._tag === "IoFailed" ? reason.detail : reason.message)
+      unusableDirectory(directory, reason._tag === "IoFailed" ? reason.detail : reason.message)
     )
+    // Write and then rename, so that a process that is killed here leaves no half-written plan.
     yield* fs.writeFileString(
       `${file}.new`,
       `${yield* Effect.orDie(Schema.encodeEffect(SavedPlanJson)(saved))}\n`
     )
     yield* fs.rename(`${file}.new`, file)
   },
-  (kept, { directory }) => Effect.catchTag(kept, "PlatformError", unusable(directory))
+  (kept, { directory }) => Effect.catchTag(kept, "PlatformError", failAsUnusable(directory))
 )
 
-const unusable = (directory: string) => (error: PlatformError.PlatformError) =>
-  Effect.fail(unusableAs(directory, fileErrorText(error)))
+const failAsUnusable = (directory: string) => (error: PlatformError.PlatformError) =>
+  Effect.fail(unusableDirectory(directory, fileErrorText(error)))
 
-const unusableAs = (directory: string, detail: string) =>
+const unusableDirectory = (directory: string, detail: string) =>
   fail(`${directory} cannot be used for a cluster: ${detail}`)
 
+const flagOf = { nodes: "--nodes", basePort: "--base-port", clusterName: "--cluster-name" } as const
+
+/** Fails if the user has given a flag whose value differs from the one in the saved plan. */
 const refuseContradiction = (
-  wishes: Wishes,
+  flags: PlanFlags,
   saved: SavedPlan,
   file: string
 ): Effect.Effect<void, CommandFailed> => {
   const contradiction = (["nodes", "basePort", "clusterName"] as const).find(
-    (key) => wishes[key] !== undefined && wishes[key] !== saved[key]
+    (key) => flags[key] !== undefined && flags[key] !== saved[key]
   )
   if (contradiction === undefined) return Effect.void
   const flag = flagOf[contradiction]
   return Effect.fail(
     misuse(
-      `${flag} ${wishes[contradiction]} contradicts ${file}: this cluster was created with ${flag} ${saved[contradiction]}. ` +
+      `${flag} ${flags[contradiction]} contradicts ${file}: this cluster was created with ${flag} ${saved[contradiction]}. ` +
         `Omit the flag, or use another --directory`
     )
   )
 }
 
-/** `up` itself could not read the status of a node at such a port. */
+/**
+ * Fails if an HTTP port would be one that `fetch` and browsers refuse to connect to. `up` could not read the
+ * status of such a node, and the user could not open such a dashboard. The error suggests the next base port
+ * that works.
+ */
 const refuseBlockedPorts = (base: number, nodes: number): Effect.Effect<void, CommandFailed> => {
-  const at = blockedAt(base, nodes)
-  if (at === undefined) return Effect.void
-  let next = base + 1
-  while (blockedAt(next, nodes) !== undefined) next++
-  const owner = at === 0 ? "the dashboard" : `node n${at}`
+  const nodeNumber = findBlockedNode(base, nodes)
+  if (nodeNumber === undefined) return Effect.void
+  let usableBase = base + 1
+  while (findBlockedNode(usableBase, nodes) !== undefined) usableBase++
+  const owner = nodeNumber === 0 ? "the dashboard" : `node n${nodeNumber}`
   return Effect.fail(
     misuse(
-      `--base-port ${base} gives ${owner} the HTTP port ${httpPort(base, at)}, but ` +
-        `${Ports.consequence}. Use another one, such as --base-port ${next}`
+      `--base-port ${base} gives ${owner} the HTTP port ${httpPort(base, nodeNumber)}, but ` +
+        `${Ports.consequence}. Use another one, such as --base-port ${usableBase}`
     )
   )
 }
 
-const blockedAt = (base: number, nodes: number): number | undefined =>
-  [0, ...positions(nodes)].find((position) => Ports.isBlocked(httpPort(base, position)))
+/** The number of the first node whose HTTP port is blocked, where 0 stands for the dashboard. */
+const findBlockedNode = (base: number, nodes: number): number | undefined =>
+  [0, ...nodeNumbers(nodes)].find((nodeNumber) => Ports.isBlocked(httpPort(base, nodeNumber)))
 
-const flagOf = { nodes: "--nodes", basePort: "--base-port", clusterName: "--cluster-name" } as const
-
+/** Expands a saved plan into the addresses and paths of all nodes. */
 const layOut = (path: Path.Path, directory: string, saved: SavedPlan): ClusterPlan => ({
   ...saved,
   directory,
   dashboard: Ports.at(dashboardPort(saved.basePort)),
-  nodes: positions(saved.nodes).map((position): NodePlan => {
-    const id = `n${position}`
-    const peer = Ports.at(peerPort(saved.basePort, position))
-    const http = Ports.at(httpPort(saved.basePort, position))
+  nodes: nodeNumbers(saved.nodes).map((nodeNumber): NodePlan => {
+    const id = `n${nodeNumber}`
+    const peer = Ports.at(peerPort(saved.basePort, nodeNumber))
+    const http = Ports.at(httpPort(saved.basePort, nodeNumber))
     return {
       id,
       peer,
       http,
-      clients: Ports.at(clientsPort(saved.basePort, position)),
-      etcd: Ports.at(etcdPort(saved.basePort, position)),
+      clients: Ports.at(clientsPort(saved.basePort, nodeNumber)),
+      etcd: Ports.at(etcdPort(saved.basePort, nodeNumber)),
       url: Ports.urlOf(http),
       directory: path.join(directory, id),
       logFile: path.join(directory, `${id}.log`)
@@ -210,11 +234,14 @@ const layOut = (path: Path.Path, directory: string, saved: SavedPlan): ClusterPl
   })
 })
 
-/** Fails if one of the ports is in use. */
+/**
+ * Fails if a port of the given nodes, or of the dashboard if one is given, is in use. The error names the
+ * port's purpose.
+ */
 export const requireFreePorts = Effect.fnUntraced(function* (
   plan: Pick<ClusterPlan, "nodes"> & Partial<ClusterPlan>
 ) {
-  const uses = [
+  const addresses = [
     ...(plan.dashboard === undefined ? [] : [["dashboard", plan.dashboard] as const]),
     ...plan.nodes.flatMap(({ clients, etcd, http, id, peer }) => [
       [`peers, node ${id}`, peer] as const,
@@ -223,16 +250,19 @@ export const requireFreePorts = Effect.fnUntraced(function* (
       [`etcd API or web server, node ${id}`, etcd] as const
     ])
   ]
-  for (const [use, { port }] of uses) {
+  for (const [purpose, { port }] of addresses) {
     if (yield* Ports.isFree(port)) continue
     return yield* fail(
-      `Port ${port} (${use}) is in use. Check whether this cluster is already running. ` +
+      `Port ${port} (${purpose}) is in use. Check whether this cluster is already running. ` +
         `If not, stop the process that uses the port, or use another --base-port and --directory`
     )
   }
 })
 
-/** Returns `plan` with one more node, whose ports are free. {@link keep} stores it. */
+/**
+ * Returns `plan` with one more node, after checking that the new node's ports are free. The caller saves it
+ * with {@link keep}.
+ */
 export const withAnother = Effect.fnUntraced(function* (plan: ClusterPlan) {
   if (plan.nodes.length === maxNodes) {
     return yield* fail(`A cluster on one machine can have at most ${maxNodes} nodes`)
@@ -242,7 +272,10 @@ export const withAnother = Effect.fnUntraced(function* (plan: ClusterPlan) {
   return larger
 })
 
-/** A directory that is removed with the Scope, unless the process has failed: then its logs are needed. */
+/**
+ * Creates a directory for a cluster that is used only once. It is removed when the Scope closes after a
+ * success or an interruption. After a failure it stays, because the user needs the nodes' logs in it.
+ */
 export const temporaryDirectory = Effect.gen(function* () {
   const fs = yield* FileSystem.FileSystem
   return yield* Effect.acquireRelease(fs.makeTempDirectory({ prefix: "effect-raft-" }), (directory, exit) =>

@@ -1,6 +1,9 @@
 /**
- * Runs a local cluster, shows the state of each node, and restarts nodes that have ended if `--restart` is
- * given.
+ * The main loop of `effect-raft up`. It starts the dashboard and the nodes of a local cluster, and keeps
+ * showing the state of each node.
+ *
+ * With `--restart`, a node that exits is started again. Without it, the node stays down, and `up` fails once
+ * all nodes have exited.
  */
 import { Monotonic } from "@effect-raft/core/unstable"
 import * as Console from "effect/Console"
@@ -20,43 +23,50 @@ import * as StatusBoard from "./StatusBoard.ts"
 
 export interface UpOptions {
   readonly plan: ClusterPlan
-  /** Restart a node that has ended. */
+  /** Whether to restart a node whenever its process has exited. */
   readonly restart: boolean
   readonly command: NodeProcess.StartOptions["command"]
 }
 
-/** Runs until it is interrupted; fails when all nodes have exited. */
+/** Runs the cluster until it is interrupted, or fails as described in {@link failWhenAllEnded}. */
 export const run = (options: UpOptions) => LiveLines.use((lines) => supervise(options, lines))
 
+/** `lines` redraws lines in place on a terminal. It is `undefined` if standard output cannot do that. */
 const supervise = Effect.fnUntraced(function* (
   { plan, restart, command }: UpOptions,
   lines: LiveLines.LiveLines | undefined
 ) {
+  // Finalizers run in reverse order, so this line is printed after the cluster has stopped, and "stopping"
+  // before.
   yield* Effect.addFinalizer(() => Console.log("all nodes have stopped"))
   const scope = yield* Effect.scope
-  const begun = yield* Cluster.make(plan, command)
-  const restarted = (member: Cluster.Member) =>
+  const baseCluster = yield* Cluster.make(plan, command)
+  const forkRestarter = (member: Cluster.Member) =>
     keepAlive(member).pipe(
       Effect.annotateLogs({ fiber: `restarter of ${member.plan.id}` }),
       Effect.forkIn(scope)
     )
+  // With `restart`, a node that the user adds on the dashboard gets a restarter too.
   const cluster: Cluster.Cluster = restart
-    ? { ...begun, add: (plan, node) => Effect.tap(begun.add(plan, node), restarted) }
-    : begun
+    ? { ...baseCluster, add: (plan, node) => Effect.tap(baseCluster.add(plan, node), forkRestarter) }
+    : baseCluster
+
   const faults = FaultActions.make(cluster)
+  // The dashboard starts before the welcome text is printed, so that the URL in that text already works.
   yield* FaultServer.start(cluster, faults)
-  // Not before the dashboard answers at the URL in it.
-  yield* introduce(cluster)
+  yield* printWelcome(cluster)
   yield* Effect.addFinalizer(() => Console.log("stopping"))
+
   for (const member of cluster.members) yield* member.start
   if (restart) {
-    yield* Effect.forEach(cluster.members, restarted)
-    return yield* watch(cluster, lines)
+    yield* Effect.forEach(cluster.members, forkRestarter)
+    return yield* showStatus(cluster, lines)
   }
-  return yield* Effect.raceFirst(watch(cluster, lines), allEnded(cluster, faults.hasKilled))
+  return yield* Effect.raceFirst(showStatus(cluster, lines), failWhenAllEnded(cluster, faults.hasKilled))
 }, Effect.scoped)
 
-const introduce = ({ hasProgram, plan }: Cluster.Cluster) =>
+/** Prints the nodes' URLs, and some things to try. */
+const printWelcome = ({ hasProgram, plan }: Cluster.Cluster) =>
   Console.log(
     [
       `cluster ${plan.clusterName}: ${plan.nodes.length} nodes, data and logs in ${plan.directory}`,
@@ -74,40 +84,55 @@ const introduce = ({ hasProgram, plan }: Cluster.Cluster) =>
     ].join("\n")
   )
 
-/** Nodes that were killed on the dashboard can be started there again. */
-const allEnded = Effect.fnUntraced(function* (cluster: Cluster.Cluster, hasKilled: () => boolean) {
-  // Each may have ended at another time, and have been started again since.
+/**
+ * Fails once all nodes have exited. It keeps waiting as long as `hasKilled` says that the user has killed a
+ * node on the dashboard, because the user can start that node again there.
+ */
+const failWhenAllEnded = Effect.fnUntraced(function* (cluster: Cluster.Cluster, hasKilled: () => boolean) {
+  // The nodes are awaited separately, so one may have been started again by the time the last one has exited.
   const isAnyUp = () =>
     cluster.members.some(({ processState }) => SubscriptionRef.getUnsafe(processState)._tag !== "Ended")
   do {
     yield* Effect.forEach(cluster.members, (member) => member.ended, { concurrency: "unbounded" })
-    // Until the end of the last node is shown.
+    // Give the display time to show that the last node has exited.
     yield* Effect.sleep(StatusBoard.refreshMillis * 3)
   } while (hasKilled() || isAnyUp())
   return yield* fail(`all nodes have exited; their logs are ${cluster.plan.directory}/*.log`)
 })
 
-/** The pause before a restart grows if a node has exited sooner than this after its start. */
-const soonMillis = 30_000
+const minBackoffMillis = 1_000
+const maxBackoffMillis = 30_000
 
-/** Restarts the node whenever it ends, after 1 s, 2 s, 4 s … up to 30 s. */
+/** A process that has run for longer than this was not crashing in a loop, so its exit resets the backoff. */
+const stableRunMillis = 30_000
+
+/**
+ * Restarts the node whenever it exits. If it keeps exiting, the delay doubles: 1 s, 2 s, 4 s … up to 30 s.
+ */
 const keepAlive = Effect.fnUntraced(function* (member: Cluster.Member) {
-  let backoffMillis = 1_000
+  let backoffMillis = minBackoffMillis
   while (true) {
     const startedMillis = yield* Monotonic.currentMillis
     yield* member.ended
     const aliveMillis = (yield* Monotonic.currentMillis) - startedMillis
-    if (aliveMillis > soonMillis) backoffMillis = 1_000
+    if (aliveMillis > stableRunMillis) backoffMillis = minBackoffMillis
     yield* Effect.sleep(backoffMillis)
-    backoffMillis = Math.min(backoffMillis * 2, 30_000)
+    backoffMillis = Math.min(backoffMillis * 2, maxBackoffMillis)
     yield* member.start
   }
 })
 
-const watch = Effect.fnUntraced(function* (cluster: Cluster.Cluster, lines: LiveLines.LiveLines | undefined) {
-  const views = yield* StatusBoard.observe(cluster.members)
-  const show = lines === undefined ? lineByLine() : inPlace(lines, yield* Colours.forOutput)
-  return yield* views.pipe(
+/**
+ * Shows the nodes' status until it is interrupted: as a board on a terminal, and otherwise as a line for each
+ * change.
+ */
+const showStatus = Effect.fnUntraced(function* (
+  cluster: Cluster.Cluster,
+  lines: LiveLines.LiveLines | undefined
+) {
+  const currentViews = yield* StatusBoard.observe(cluster.members)
+  const show = lines === undefined ? makeChangePrinter() : redrawBoard(lines, yield* Colours.forOutput)
+  return yield* currentViews.pipe(
     Effect.flatMap(show),
     Effect.repeat(Schedule.spaced(StatusBoard.refreshMillis)),
     Effect.andThen(Effect.never),
@@ -117,17 +142,17 @@ const watch = Effect.fnUntraced(function* (cluster: Cluster.Cluster, lines: Live
 
 type Views = ReadonlyArray<StatusBoard.NodeView>
 
-const inPlace = (lines: LiveLines.LiveLines, colours: Colours.Colours) => (views: Views) =>
+const redrawBoard = (lines: LiveLines.LiveLines, colours: Colours.Colours) => (views: Views) =>
   lines.show(StatusBoard.boardOf(views, colours))
 
-/** Prints a node's line when it has changed. */
-const lineByLine = () => {
-  const told = new Map<string, string>()
+/** Returns a function that prints the line of each node for which it differs from the one printed last. */
+const makeChangePrinter = () => {
+  const lastPrinted = new Map<string, string>()
   return Effect.fnUntraced(function* (views: Views) {
     for (const view of views) {
       const news = StatusBoard.newsOf(view)
-      if (told.get(view.plan.id) === news) continue
-      told.set(view.plan.id, news)
+      if (lastPrinted.get(view.plan.id) === news) continue
+      lastPrinted.set(view.plan.id, news)
       yield* Console.log(news)
     }
   })

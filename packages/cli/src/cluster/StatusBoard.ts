@@ -1,6 +1,10 @@
 /**
- * The status of the nodes of `up`: as a board that changes in place on a terminal, and otherwise as a line
- * for each change.
+ * Polls and formats the status of the nodes of a local cluster, for `effect-raft up` and `effect-raft chaos`.
+ *
+ * - {@link observe} keeps a {@link NodeView} of each node up to date.
+ * - {@link boardOf} formats the views as the _board_, a table that is redrawn in place on a terminal.
+ * - {@link newsOf} formats one view as a line, for output that is not a terminal.
+ * - {@link awaitLeader} waits until the nodes agree on a leader.
  */
 import type * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
@@ -15,20 +19,25 @@ import type { ProcessState, Member } from "./Cluster.ts"
 import type { NodePlan } from "./ClusterPlan.ts"
 import * as NodeProcess from "./NodeProcess.ts"
 
-/** The state of a node. */
+/** What is currently known about a node. */
 export interface NodeView {
   readonly plan: NodePlan
   readonly processState: ProcessState
-  /** `undefined` while it does not answer. */
+  /**
+   * The answer to the latest status request. It is `undefined` if the node is not running, or did not answer.
+   */
   readonly status: Admin.Status | undefined
 }
 
-/** The interval in which the nodes' status is read. */
+/** How often the nodes' status is polled. */
 export const refreshMillis = 250
 
 /**
- * Reads the status of each node again and again, until the Scope closes. A node that does not answer delays
- * no other one. `members` may grow.
+ * Polls the status of each node until the Scope closes, and returns an Effect that reads the latest views. A
+ * node has no view until its first poll has finished. `members` may grow in the meantime.
+ *
+ * Each node is polled by its own fiber, so a node that does not answer delays no other one. It is not asked
+ * again while a request to it is still open.
  */
 export const observe = Effect.fnUntraced(function* (members: ReadonlyArray<Member>) {
   const views = new Map<Member, NodeView>()
@@ -37,64 +46,71 @@ export const observe = Effect.fnUntraced(function* (members: ReadonlyArray<Membe
     const status = processState._tag === "Running" ? yield* Operator.statusAt(member.plan.url) : undefined
     views.set(member, { plan: member.plan, processState, status })
   })
-  // By id: the hash of a member changes with its process state, and its fiber would never be removed.
-  const looking = yield* FiberMap.make<string>()
-  const lookAtAll = Effect.suspend(() =>
+  // The key is the node's id, not the `Member`. A member's hash changes with its process state, so the map
+  // would never find and remove its finished fiber.
+  const openPolls = yield* FiberMap.make<string>()
+  const pollAll = Effect.suspend(() =>
     Effect.forEach(
       members,
-      (member) => FiberMap.run(looking, member.plan.id, poll(member), { onlyIfMissing: true }),
-      {
-        discard: true
-      }
+      (member) => FiberMap.run(openPolls, member.plan.id, poll(member), { onlyIfMissing: true }),
+      { discard: true }
     )
   )
-  yield* lookAtAll
-  yield* Effect.forkScoped(Effect.repeat(lookAtAll, Schedule.spaced(refreshMillis)))
-  // That a process has exited is known at once, also while its last status request still waits for an answer.
+  yield* pollAll
+  yield* Effect.forkScoped(Effect.repeat(pollAll, Schedule.spaced(refreshMillis)))
+
   const viewOf = (member: Member): NodeView | undefined => {
-    const seen = views.get(member)
+    const polled = views.get(member)
     const processState = SubscriptionRef.getUnsafe(member.processState)
-    return seen === undefined || processState._tag === "Running"
-      ? seen
-      : { plan: member.plan, processState, status: undefined }
+    if (polled === undefined || processState._tag === "Running") return polled
+    // The process may have exited while a status request is still open. Show that at once.
+    return { plan: member.plan, processState, status: undefined }
   }
   return Effect.sync((): ReadonlyArray<NodeView> => members.flatMap((member) => viewOf(member) ?? []))
 })
 
 // --- the board -------------------------------------------------------------------------------------------
 
-/** A sentence on the leader and the number of nodes that may still fail, and a line for each node. */
+/** The lines of the board: a headline, and then a row for each node. */
 export const boardOf = (views: ReadonlyArray<NodeView>, colours: Colours.Colours): ReadonlyArray<string> => [
   headlineOf(views),
   ...Table.format(views.map((view) => rowOf(view, colours))).split("\n")
 ]
 
 /**
- * A voter that lacks more entries takes part in no majority before it has copied them. Nodes are not asked at
- * the same moment, so under load each of them seems to be a little behind.
+ * How far a voter's log may be behind the leader's commit index for the voter to still count in the headline.
+ * A voter that is far behind can't help to commit before it has caught up. The limit is not zero, because the
+ * nodes are not polled at the same moment, so under load each one seems to be a little behind.
  */
-const toleratedEntries = 10_000
+const maxLagEntries = 10_000
 
-/** What the nodes together can stand, as their leader sees it. */
+/** Says which node leads, and how many more voters may fail before it loses its majority. */
 export const headlineOf = (views: ReadonlyArray<NodeView>): string => {
   const statuses = views.flatMap(({ status }) => (status === undefined ? [] : [status]))
+  // A deposed leader may not know it yet, so take the one with the highest term.
   const leader = statuses.filter(({ role }) => role === "Leader").toSorted((a, b) => b.term - a.term)[0]
   if (leader === undefined) return "There is no leader."
   const voters = leader.members.filter(({ membership }) => membership === "voter")
-  const following = voters.filter(({ id }) =>
+  // A healthy leader is among these too, because its own status names it as the leader.
+  const workingVoters = voters.filter(({ id }) =>
     statuses.some(
       ({ health, lastIndex, leader: followed, nodeId }) =>
         nodeId === id &&
         health.state === "Healthy" &&
         followed === leader.nodeId &&
-        leader.commitIndex - lastIndex <= toleratedEntries
+        leader.commitIndex - lastIndex <= maxLagEntries
     )
   )
-  const spare = following.length - (Math.floor(voters.length / 2) + 1)
-  const rest = spare === 1 ? "One more node" : spare > 1 ? `${spare} more nodes` : "No more nodes"
-  return `${leader.nodeId} leads. ${rest} may fail.`
+  const majority = Math.floor(voters.length / 2) + 1
+  return `${leader.nodeId} leads. ${describeSpareNodes(workingVoters.length - majority)} may fail.`
 }
 
+const describeSpareNodes = (count: number): string => {
+  if (count === 1) return "One more node"
+  return count > 1 ? `${count} more nodes` : "No more nodes"
+}
+
+/** A node's cells: its id, role or state, term, commit index, pid and URL, and how it ended if it is down. */
 const rowOf = ({ processState, plan, status }: NodeView, colours: Colours.Colours): ReadonlyArray<string> => {
   switch (processState._tag) {
     case "NotStarted":
@@ -121,7 +137,8 @@ const rowOf = ({ processState, plan, status }: NodeView, colours: Colours.Colour
 // --- a line for each change ------------------------------------------------------------------------------
 
 /**
- * The node's line. It has no numbers that change all the time, so it changes only if there is something new.
+ * A node's state as one line. It leaves out numbers that change all the time, such as the commit index,
+ * because the caller prints the line whenever it changes.
  */
 export const newsOf = ({ plan, processState, status }: NodeView): string =>
   `${plan.id}  ${plan.url}  ${describe(processState, status)}`
@@ -147,9 +164,12 @@ const describeStatus = (status: Admin.Status): string =>
 /** How long to wait for a leader. */
 const leaderTimeoutMillis = 15_000
 
-const pollMillis = 50
+const leaderPollMillis = 50
 
-/** The status of the leader, as soon as all of `members` know the same one. */
+/**
+ * Waits until all of `members` report the same leader and term, and returns the leader's status. The leader
+ * must be one of them. Fails after {@link leaderTimeoutMillis}.
+ */
 export const awaitLeader = (members: ReadonlyArray<Member>) =>
   pollLeader(members).pipe(
     Effect.timeoutOrElse({
@@ -171,11 +191,14 @@ const pollLeader = Effect.fnUntraced(function* (members: ReadonlyArray<Member>) 
     })
     const leader = agreedLeader(statuses)
     if (leader !== undefined) return leader
-    yield* Effect.sleep(pollMillis)
+    yield* Effect.sleep(leaderPollMillis)
   }
 })
 
-/** Names the nodes that have ended, because another process may have killed one. */
+/**
+ * The error of {@link awaitLeader}. It names the nodes that have exited, because the cause may be that some
+ * other process has killed one.
+ */
 export const noLeaderMessage = (nodes: ReadonlyArray<Pick<NodeView, "processState" | "plan">>): string =>
   [
     `${nodes.map(({ plan }) => plan.id).join(", ")} have not agreed on a leader after ${leaderTimeoutMillis / 1000} s`,
@@ -186,10 +209,11 @@ export const noLeaderMessage = (nodes: ReadonlyArray<Pick<NodeView, "processStat
     )
   ].join("; ")
 
+/** The leader's status, if every node has answered, and names that leader in the same term. */
 const agreedLeader = (statuses: ReadonlyArray<Admin.Status | undefined>): Admin.Status | undefined => {
   const leader = statuses.find((status) => status?.role === "Leader")
-  const followed = statuses.every(
+  const allAgree = statuses.every(
     (status) => status?.leader === leader?.nodeId && status?.term === leader?.term
   )
-  return leader !== undefined && followed ? leader : undefined
+  return leader !== undefined && allAgree ? leader : undefined
 }

@@ -1,4 +1,15 @@
-/** `effect-raft archive`: reads an archive, without a cluster. */
+/**
+ * `effect-raft archive` reads an _archive_: the bucket or directory to which a cluster continuously uploads
+ * its backups and its log. None of the subcommands needs a running cluster.
+ *
+ * - `list` shows the times that can be restored.
+ * - `log` shows the commands around a time, so that the user can find the entry that did some damage.
+ * - `export` replays the log up to a time, and writes the resulting state as an ordinary backup file.
+ *
+ * An archive holds one or more _histories_. A history is everything that one cluster has stored: backups, and
+ * _segments_, which are objects with consecutive log entries. If clusters on copied disks have written
+ * different logs to one history, it has _forked_, and its branches are listed as `NAME~1` and `NAME~2`.
+ */
 import { ErrorText } from "@effect-raft/core/unstable"
 import * as NodePath from "node:path"
 import * as NodeUrl from "node:url"
@@ -31,6 +42,10 @@ const urlArgument = Argument.String("url").pipe(
   )
 )
 
+/**
+ * The parameters that `log` and `export` share: which point of which history to read, and the state machines
+ * that understand its entries.
+ */
 const readFlags = {
   url: urlArgument,
   at: Flag.String("at").pipe(
@@ -54,8 +69,12 @@ const readFlags = {
   )
 }
 
+/**
+ * Captures the day, the time and the zone. The zone is optional here, so that its absence gets its own error.
+ */
 const timePattern = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|[+-]\d\d:?\d\d)?$/
 
+/** Parses `--at`: the word "latest", a log index, or a time with a time zone. */
 const parseAt = (text: string): Effect.Effect<Archive.ReadOptions["at"], CommandFailed> => {
   if (text === "latest") return Effect.succeed(text)
   if (/^\d{1,16}$/.test(text)) return Effect.succeed({ index: Number(text) })
@@ -63,19 +82,27 @@ const parseAt = (text: string): Effect.Effect<Archive.ReadOptions["at"], Command
   if (day !== undefined && zone === undefined)
     return misuse(`--at ${text} has no time zone. Add Z for UTC, or an offset such as +02:00`)
   const millis = Date.parse(`${day}T${time}${zone}`)
-  // `Date.parse` takes February 30 for a day in March.
-  if (day === undefined || Number.isNaN(millis) || !formatTime(Date.parse(day)).startsWith(day))
+  if (day === undefined || Number.isNaN(millis) || !isCalendarDay(day))
     return misuse(`--at: expected a time such as 2026-03-01T14:30:00Z, an index or "latest", got "${text}"`)
   return Effect.succeed({ millis })
 }
 
-/** With milliseconds, so that `--at` accepts the ends of a range as they are printed. */
+/** Whether the day exists. `Date.parse` accepts February 30, and silently turns it into a day in March. */
+const isCalendarDay = (day: string): boolean => formatTime(Date.parse(day)).startsWith(day)
+
+/**
+ * Includes the milliseconds, so that the printed start or end of a range can be passed to `--at` as it is.
+ */
 const formatTime = (millis: number): string => new Date(millis).toISOString()
 
-/** The module has its own copy of the core, so its classes are recognized by their members. */
+/**
+ * Whether a value is a state machine class. The user's module loads its own copy of `@effect-raft/core`, so
+ * the classes can only be recognized by their properties.
+ */
 const isMachine = (value: unknown): value is { readonly key: string } =>
   Predicate.hasProperty(value, "internals") && Predicate.hasProperty(value, "layerMemory")
 
+/** Imports a `--module` file, and returns the state machine classes that it exports, alone or in arrays. */
 const importMachines = Effect.fnUntraced(function* (file: string) {
   const exported = yield* Effect.tryPromise({
     try: () => import(NodeUrl.pathToFileURL(file).href) as Promise<Record<string, unknown>>,
@@ -95,19 +122,26 @@ const toReadOptions = Effect.fnUntraced(function* (flags: {
   return {
     at: yield* parseAt(flags.at),
     history: Option.getOrUndefined(flags.history),
+    // The machines of the key-value store and of workflows are built in, so they need no `--module`.
     machines: [...(yield* Effect.forEach(flags.modules, importMachines)).flat(), KvMachine, ClusterMachine],
+    // Neither does a SQL machine: its log entries contain the SQL statements to replay, so an empty
+    // definition with the right name is enough.
     makeDatabase: (name) => SqlMachine.Service()(name, { migrations: [] })
   }
 })
 
+/** The `reason`s of archive and object store errors that mean wrong usage, and so exit code 2. */
 const usageReasons: ReadonlyArray<unknown> = ["InvalidRequest", "MachineMissing", "Misconfigured"]
 
-const toFailure = (error: Error & { readonly reason?: unknown }): CommandFailed =>
-  error instanceof CommandFailed
-    ? error
-    : (usageReasons.includes(error.reason) ? misuse : fail)(error.message)
+const toFailure = (error: Error & { readonly reason?: unknown }): CommandFailed => {
+  if (error instanceof CommandFailed) return error
+  return usageReasons.includes(error.reason) ? misuse(error.message) : fail(error.message)
+}
 
-/** Prints warnings like the command's other messages, not like the lines of a node's log. */
+/**
+ * Prints the archive library's warnings like the CLI's other messages, instead of in the format of a node's
+ * log.
+ */
 const layerPlainLogger = Logger.layer([
   Logger.withConsoleError(Logger.make(({ message }) => `effect-raft: ${String(message)}`))
 ])
@@ -120,6 +154,10 @@ const formatRange = ({
 }: Archive.HistoryInfo["ranges"][number]) =>
   `  ${formatTime(firstMillis)} to ${formatTime(lastMillis)}, index ${firstIndex} to ${lastIndex}`
 
+/**
+ * Describes a history before its gaps are known. `span` reaches from its oldest backup to its last archived
+ * entry. A history is _spent_ once a cluster has been started from it with the setting `restore`.
+ */
 const formatSummary = ({ backups, isSpent, name, span }: Archive.HistorySummary): string =>
   [
     `history: ${name} (backups: ${backups})`,
@@ -127,13 +165,19 @@ const formatSummary = ({ backups, isSpent, name, span }: Archive.HistorySummary)
     ...(isSpent ? ["  spent: it was restored before, so the setting restore refuses it"] : [])
   ].join("\n")
 
+/** Describes the `ranges` of a history that can be restored, and the gaps between them. */
 const formatGaps = ({ name, ranges, segments, sizeBytes, span }: Archive.HistoryInfo): string => {
   const size = `segments: ${segments}, ${ByteSize.format(ByteSize.bytes(sizeBytes), { precision: 1 })} in all`
-  // The summary may have missed the branches of a fork.
-  const times = span !== null && name.includes("~") ? `\n${formatRange(span)}` : ""
-  if (span === null || ranges[0]!.lastIndex === span.lastIndex) return `no gap in ${name} (${size})${times}`
+  // The quick summary may have missed a fork, so the user may not have seen the times of this branch yet.
+  const isBranch = name.includes("~")
+  const branchTimes = span !== null && isBranch ? `\n${formatRange(span)}` : ""
+  // There is no gap if the first range already reaches the end of the history.
+  if (span === null || ranges[0]!.lastIndex === span.lastIndex)
+    return `no gap in ${name} (${size})${branchTimes}`
   const lines = ranges.flatMap((range, at) => {
-    const gapEnd = (ranges[at + 1]?.firstIndex ?? span.lastIndex + 1) - 1
+    // The gap after a range ends before the next range, or else with the last archived entry.
+    const nextRange = ranges[at + 1]
+    const gapEnd = nextRange === undefined ? span.lastIndex : nextRange.firstIndex - 1
     return [
       formatRange(range),
       ...(gapEnd > range.lastIndex ? [`  gap: index ${range.lastIndex + 1} to ${gapEnd}`] : [])
@@ -148,6 +192,7 @@ const list = Command.make(
   Effect.fnUntraced(
     function* ({ json, url }) {
       const store = yield* ObjectStore.open(url)
+      // The summary is quick, while the search for gaps lists every segment. So the summary is printed first.
       const summaries = yield* Archive.summarize(store)
       if (summaries.length === 0) return yield* fail(`There is no archive at ${store.url}. Check the URL`)
       if (!json) {
@@ -163,8 +208,11 @@ const list = Command.make(
   )
 ).pipe(Command.withDescription("Show the times that can be restored, and then search for gaps among them"))
 
-/** The lines are streamed, so the columns cannot be fitted to them. */
-const formatLine = ({
+/**
+ * Formats one entry for `archive log`. The lines are printed as they arrive, so their columns can't be
+ * aligned.
+ */
+const formatLogLine = ({
   caller,
   changedRows,
   command,
@@ -201,7 +249,7 @@ const log = Command.make(
     function* ({ json, url, within, ...flags }) {
       const options = { ...(yield* toReadOptions(flags)), within: Option.getOrUndefined(within) }
       const count = yield* Archive.log(yield* ObjectStore.open(url), options).pipe(
-        Stream.tap((line) => Console.log(json ? JSON.stringify(line) : formatLine(line))),
+        Stream.tap((line) => Console.log(json ? JSON.stringify(line) : formatLogLine(line))),
         Stream.runCount,
         Effect.provide(layerPlainLogger)
       )
@@ -219,7 +267,10 @@ const log = Command.make(
   Command.withShortDescription("Show the entries around a given time, to find a mistake")
 )
 
-/** Beside the new file, because the system's temporary directory is often small, or in memory. */
+/**
+ * Creates the temporary directory in which `export` replays a SQL database. It is next to the new backup
+ * file, because the system's temporary directory is often small, or kept in memory.
+ */
 const makeWorkDirectory = (file: string) =>
   FileSystem.FileSystem.use((fs) =>
     fs.makeTempDirectoryScoped({
@@ -254,6 +305,9 @@ const exportCommand = Command.make(
         onProgress: Progress.report
       })
       const report = yield* BackupFile.write(file, Stream.mapError(exported.bytes, toFailure))
+
+      // `checkedIndex` is the last index at which the replayed state was compared with a digest in the
+      // archive.
       const { checkedIndex = null, history, omitted, replayedEntries } = exported
       const { lastIndex, lastTimestampMillis: lastMillis } = report.header.snapshot
       if (json)
@@ -282,6 +336,7 @@ const exportCommand = Command.make(
     Effect.provide([Digest.layerWebCrypto, layerPlainLogger]),
     Effect.mapError(toFailure),
     Progress.show,
+    // The generator returns its report, which is printed only after the progress display has ended.
     Effect.flatMap((text) => Console.log(text))
   )
 ).pipe(

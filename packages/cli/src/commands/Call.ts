@@ -1,4 +1,7 @@
-/** `effect-raft call`: calls a command or query of any state machine, through the admin API. */
+/**
+ * `effect-raft call` calls a command or query of any state machine, through the admin API. The CLI doesn't
+ * know the machine's Schemas: it sends the payload as JSON, and prints the JSON that the node answers.
+ */
 import type * as Admin from "@effect-raft/node/Admin"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -44,7 +47,9 @@ export const call = Command.make(
       )
     )
     const request = { name, machine, payload }
-    const print = ({ isError, value }: Admin.Answer) =>
+    // An error that the method declares arrives as an answer with `isError`, and ends the CLI with exit code
+    // 1.
+    const printAnswer = ({ isError, value }: Admin.Answer) =>
       isError
         ? Effect.fail(fail(`${name} failed: ${JSON.stringify(value)}`))
         : StandardOutput.printLine(JSON.stringify(value))
@@ -52,8 +57,9 @@ export const call = Command.make(
       nodes,
       (admin) =>
         follow
-          ? untilStopped(Stream.runForEach(admin.follow(request), print))
-          : Effect.flatMap(admin.call(request), print),
+          ? untilStopped(Stream.runForEach(admin.follow(request), printAnswer))
+          : Effect.flatMap(admin.call(request), printAnswer),
+      // If the outcome is unknown, the error tells the user to check it with this command.
       "effect-raft call QUERY"
     )
   })

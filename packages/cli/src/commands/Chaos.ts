@@ -1,4 +1,10 @@
-/** `effect-raft chaos`: breaks a cluster while clients use it, and checks what they have seen. */
+/**
+ * `effect-raft chaos` starts a temporary cluster on this host, injects faults while clients use its key-value
+ * store, and checks that the clients' _history_, the record of their calls and results, is linearizable.
+ *
+ * This file has the flags and the outline. `ChaosRun` runs the cluster, and `Report` checks the history. If
+ * the run fails, the temporary directory with the nodes' logs is kept.
+ */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -16,6 +22,10 @@ import * as Flags from "../flags/Flags.ts"
 import * as ClusterPlan from "../cluster/ClusterPlan.ts"
 import * as Ports from "../cluster/Ports.ts"
 
+/**
+ * Parses `--faults`. The result is in the order of `Faults.names`, whatever order the user gave. The message
+ * of the error says what was expected, because the flag parser puts it into a sentence of its own.
+ */
 const parseFaults = (text: string): ReadonlyArray<Faults.Name> => {
   const names = new Set(text.split(",").map((name) => name.trim()))
   const known = Faults.names.filter((name) => names.has(name))
@@ -61,12 +71,13 @@ const flags = {
 export const chaos = Command.make(
   "chaos",
   flags,
-  Effect.fnUntraced(function* ({ api, duration, faults, json, nodes, seed: chosen }) {
-    const seed = Option.isSome(chosen) ? chosen.value : yield* Random.nextIntBetween(1, 1_000_000)
+  Effect.fnUntraced(function* ({ api, duration, faults, json, nodes, seed: givenSeed }) {
+    const seed = Option.isSome(givenSeed) ? givenSeed.value : yield* Random.nextIntBetween(1, 1_000_000)
     const directory = yield* ClusterPlan.temporaryDirectory
-    const plan = yield* ClusterPlan.claim({ directory, nodes }, (nodes) =>
-      Ports.reserve((base) => ClusterPlan.portsFrom(base, nodes))
+    const plan = yield* ClusterPlan.claim({ directory, nodes }, (nodeCount) =>
+      Ports.reserve((base) => ClusterPlan.portsFrom(base, nodeCount))
     )
+
     if (!json) yield* Console.log(`${nodes} nodes, seed ${seed}, faults: ${faults.join(", ")}`)
     const run = yield* ChaosRun.run({
       api,
@@ -76,9 +87,11 @@ export const chaos = Command.make(
       durationMillis: duration,
       isQuiet: json
     }).pipe(Effect.mapError(({ message }) => fail(`${message}\nThe nodes' logs are ${directory}/*.log`)))
+
     const report = Report.make(run)
     yield* Console.log(json ? Report.toJson(report) : Report.describe(report))
     if (report.verdict === "linearizable") return
+    // The history is either not linearizable, or too complex to decide. Save it for the user to examine.
     yield* saveHistory(`${directory}/history.ndjson`, run)
     return yield* fail(
       `${Report.describeFailure(report)}\nAll client calls are in ${directory}/history.ndjson, next to the nodes' logs`

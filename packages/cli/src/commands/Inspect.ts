@@ -1,5 +1,10 @@
 /**
- * `effect-raft inspect`: shows the contents of a node's directory or of a backup. It changes neither.
+ * `effect-raft inspect` shows the contents of a node's data directory or of a backup file, and changes
+ * neither. With `--sqlite`, it also extracts a backup's database into a plain SQLite file.
+ *
+ * `FileAdmin.inspect` does the reading and checking of a directory, and most of this file formats its report.
+ * The report ends with a _verdict_, which says whether a node can start on the directory. If it can't, the
+ * report is still printed, and the exit code is 1.
  */
 import { BackupHeader } from "@effect-raft/core/Backup"
 import * as SqlAdmin from "@effect-raft/sqlite/SqlAdmin"
@@ -21,6 +26,9 @@ import * as MachinesText from "../output/MachinesText.ts"
 import * as MembersText from "../output/MembersText.ts"
 import * as Table from "../output/Table.ts"
 
+type SegmentReport = InspectionReport["segments"][number]
+type SnapshotReport = InspectionReport["snapshots"][number]
+
 const toJson = Schema.encodeSync(Schema.fromJsonString(Schema.toCodecJson(InspectionReport)))
 
 export const inspect = Command.make(
@@ -37,8 +45,9 @@ export const inspect = Command.make(
     )
   },
   Effect.fnUntraced(function* ({ json, path, sqlite }) {
-    if (Option.isSome(sqlite)) return yield* toSqlite(path, sqlite.value, json)
-    yield* (yield* isFile(path)) ? ofBackup(path, json) : ofDirectory(path, json)
+    if (Option.isSome(sqlite)) return yield* extractSqlite(path, sqlite.value, json)
+    const isBackup = yield* isFile(path)
+    yield* isBackup ? inspectBackup(path, json) : inspectDirectory(path, json)
   })
 ).pipe(
   Command.withDescription(
@@ -52,16 +61,17 @@ export const inspect = Command.make(
 const isFile = (path: string) =>
   FileSystem.FileSystem.use((fs) => fs.stat(path)).pipe(
     Effect.map(({ type }) => type === "File"),
-    // The error is reported when it is read.
+    // A path that can't be read is treated as a directory, whose inspection then reports the problem.
     Effect.orElseSucceed(() => false)
   )
 
-const ofBackup = Effect.fnUntraced(function* (path: string, json: boolean) {
+const inspectBackup = Effect.fnUntraced(function* (path: string, json: boolean) {
   const report = yield* BackupFile.check(path)
   yield* Console.log(json ? BackupFile.toJson(report) : BackupFile.of(report))
 })
 
-const toSqlite = Effect.fnUntraced(function* (path: string, target: string, json: boolean) {
+/** Checks the whole backup at `path`, and then writes its database to the new file `target`. */
+const extractSqlite = Effect.fnUntraced(function* (path: string, target: string, json: boolean) {
   const report = yield* BackupFile.check(path)
   yield* BackupFile.use(path, (backup) => SqlBackup.toFile(backup, target)).pipe(
     Effect.mapError(({ message }) => fail(message))
@@ -69,89 +79,82 @@ const toSqlite = Effect.fnUntraced(function* (path: string, target: string, json
   yield* Console.log(json ? BackupFile.toJson(report) : `${BackupFile.of(report)}\nSQLite file: ${target}`)
 })
 
-const ofDirectory = Effect.fnUntraced(function* (path: string, json: boolean) {
-  // The report on the log is useful also on a Node.js that is too old to open the database.
+const inspectDirectory = Effect.fnUntraced(function* (path: string, json: boolean) {
+  // If the database can't be opened, for example because this Node.js is too old, only warn. The report on
+  // the log is still useful.
   const verifyState = Effect.catchReason(SqlAdmin.verify(path), "StorageError", "IoFailed", ({ detail }) =>
     Console.error(`The database was not checked: ${detail}`)
   )
   const report = yield* FileAdmin.inspect(path, { verifyState }).pipe(
     Effect.mapError((error) => fail(error.message))
   )
-  yield* Console.log(json ? toJson(report) : of(report))
+  yield* Console.log(json ? toJson(report) : formatReport(report))
   const { verdict } = report
   if (verdict._tag === "Damaged" || verdict._tag === "UnsupportedFormat") {
-    return yield* new CommandFailed({ message: ofVerdict(report), exitCode: failed })
+    return yield* new CommandFailed({ message: formatVerdict(report), exitCode: failed })
   }
 })
 
 /**
- * The storage does not validate what state machines add to the metadata. If that is invalid, the node refuses
- * to start.
+ * Returns a snapshot's metadata, which lists the state machines, or `{}` if it is missing or invalid. The
+ * storage does not validate the part that state machines add to the metadata, so it has to be checked here. A
+ * node would refuse to start with invalid metadata.
  */
 const machinesOf = (meta: unknown) => (Schema.is(BackupHeader.fields.snapshot)(meta) ? meta : {})
 
-/** The report as text. */
-const of = (report: InspectionReport): string =>
+/** The report on a directory as text. */
+const formatReport = (report: InspectionReport): string =>
   [
-    ...about(report),
+    ...formatOverview(report),
     ...MachinesText.formatStored(machinesOf(report.snapshots.at(-1)?.meta), report.machines),
-    ...section(
-      "segments",
-      report.segments.map(({ name, records, entries, usedBytes, fileBytes, isSealed, problem }) => [
-        name,
-        `${records} records`,
-        rangesOf(entries),
-        `${usedBytes} of ${fileBytes} bytes`,
-        isSealed ? "sealed" : records > 0 ? "open" : "ready",
-        problem ?? ""
-      ])
-    ),
-    ...section(
+    ...formatSection("segments", report.segments.map(segmentRow)),
+    ...formatSection(
       "snapshots",
-      report.snapshots.map(({ name, meta, sizeBytes, problem }) => [
-        name,
-        meta === null ? "unreadable" : `up to ${meta.lastIndex} of term ${meta.lastTerm}`,
-        meta?.ownFileBytes !== undefined
-          ? report.stateFiles.length === 0
-            ? "the state is in the application's storage engine"
-            : `${meta.ownFileBytes} bytes in the state's own files`
-          : sizeBytes === null
-            ? ""
-            : `${sizeBytes} bytes`,
-        problem ?? "all checksums correct"
-      ])
+      report.snapshots.map((snapshot) => snapshotRow(snapshot, report))
     ),
-    ...section(
+    ...formatSection(
       "unfinished snapshots",
       report.parts.map(({ name, wholeBytes }) => [name, `${wholeBytes} bytes`])
     ),
-    ...section(
+    ...formatSection(
       "retained for peers that are behind (not checked, and safe to delete)",
       report.retainedFiles.map((name) => [name])
     ),
-    ...section(
+    ...formatSection(
       "database (the application's rows are not checked)",
       report.stateFiles.map((name) => [name])
     ),
-    `verdict: ${ofVerdict(report)}`
+    `verdict: ${formatVerdict(report)}`
   ].join("\n")
 
-const about = ({ directory, owner, ids, lastOpenedBy, log }: InspectionReport): ReadonlyArray<string> => [
+/**
+ * The first lines of the report: whose directory this is, and the term, the vote and the extent of the log.
+ */
+const formatOverview = ({
+  directory,
+  owner,
+  ids,
+  lastOpenedBy,
+  log
+}: InspectionReport): ReadonlyArray<string> => [
   `directory: ${directory}`,
   owner === null
     ? "owner: unknown"
     : `owner: node ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
-  ...(ids === null ? [] : idsOf(ids)),
+  ...(ids === null ? [] : formatIds(ids)),
   ...(lastOpenedBy === null ? [] : [`last opened by: ${lastOpenedBy}`]),
   ...(log === null
     ? ["log: cannot be read as a whole"]
     : [
         `term ${log.currentTerm}, vote ${log.votedFor ?? "none"}`,
-        `log: after ${log.base.index} of term ${log.base.term}, up to ${log.lastIndex}; ${rangesOf(log.entries)}`
+        `log: after ${log.base.index} of term ${log.base.term}, up to ${log.lastIndex}; ${formatRanges(log.entries)}`
       ])
 ]
 
-const idsOf = ({ cluster, storeId }: NonNullable<InspectionReport["ids"]>): ReadonlyArray<string> => [
+/**
+ * The _store id_ identifies this data directory. The cluster id identifies the cluster that it belongs to.
+ */
+const formatIds = ({ cluster, storeId }: NonNullable<InspectionReport["ids"]>): ReadonlyArray<string> => [
   `store id: ${storeId}`,
   ...(cluster === null
     ? ["cluster id: none; the node does not belong to a cluster yet"]
@@ -161,22 +164,69 @@ const idsOf = ({ cluster, storeId }: NonNullable<InspectionReport["ids"]>): Read
       ])
 ]
 
-const section = (title: string, rows: ReadonlyArray<ReadonlyArray<string>>): ReadonlyArray<string> =>
+/**
+ * A title with a table below it, or nothing if there are no rows. An empty first column indents the table.
+ */
+const formatSection = (title: string, rows: ReadonlyArray<ReadonlyArray<string>>): ReadonlyArray<string> =>
   rows.length === 0 ? [] : [`${title}:`, Table.format(rows.map((row) => ["", ...row]))]
 
-/** A log can have many terms. */
-const shownRanges = 4
+const segmentRow = (segment: SegmentReport): ReadonlyArray<string> => [
+  segment.name,
+  `${segment.records} records`,
+  formatRanges(segment.entries),
+  `${segment.usedBytes} of ${segment.fileBytes} bytes`,
+  segmentState(segment),
+  segment.problem ?? ""
+]
 
-const rangesOf = (ranges: InspectionReport["segments"][number]["entries"]): string => {
-  if (ranges.length === 0) return "no entries"
-  const shown = ranges
-    .slice(-shownRanges)
-    .map(({ term, firstIndex, lastIndex }) => `${firstIndex}..${lastIndex} of term ${term}`)
-  return (ranges.length > shownRanges ? "… " : "") + shown.join(", ")
+/**
+ * A segment is one file of the write-ahead log. It is "sealed" once the log continues in the next one, "open"
+ * while it has records but no seal, and "ready" before its first record.
+ */
+const segmentState = ({ isSealed, records }: SegmentReport): string => {
+  if (isSealed) return "sealed"
+  return records > 0 ? "open" : "ready"
 }
 
-/** Whether a node can start on the directory. */
-const ofVerdict = ({ stateFiles, verdict }: InspectionReport): string => {
+const snapshotRow = (snapshot: SnapshotReport, report: InspectionReport): ReadonlyArray<string> => {
+  const { meta, name, problem } = snapshot
+  return [
+    name,
+    meta === null ? "unreadable" : `up to ${meta.lastIndex} of term ${meta.lastTerm}`,
+    formatSnapshotSize(snapshot, report),
+    problem ?? "all checksums correct"
+  ]
+}
+
+/**
+ * A snapshot with `ownFileBytes` does not contain the state, which is on disk elsewhere: in the directory's
+ * database files if it has any, and otherwise in a storage engine that the application manages.
+ */
+const formatSnapshotSize = (
+  { meta, sizeBytes }: SnapshotReport,
+  { stateFiles }: InspectionReport
+): string => {
+  if (meta?.ownFileBytes === undefined) return sizeBytes === null ? "" : `${sizeBytes} bytes`
+  return stateFiles.length === 0
+    ? "the state is in the application's storage engine"
+    : `${meta.ownFileBytes} bytes in the state's own files`
+}
+
+/**
+ * A log has a range of entries for each term, and can have many terms, so only the latest ranges are shown.
+ */
+const maxShownRanges = 4
+
+const formatRanges = (ranges: SegmentReport["entries"]): string => {
+  if (ranges.length === 0) return "no entries"
+  const shown = ranges
+    .slice(-maxShownRanges)
+    .map(({ term, firstIndex, lastIndex }) => `${firstIndex}..${lastIndex} of term ${term}`)
+  return (ranges.length > maxShownRanges ? "… " : "") + shown.join(", ")
+}
+
+/** Says whether a node can start on the directory, and if not, what the operator can do. */
+const formatVerdict = ({ stateFiles, verdict }: InspectionReport): string => {
   switch (verdict._tag) {
     case "Empty":
       return "empty; a node would create a new store here"

@@ -1,4 +1,11 @@
-/** `effect-raft put`, `get` and `delete`. */
+/**
+ * `effect-raft put`, `get` and `delete` write, read and remove keys in the key-value store of a running
+ * cluster.
+ *
+ * `get` and `delete` take either one key or `--prefix`. `KeyFlags.rangeOf` returns a string for a key, and an
+ * object for a prefix. A single key that does not exist is a failure with exit code 1, but a prefix that
+ * matches nothing is not.
+ */
 import { entryToJson } from "@effect-raft/kv/unstable-json"
 import * as NodeFs from "node:fs"
 import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
@@ -23,8 +30,8 @@ import * as KeyFlags from "../flags/KeyFlags.ts"
 import type { Nodes } from "../client/Operator.ts"
 import * as Store from "../client/Store.ts"
 
-/** The value of a write: an argument, a file, or standard input (`-`). */
-const parameters = {
+/** The sources of the value for `put`: an argument, standard input if that argument is `-`, or a file. */
+const valueParameters = {
   value: Argument.String("value").pipe(
     Argument.withDescription(
       "The value as text; - reads it from standard input. " +
@@ -39,21 +46,48 @@ const parameters = {
   )
 }
 
-interface Parsed {
+interface ValueInput {
   readonly value: Option.Option<string>
   readonly file: Option.Option<string>
 }
 
-/** The value must be given exactly once. */
-const validate = ({ value, file }: Parsed): Effect.Effect<void, CliError.ValidationError> =>
+const requireOneValueSource = ({ value, file }: ValueInput): Effect.Effect<void, CliError.ValidationError> =>
   Option.isSome(value) !== Option.isSome(file)
     ? Effect.void
     : Effect.fail(
         new CliError.ValidationError({ message: "Give the value once: as VALUE, as - or with --file FILE" })
       )
 
-/** The bytes of the value. */
-const read = Effect.fnUntraced(function* ({ value, file }: Parsed) {
+export const put = Command.make(
+  "put",
+  {
+    ...EndpointFlags.httpNodes,
+    ...KeyFlags.key,
+    lease: Flags.lease.pipe(
+      Flag.withMetavar("ID"),
+      Flag.withDescription(
+        "Delete the key when this lease expires or is revoked (`etcdctl lease grant`). Without it, the key stays until it is deleted"
+      ),
+      Flag.optional
+    ),
+    json: Flags.json('Print {"revision":N}'),
+    ...valueParameters
+  },
+  Effect.fnUntraced(function* (input) {
+    const key = yield* KeyFlags.keyOf(input)
+    const value = yield* readValue(input)
+    const options = Option.match(input.lease, { onNone: () => ({}), onSome: (lease) => ({ lease }) })
+    const revision = yield* Store.use(input, (kv) => kv.put(key, value, options))
+    yield* Console.log(input.json ? JSON.stringify({ revision }) : `revision ${revision}`)
+  })
+).pipe(
+  Command.validate((input) => requireOneValueSource(input)),
+  Command.withDescription(`Write a value and print its revision. ${writerCodesHelp}`),
+  Command.withShortDescription("Write a value")
+)
+
+/** Reads the bytes of the value from the source that the user has chosen. */
+const readValue = Effect.fnUntraced(function* ({ value, file }: ValueInput) {
   if (Option.isSome(file)) return yield* readFile(file.value)
   const text = Option.getOrElse(value, () => "")
   return text === "-" ? yield* readStdin : new TextEncoder().encode(text)
@@ -61,17 +95,18 @@ const read = Effect.fnUntraced(function* ({ value, file }: Parsed) {
 
 const readFile = Effect.fnUntraced(function* (file: string) {
   const fs = yield* FileSystem.FileSystem
-  return yield* collect(fs.stream(file), `--file ${file}`)
+  return yield* collectValue(fs.stream(file), `--file ${file}`)
 })
 
 const readStdin = Effect.suspend(() =>
-  // Node reads a directory as an empty file.
-  isDirectory(standardInput)
+  // Node.js reads a directory as an empty file, so `put KEY - < DIRECTORY` would silently store an empty
+  // value.
+  isDirectory(stdinDescriptor)
     ? Effect.fail(misuse("Standard input is a directory; nothing was written"))
-    : Stdio.Stdio.use(({ stdin }) => collect(stdin, "Standard input"))
+    : Stdio.Stdio.use(({ stdin }) => collectValue(stdin, "Standard input"))
 )
 
-const standardInput = 0
+const stdinDescriptor = 0
 
 const isDirectory = (descriptor: number): boolean => {
   try {
@@ -81,8 +116,11 @@ const isDirectory = (descriptor: number): boolean => {
   }
 }
 
-/** Stops after the largest allowed value, because the source may be endless. */
-const collect = (
+/**
+ * Reads `source` to its end. It fails as soon as there are more bytes than a value may have, because the
+ * source may be endless. `name` is what error messages call the source.
+ */
+const collectValue = (
   source: Stream.Stream<Uint8Array, PlatformError>,
   name: string
 ): Effect.Effect<Uint8Array, CommandFailed> =>
@@ -97,46 +135,6 @@ const tooLarge = (name: string) =>
   misuse(
     `${name} has more than ${defaultMaxValueBytes} bytes, the maximum size of a value; nothing was written`
   )
-
-export const remove = Command.make(
-  "delete",
-  {
-    ...EndpointFlags.httpNodes,
-    ...KeyFlags.keyOrPrefix,
-    all: Flag.Boolean("all").pipe(
-      Flag.withDescription('Required with --prefix "", which removes all keys'),
-      Flag.withDefault(false)
-    ),
-    json: Flags.json('Print {"deleted":N}, the number of keys')
-  },
-  Effect.fnUntraced(function* (input) {
-    const range = yield* KeyFlags.rangeOf(input)
-    const print = (deleted: number, text: string) =>
-      Console.log(input.json ? JSON.stringify({ deleted }) : text)
-    if (typeof range !== "string") {
-      const deleted = yield* Store.use(input, (kv) => kv.deleteAll(range))
-      return yield* print(deleted, `deleted ${deleted}`)
-    }
-    const deleted = yield* Store.use(input, (kv) => kv.delete(range))
-    return yield* deleted ? print(1, "deleted") : fail(`${EntryText.ofText(range)} has no value`)
-  })
-).pipe(
-  Command.validate((input) =>
-    // An empty variable of a shell must not delete everything.
-    KeyFlags.isAll(input) && !input.all
-      ? Effect.fail(
-          new CliError.ValidationError({
-            message: "The prefix is empty, which means all keys. Add --all to remove them all"
-          })
-        )
-      : KeyFlags.checkKeyOrPrefix(input)
-  ),
-  Command.withDescription(
-    "Remove a key and its value, or all keys with a prefix. Ranges of more than a few thousand keys are removed in several steps. " +
-      writerCodesHelp
-  ),
-  Command.withShortDescription("Remove a key, or all keys with a prefix")
-)
 
 export const get = Command.make(
   "get",
@@ -161,7 +159,7 @@ export const get = Command.make(
   Effect.fnUntraced(function* (input) {
     const { consistency, json, revisionOnly } = input
     const range = yield* KeyFlags.rangeOf(input)
-    if (typeof range !== "string") return yield* list(input, range, json)
+    if (typeof range !== "string") return yield* printEntries(input, range, json)
     const found = yield* Store.use(input, (kv) => kv.get(range, { consistency }))
     if (Option.isNone(found)) return yield* fail(`${EntryText.ofText(range)} has no value`)
     if (json) return yield* Console.log(toJson(found.value))
@@ -190,41 +188,58 @@ export const get = Command.make(
 
 const toJson = (entry: Entry): string => JSON.stringify(entryToJson(entry, "text"))
 
-const list = (nodes: Nodes, range: KeyRange, json: boolean) =>
+const printEntries = (nodes: Nodes, range: KeyRange, json: boolean) =>
   Store.use(nodes, (kv) =>
     Stream.runForEach(kv.entries(range), (entry) =>
       StandardOutput.printLine(json ? toJson(entry) : EntryText.ofEntry(entry))
     )
   )
 
-// `StandardOutput` reports the error, as it does for `Console`.
+/**
+ * Writes a value to standard output unchanged, without a newline. A write error is ignored here, because
+ * `StandardOutput` watches the stream, reports the error and sets the exit code.
+ */
 const printBytes = (bytes: Uint8Array) =>
   Stdio.Stdio.use((stdio) => Effect.ignore(Stream.run(Stream.succeed(bytes), stdio.stdout())))
 
-export const put = Command.make(
-  "put",
+/** The command `delete`, which is a reserved word in JavaScript. */
+export const remove = Command.make(
+  "delete",
   {
     ...EndpointFlags.httpNodes,
-    ...KeyFlags.key,
-    lease: Flags.lease.pipe(
-      Flag.withMetavar("ID"),
-      Flag.withDescription(
-        "Delete the key when this lease expires or is revoked (`etcdctl lease grant`). Without it, the key stays until it is deleted"
-      ),
-      Flag.optional
+    ...KeyFlags.keyOrPrefix,
+    all: Flag.Boolean("all").pipe(
+      Flag.withDescription('Required with --prefix "", which removes all keys'),
+      Flag.withDefault(false)
     ),
-    json: Flags.json('Print {"revision":N}'),
-    ...parameters
+    json: Flags.json('Print {"deleted":N}, the number of keys')
   },
   Effect.fnUntraced(function* (input) {
-    const key = yield* KeyFlags.keyOf(input)
-    const value = yield* read(input)
-    const options = Option.match(input.lease, { onNone: () => ({}), onSome: (lease) => ({ lease }) })
-    const revision = yield* Store.use(input, (kv) => kv.put(key, value, options))
-    yield* Console.log(input.json ? JSON.stringify({ revision }) : `revision ${revision}`)
+    const range = yield* KeyFlags.rangeOf(input)
+    const print = (deleted: number, text: string) =>
+      Console.log(input.json ? JSON.stringify({ deleted }) : text)
+    if (typeof range !== "string") {
+      const count = yield* Store.use(input, (kv) => kv.deleteAll(range))
+      return yield* print(count, `deleted ${count}`)
+    }
+    const existed = yield* Store.use(input, (kv) => kv.delete(range))
+    return yield* existed ? print(1, "deleted") : fail(`${EntryText.ofText(range)} has no value`)
   })
 ).pipe(
-  Command.validate((input) => validate(input)),
-  Command.withDescription(`Write a value and print its revision. ${writerCodesHelp}`),
-  Command.withShortDescription("Write a value")
+  Command.validate((input) =>
+    // Without `--all`, `--prefix "$PREFIX"` would delete every key if the shell variable happened to be
+    // empty.
+    KeyFlags.isAll(input) && !input.all
+      ? Effect.fail(
+          new CliError.ValidationError({
+            message: "The prefix is empty, which means all keys. Add --all to remove them all"
+          })
+        )
+      : KeyFlags.checkKeyOrPrefix(input)
+  ),
+  Command.withDescription(
+    "Remove a key and its value, or all keys with a prefix. Ranges of more than a few thousand keys are removed in several steps. " +
+      writerCodesHelp
+  ),
+  Command.withShortDescription("Remove a key, or all keys with a prefix")
 )

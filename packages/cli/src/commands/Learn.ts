@@ -1,4 +1,8 @@
-/** `effect-raft learn`: shows the page with the stories about Raft, on this machine only. */
+/**
+ * `effect-raft learn` serves the interactive page that explains Raft (`apps/learn`), on the loopback
+ * interface only. The page simulates its cluster in the browser, so this command is just a static file
+ * server.
+ */
 import * as NodeChildProcess from "node:child_process"
 import * as NodeHttp from "node:http"
 import * as NodePath from "node:path"
@@ -22,11 +26,12 @@ import * as Flags from "../flags/Flags.ts"
 import * as Ports from "../cluster/Ports.ts"
 
 /**
- * The directory of the page. It is part of a bundle; from the sources it is built each time, which takes a
- * second.
+ * Returns the directory with the page's files. The built CLI ships with them. When the CLI runs from the
+ * repository's sources, the page is built first, which takes about a second.
  */
-const site = Effect.gen(function* () {
-  if (!import.meta.filename.endsWith(".ts")) return NodePath.join(import.meta.dirname, "site")
+const prepareSite = Effect.gen(function* () {
+  const isBundle = !import.meta.filename.endsWith(".ts")
+  if (isBundle) return NodePath.join(import.meta.dirname, "site")
   const root = NodePath.resolve(import.meta.dirname, "../../../..")
   const build = ChildProcess.make(process.execPath, [NodePath.join(root, "tools/build/learn.ts")], {
     stdout: "ignore",
@@ -37,7 +42,7 @@ const site = Effect.gen(function* () {
   return NodePath.join(root, "apps/learn/site")
 })
 
-const port = Flags.intAtLeast("port", 0).pipe(
+const portFlag = Flags.intAtLeast("port", 0).pipe(
   Flag.withMetavar("PORT"),
   Flag.withDescription("The port on 127.0.0.1, 0 for any free one; 7200 by default"),
   Flag.filter(
@@ -47,10 +52,16 @@ const port = Flags.intAtLeast("port", 0).pipe(
   Flag.withDefault(7_200)
 )
 
-/** The page has its own policy. Only a server can say that no other page may show it in a frame. */
-const headers = { "content-security-policy": "frame-ancestors 'none'", "x-content-type-options": "nosniff" }
+/**
+ * The page sets its own Content Security Policy in a `<meta>` tag. But `frame-ancestors`, which keeps other
+ * pages from showing it in a frame, only works in an HTTP header.
+ */
+const securityHeaders = {
+  "content-security-policy": "frame-ancestors 'none'",
+  "x-content-type-options": "nosniff"
+}
 
-const serverAt = (address: Host.HostPort) =>
+const listenAt = (address: Host.HostPort) =>
   NodeHttpServer.make(() => NodeHttp.createServer(), {
     host: Host.formatHost(address.host),
     port: address.port,
@@ -63,33 +74,39 @@ const serverAt = (address: Host.HostPort) =>
     })
   )
 
-/** Opens a page in the browser of this person, if there is one. Whatever happens, they have its URL. */
+/**
+ * Tries to open the URL in the user's browser. Outside macOS and Windows, it does so only in a graphical
+ * session. Errors are ignored, because the URL has been printed anyway.
+ */
 const openInBrowser = (url: string): void => {
   const isDesktop = "DISPLAY" in process.env || "WAYLAND_DISPLAY" in process.env
   const programs: Partial<Record<NodeJS.Platform, string>> = { darwin: "open", win32: "explorer" }
   const program = programs[process.platform] ?? (isDesktop ? "xdg-open" : undefined)
   if (program === undefined) return
-  // In a process group of its own, so that Ctrl-C ends only this process.
-  const opening = NodeChildProcess.spawn(program, [url], { detached: true, stdio: "ignore" })
-  opening.on("error", () => undefined).unref()
+  // `detached` gives the browser its own process group, so that Ctrl-C stops this server without closing the
+  // browser.
+  const opener = NodeChildProcess.spawn(program, [url], { detached: true, stdio: "ignore" })
+  opener.on("error", () => undefined).unref()
 }
 
 export const learn = Command.make(
   "learn",
-  { port },
+  { port: portFlag },
   Effect.fnUntraced(
     function* ({ port }) {
-      const server = yield* serverAt(Ports.at(port))
-      const files = yield* HttpStaticServer.make({ root: yield* site, cacheControl: "no-cache" })
+      const server = yield* listenAt(Ports.at(port))
+      const files = yield* HttpStaticServer.make({ root: yield* prepareSite, cacheControl: "no-cache" })
       yield* server.serve(
         files.pipe(
+          // Turn errors such as "not found" into responses first, so that they get the headers too.
           Effect.catch(HttpServerRespondable.toResponse),
-          Effect.map(HttpServerResponse.setHeaders(headers))
+          Effect.map(HttpServerResponse.setHeaders(securityHeaders))
         )
       )
       const url = HttpServer.formatAddress(server.address)
       yield* Console.log(`${url} (Ctrl-C to stop)`)
-      if (yield* (yield* Stdio.Stdio).stdoutIsTerminal) openInBrowser(url)
+      const stdio = yield* Stdio.Stdio
+      if (yield* stdio.stdoutIsTerminal) openInBrowser(url)
       return yield* Effect.never
     },
     Effect.scoped,

@@ -1,4 +1,13 @@
-/** `effect-raft lock`: runs a command while holding a lock. */
+/**
+ * `effect-raft lock NAME -- COMMAND` runs a command as a child process while it holds a lock in the key-value
+ * store.
+ *
+ * The lock is tied to a lease, which this process keeps renewing. If the renewals fail, the child process is
+ * stopped before the lease expires and somebody else can get the lock.
+ *
+ * The CLI exits with the child process's exit code. So that scripts can tell the two apart, its own failures
+ * use the high codes of `ExitCode.ofLock`, and not the CLI's usual 1 to 4.
+ */
 import * as NodeOs from "node:os"
 import * as Lock from "@effect-raft/kv/Lock"
 import * as Console from "effect/Console"
@@ -40,25 +49,37 @@ interface Input extends Nodes {
 }
 
 const runLocked = ({ command, name, ttlSeconds, value, waitSeconds, ...nodes }: Input) => {
-  /** Open while no command runs. */
-  const idle = Latch.makeUnsafe(true)
-  let exitCode: number | undefined
-  let hasRun = false
-  const run = ({ fencingToken }: Lock.Held) =>
+  /** Closed while the child process runs, and open before and after. */
+  const childIdle = Latch.makeUnsafe(true)
+  /**
+   * Set when the child process exits. It stays `undefined` if the process is stopped because the lock was
+   * lost.
+   */
+  let childExitCode: number | undefined
+  /** Whether the lock was acquired, and so the command may have run. */
+  let wasAcquired = false
+
+  const runChild = ({ fencingToken }: Lock.Held) =>
     Effect.suspend(() => {
-      idle.closeUnsafe()
-      hasRun = true
-      // It has to stop before the lease expires, on which this process relies for 4/5 of its time.
+      childIdle.closeUnsafe()
+      wasAcquired = true
       return Child.run({
         command,
         env: { EFFECT_RAFT_FENCING_TOKEN: String(fencingToken) },
+        // Without a renewal, this process gives up its lease after 8/10 of the TTL, while the store keeps it
+        // for at least 9/10. That leaves the child process a tenth of the TTL between SIGTERM and SIGKILL.
         graceMillis: ttlSeconds * 100
       })
     }).pipe(
-      Effect.tap((code) => Effect.sync(() => (exitCode = code))),
-      Effect.ensuring(idle.open)
+      Effect.tap((code) =>
+        Effect.sync(() => {
+          childExitCode = code
+        })
+      ),
+      Effect.ensuring(childIdle.open)
     )
-  const held = Lock.withLock(name, {
+
+  const runChildWithLock = Lock.withLock(name, {
     ttl: ttlSeconds * 1000,
     value,
     wait: Option.getOrElse(waitSeconds, () => Infinity) * 1000,
@@ -66,22 +87,28 @@ const runLocked = ({ command, name, ttlSeconds, value, waitSeconds, ...nodes }: 
       Console.error(
         `effect-raft: waiting for ${name}, which is held by ${holder === "" ? "another process" : JSON.stringify(holder)}`
       )
-  })(run).pipe(
+  })(runChild).pipe(
     Effect.catchTag("KvError", ({ message, reason }) => {
-      const notRun = reason._tag === "LockBusy" ? ofLock.busy : ofLock.notRun
-      return new CommandFailed({ message, exitCode: hasRun ? ofLock.lost : notRun })
+      const codeIfNotRun = reason._tag === "LockBusy" ? ofLock.busy : ofLock.notRun
+      return new CommandFailed({ message, exitCode: wasAcquired ? ofLock.lost : codeIfNotRun })
     })
   )
-  return Child.leaveSignalsTo(
-    Effect.map(idle.await, () => exitCode),
-    // The client itself fails before the command runs, for example because a certificate cannot be read.
-    Effect.mapError(
-      Store.run(nodes, held, statusMillis),
-      ({ exitCode, message }) =>
-        new CommandFailed({ message, exitCode: exitCode < ofLock.lost ? ofLock.notRun : exitCode })
-    )
-  )
+
+  // Before it takes the lock, the client waits up to `statusMillis` for all endpoints to confirm that they
+  // belong to the same cluster. That is longer than other commands wait.
+  const connectAndRun = Effect.mapError(Store.run(nodes, runChildWithLock, statusMillis), withLockExitCode)
+  // While the child process runs, a signal must not release the lock. The child process gets the signal too,
+  // and this process waits until it has exited.
+  const awaitChildIdle = Effect.map(childIdle.await, () => childExitCode)
+  return Child.leaveSignalsTo(awaitChildIdle, connectAndRun)
 }
+
+/**
+ * Replaces the CLI's usual exit codes, which are all below `ofLock.lost`, with `ofLock.notRun`. They occur if
+ * the client fails before the command has run, for example because a certificate cannot be read.
+ */
+const withLockExitCode = ({ exitCode, message }: CommandFailed): CommandFailed =>
+  new CommandFailed({ message, exitCode: exitCode < ofLock.lost ? ofLock.notRun : exitCode })
 
 const commandHelp =
   "Signals are forwarded to the command, and its exit code is passed on. EFFECT_RAFT_FENCING_TOKEN holds a number that " +

@@ -1,6 +1,6 @@
 /**
- * `effect-raft machine`: removes a state machine from a running cluster, or lets its failed migration run
- * again.
+ * `effect-raft machine` changes the state machines of a running cluster, through the admin API. `remove`
+ * deletes a state machine for good, and `retry-migration` lets a SQL machine's failed migration run again.
  */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -29,7 +29,7 @@ const remove = Command.make(
     json: Flags.json('Print {"removed":NAME}, or with --dry-run the machine as in `status --json`')
   },
   Effect.fnUntraced(function* ({ dryRun, json, name, nodes }) {
-    if (dryRun) return yield* preview(nodes, name, json)
+    if (dryRun) return yield* previewRemoval(nodes, name, json)
     yield* Operator.use(nodes, ({ removeMachine }) => removeMachine(name))
     yield* Console.log(
       json
@@ -39,6 +39,8 @@ const remove = Command.make(
   })
 ).pipe(
   Command.validate(({ dryRun, force }) =>
+    // Exactly one of the two flags is required, so that nobody deletes a state machine by forgetting
+    // `--dry-run`.
     dryRun === force
       ? Effect.fail(
           new CliError.ValidationError({
@@ -57,23 +59,27 @@ const remove = Command.make(
   Command.withShortDescription("Permanently delete a state machine")
 )
 
-const preview = Effect.fnUntraced(function* (nodes: Operator.Nodes, name: string, json: boolean) {
-  const all = yield* Operator.use(nodes, ({ machines }) => machines)
-  const active = all.filter(({ state }) => state === "Active")
-  const found = active.find((each) => each.name === name)
-  const kept = active.filter((each) => each !== found).map((each) => each.name)
-  if (found === undefined)
+/**
+ * Implements `remove --dry-run`: prints what would be deleted and what would be kept. It fails if the cluster
+ * has no active state machine of this name, or no other one.
+ */
+const previewRemoval = Effect.fnUntraced(function* (nodes: Operator.Nodes, name: string, json: boolean) {
+  const allMachines = yield* Operator.use(nodes, ({ machines }) => machines)
+  const active = allMachines.filter(({ state }) => state === "Active")
+  const target = active.find((each) => each.name === name)
+  const keptNames = active.filter((each) => each !== target).map((each) => each.name)
+  if (target === undefined)
     return yield* misuse(
-      `The cluster has no active state machine ${name}; expected one of: ${kept.join(", ")}`
+      `The cluster has no active state machine ${name}; expected one of: ${keptNames.join(", ")}`
     )
-  if (kept.length === 0) return yield* misuse(`${name} is the only state machine in the cluster`)
+  if (keptNames.length === 0) return yield* misuse(`${name} is the only state machine in the cluster`)
   yield* Console.log(
     json
-      ? JSON.stringify(found)
+      ? JSON.stringify(target)
       : [
           "dry run: nothing was changed",
-          `would delete: ${MachinesText.formatContents(found)}`,
-          `would keep: ${kept.join(", ")}`
+          `would delete: ${MachinesText.formatContents(target)}`,
+          `would keep: ${keptNames.join(", ")}`
         ].join("\n")
   )
 })
