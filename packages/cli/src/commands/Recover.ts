@@ -1,5 +1,9 @@
 /**
  * `effect-raft recover`: continues with one surviving node after a majority of the voters was lost for good.
+ *
+ * `FileAdmin.recover` does the work, on the directory of the stopped node: it makes that node the only member
+ * of a new cluster. That cannot be undone and may lose writes. So this command always begins with a dry run
+ * and prints warnings, and it writes only after the operator has confirmed which members are removed.
  */
 import * as Membership from "@effect-raft/core/Membership"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
@@ -28,33 +32,39 @@ const flags = {
     Flag.withDescription("Show what would be done, and change nothing"),
     Flag.withDefault(false)
   ),
+  /** Only the validation reads this flag. It requires exactly one of --dry-run and --force. */
   force: Flag.Boolean("force").pipe(Flag.withDescription("Perform the recovery"), Flag.withDefault(false)),
-  named: RemoveFlag.flag
+  mayRemove: RemoveFlag.flag
 }
 
 export const recover = Command.make(
   "recover",
   flags,
-  Effect.fnUntraced(function* ({ address, directory, dryRun, named }) {
-    const run = (dryRun: boolean) =>
-      FileAdmin.recover({ directory, dryRun, address: Option.getOrUndefined(address) }).pipe(
+  Effect.fnUntraced(function* ({ address, directory, dryRun, mayRemove }) {
+    const runRecovery = (options: { readonly dryRun: boolean }) =>
+      FileAdmin.recover({ directory, dryRun: options.dryRun, address: Option.getOrUndefined(address) }).pipe(
         Effect.mapError((error) => fail(error.message))
       )
-    const planned = yield* run(true)
+
+    const planned = yield* runRecovery({ dryRun: true })
     yield* Effect.forEach(warnings, (warning) => Console.error(`WARNING: ${warning}`), { discard: true })
     if (planned.earlySnapshot !== undefined)
       yield* Console.error(
         `WARNING: ${snapshotWarnings[planned.earlySnapshot]}. If you can, recover another node or restore a backup`
       )
-    if (dryRun) return yield* Console.log(textOf(planned, directory, true))
-    yield* RemoveFlag.confirm(othersOf(planned), named)
-    // The directory is not locked while the operator thinks, so its node may have run.
-    if (namesOf(yield* run(true)) !== namesOf(planned))
+    if (dryRun) return yield* Console.log(formatRecovery(planned, { directory, dryRun: true }))
+
+    yield* RemoveFlag.confirm(removedMembers(planned), mayRemove)
+    // The directory is not locked while the prompt waits for the operator. The node may have run in that time
+    // and learned of other members, whose removal nobody has confirmed.
+    const plannedAgain = yield* runRecovery({ dryRun: true })
+    if (joinIds(removedMembers(plannedAgain)) !== joinIds(removedMembers(planned)))
       return yield* fail(
         "Nothing was changed, because the members have changed in the meantime. Run the command again"
       )
-    const recovery = yield* run(false)
-    yield* Console.log(textOf(recovery, directory, false))
+
+    const recovery = yield* runRecovery({ dryRun: false })
+    yield* Console.log(formatRecovery(recovery, { directory, dryRun: false }))
   })
 ).pipe(
   Command.validate(({ dryRun, force }) =>
@@ -78,13 +88,12 @@ export const recover = Command.make(
   Command.withShortDescription("Continue with one node after a majority was lost")
 )
 
-const othersOf = ({ owner, previous }: FileAdmin.Recovery) =>
+/** The members that the recovery removes: all previous ones, except the node that owns the directory. */
+const removedMembers = ({ owner, previous }: FileAdmin.Recovery) =>
   previous === undefined ? [] : Membership.allMembers(previous).filter(({ id }) => id !== owner.nodeId)
 
-const namesOf = (recovery: FileAdmin.Recovery): string =>
-  othersOf(recovery)
-    .map(({ id }) => id)
-    .join()
+const joinIds = (members: ReadonlyArray<{ readonly id: string }>): string =>
+  members.map(({ id }) => id).join()
 
 const warnings = [
   "acknowledged writes that are not in this log are lost",
@@ -93,22 +102,33 @@ const warnings = [
   "copy this directory before you start the node"
 ]
 
+/**
+ * The warnings for a snapshot that the node saved before it had passed its start check. In that check, a
+ * starting node compares its state with that of its peers. After the recovery, no peer is left to compare
+ * with.
+ */
 const snapshotWarnings = {
   Unchecked: "this node's snapshot has not passed a start check, so its state may differ from the cluster's",
   Rejected:
     "this node's start check has rejected its snapshot, because other nodes had a different state. It will start only with acceptHistory"
 }
 
+/** The next steps for a service that uses `Raft.layer` directly, without state machines. */
 const nextForService = [
   "next:     start your service on this directory",
   "          then add new nodes, with new names and empty directories, with `effect-raft member add`"
 ]
 
-const textOf = (recovery: FileAdmin.Recovery, directory: string, dryRun: boolean): string => {
+/** The report of what a recovery has done, or in a dry run would do, and of the operator's next steps. */
+const formatRecovery = (
+  recovery: FileAdmin.Recovery,
+  { directory, dryRun }: { readonly directory: string; readonly dryRun: boolean }
+): string => {
   const { continuesAfter, hasMachines, previous, owner, index, lastIndex, lastTerm, membership, term } =
     recovery
+  // The recovered node is the only voter of the new membership.
   const [self] = membership.voters
-  const before = previous === undefined ? "not in the log" : MembersText.of(previous)
+  const previousMembers = previous === undefined ? "not in the log" : MembersText.of(previous)
   const nextWithMachines = [
     `next:     start your application on this directory, or for the key-value store:`,
     `          effect-raft serve --cluster-name ${owner.clusterName} --node-id ${owner.nodeId} --directory ${directory} ` +
@@ -122,7 +142,7 @@ const textOf = (recovery: FileAdmin.Recovery, directory: string, dryRun: boolean
     hasMachines
       ? `          revisions and fencing tokens ${dryRun ? "would continue" : "continue"} after ${continuesAfter}`
       : "          later indexes may repeat those of the lost cluster, but with a higher term",
-    `members:  before: ${before}`,
+    `members:  before: ${previousMembers}`,
     `          ${dryRun ? "would be" : "now"}: ${owner.nodeId}=${self?.address ?? ""} alone`,
     ...(hasMachines ? nextWithMachines : nextForService)
   ].join("\n")

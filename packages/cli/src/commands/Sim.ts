@@ -1,4 +1,14 @@
-/** `effect-raft sim`: runs the key-value store on simulated clusters with faults. */
+/**
+ * `effect-raft sim`: runs the key-value store on simulated clusters with faults.
+ *
+ * A _run_ simulates one cluster on virtual time, and is fully determined by its seed and the settings.
+ * `SimRuns` spreads the runs over threads, and stops at the first seed that fails a check. It returns only
+ * the figures of the runs. So whenever this command needs more of a run, such as its trace, it runs that seed
+ * again.
+ *
+ * A run's _trace_ lists the messages and decisions of the nodes, and its _history_ the calls of the clients
+ * with their results.
+ */
 import { Monotonic } from "@effect-raft/core/unstable"
 import { simulateSeed } from "@effect-raft/testing/unstable"
 import * as NodeOs from "node:os"
@@ -98,17 +108,20 @@ const flags = {
   )
 }
 
+type Input = Command.Command.Config.Infer<typeof flags>
+
 export const sim = Command.make(
   "sim",
   flags,
   Effect.fnUntraced(function* (input) {
     const clock = yield* Clock.Clock
     const startMillis = Monotonic.millisOf(clock)
-    const realMillis = () => Monotonic.millisOf(clock) - startMillis
+    const elapsedMillis = () => Monotonic.millisOf(clock) - startMillis
     const limitMillis = Option.getOrElse(input.time, () => Number.POSITIVE_INFINITY)
+    // With --time but without --runs, the default of 100 runs does not apply.
     const isOpenEnded = input.untilFailure || (Option.isSome(input.time) && Option.isNone(input.runs))
     const runs = isOpenEnded ? Number.POSITIVE_INFINITY : Option.getOrElse(input.runs, () => 100)
-    const showProgress = makeProgress(runs, realMillis)
+    const showProgress = makeProgress(runs, elapsedMillis)
     const files = { trace: Option.getOrUndefined(input.trace), history: Option.getOrUndefined(input.history) }
     const settings = settingsOf(input)
 
@@ -119,12 +132,15 @@ export const sim = Command.make(
       settings,
       onRun: (progress) => {
         showProgress(progress)
-        return realMillis() < limitMillis
+        // Returning `false` ends the simulation.
+        return elapsedMillis() < limitMillis
       }
     }).pipe(Effect.orDie)
-    const tookMillis = realMillis()
-    if (failedSeed !== undefined) return yield* explain(failedSeed, settings, files)
+    const tookMillis = elapsedMillis()
+
+    if (failedSeed !== undefined) return yield* reportFailure(failedSeed, settings, files)
     if (files.trace !== undefined || files.history !== undefined) {
+      // All runs have passed, so the files are about the last one, whose seed is `summary.seed`.
       const options = { ...SimSettings.toOptions(settings), trace: true }
       yield* SimOutput.write(files, simulateSeed(machine, workload, summary.seed, options))
     }
@@ -140,15 +156,7 @@ export const sim = Command.make(
   Command.withShortDescription("Simulate clusters with faults")
 )
 
-const settingsOf = (input: {
-  readonly nodes: Option.Option<number>
-  readonly duration: Option.Option<number>
-  readonly rate: Option.Option<number>
-  readonly heartbeat: Option.Option<number>
-  readonly faults: SimSettings.SimSettings["faults"]
-  readonly storage: SimSettings.SimSettings["storage"]
-  readonly state: SimSettings.SimSettings["state"]
-}): SimSettings.SimSettings => ({
+const settingsOf = (input: Input): SimSettings.SimSettings => ({
   nodes: Option.getOrUndefined(input.nodes),
   durationMillis: Option.getOrUndefined(input.duration),
   operationsPerSecond: Option.getOrUndefined(input.rate),
@@ -159,10 +167,13 @@ const settingsOf = (input: {
 })
 
 /**
- * Repeats the failed run in this thread, to find the shortest schedule that still fails and to write the
- * trace.
+ * Repeats the failed run in this thread, to find the shortest schedule of faults that still fails. Then it
+ * writes the requested files, and fails with the report and a command that repeats the run.
+ *
+ * `RaftTest.simulate` reports a failed check as the defect `SimulationFailed`. If it succeeds instead, the
+ * same seed has given two different runs, which is a bug.
  */
-const explain = (
+const reportFailure = (
   seed: number,
   settings: SimSettings.SimSettings,
   files: SimOutput.Files
@@ -193,12 +204,14 @@ const explain = (
 /** Real time between two progress lines. */
 const progressEveryMillis = 200
 
-const makeProgress = (runs: number, realMillis: () => number) => {
-  let shownMillis = Number.NEGATIVE_INFINITY
+/** Returns a function that shows the progress on standard error, if that is a terminal. */
+const makeProgress = (runs: number, elapsedMillis: () => number) => {
+  let lastShownMillis = Number.NEGATIVE_INFINITY
   return (progress: RaftTest.Summary): void => {
-    const nowMillis = realMillis()
-    if (!process.stderr.isTTY || nowMillis - shownMillis < progressEveryMillis) return
-    shownMillis = nowMillis
+    const nowMillis = elapsedMillis()
+    if (!process.stderr.isTTY || nowMillis - lastShownMillis < progressEveryMillis) return
+    lastShownMillis = nowMillis
+    // The carriage return and the escape sequence erase the previous progress line.
     process.stderr.write(`\r\u001B[K${SimOutput.progressLine(progress, { runs, realMillis: nowMillis })}`)
   }
 }

@@ -1,5 +1,12 @@
 /**
  * `effect-raft up`: runs a cluster of processes on this host until Ctrl-C.
+ *
+ * Each node is a child process, which runs either `effect-raft serve` or the user's --program. `ClusterPlan`
+ * assigns their ports and directories, and `RunningCluster` starts and shows them.
+ *
+ * The _plan_ is saved in the cluster's directory, so that the next start has the same nodes. That is why
+ * --nodes, --base-port and --cluster-name have no default here: a flag that is left out takes its value from
+ * the saved plan, while one that contradicts the plan is an error.
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -11,6 +18,8 @@ import { untilStopped } from "../ExitCode.ts"
 import * as Flags from "../flags/Flags.ts"
 import * as ClusterPlan from "../cluster/ClusterPlan.ts"
 import * as RunningCluster from "../cluster/RunningCluster.ts"
+
+const defaultBasePort = 7_000
 
 const flags = {
   nodes: Flags.intAtLeast("nodes", 1).pipe(
@@ -48,45 +57,50 @@ const flags = {
     Flag.withDescription("Restart a node that has exited, after 1 s, then 2 s, 4 s … up to 30 s"),
     Flag.withDefault(false)
   ),
-  ...Flags.timing(Flags.defaultTiming)
+  ...Flags.timing(Flags.defaultTiming),
+  program: Flag.File("program", { mustExist: true }).pipe(
+    Flag.withDescription(
+      "Run this file with Node for each node, in place of the key-value store; see `effect-raft init`. It gets the options of " +
+        "NodeRaft.layer as JSON in RAFT_OPTIONS, P+300+i for its web server in PORT, and the URLs of all these servers in SERVERS"
+    ),
+    Flag.optional
+  )
 }
 
-/** The values of these flags. */
-interface LocalCluster {
-  readonly nodes: Option.Option<number>
-  readonly directory: Option.Option<string>
-  readonly basePort: Option.Option<number>
-  readonly clusterName: Option.Option<string>
-  readonly restart: boolean
-  readonly program: Option.Option<string>
-  readonly electionTimeoutMillis: number
-  readonly heartbeatIntervalMillis: number
-  readonly requestTimeoutMillis: number
+type Input = Command.Command.Config.Infer<typeof flags>
+
+const validateTiming = (input: Input) => {
+  const problem = Flags.validateTiming(input)
+  return problem === undefined ? Effect.void : Effect.fail(new CliError.ValidationError({ message: problem }))
 }
 
-/** Checks flags that depend on each other. */
-const validateTiming = (input: LocalCluster) => {
-  const mistake = Flags.validateTiming(input)
-  return mistake === undefined ? Effect.void : Effect.fail(new CliError.ValidationError({ message: mistake }))
-}
-
-/** The flags that every node of the cluster is started with. */
-const serveFlags = (input: LocalCluster): ReadonlyArray<string> => [
+/** The timeouts, as flags for a node that runs `effect-raft serve`. */
+const serveFlags = (input: Input): ReadonlyArray<string> => [
   ...["--election-timeout", String(input.electionTimeoutMillis)],
   ...["--heartbeat", String(input.heartbeatIntervalMillis)],
   ...["--request-timeout", String(input.requestTimeoutMillis)]
 ]
 
-/** Starts and shows the cluster, until it is stopped. */
+/**
+ * What each node runs: `effect-raft serve` with additional flags, or the user's program, which gets the same
+ * timeouts as options in RAFT_OPTIONS.
+ */
+const nodeCommand = (input: Input): RunningCluster.UpOptions["command"] => {
+  if (Option.isNone(input.program)) return serveFlags(input)
+  const config = {
+    electionTimeout: input.electionTimeoutMillis,
+    heartbeatInterval: input.heartbeatIntervalMillis,
+    requestTimeout: input.requestTimeoutMillis
+  }
+  return { file: input.program.value, config }
+}
+
+/**
+ * Starts and shows the cluster until it is stopped, which counts as success. The cluster keeps running if
+ * standard output can no longer be written.
+ */
 const upHandler = Effect.fnUntraced(
-  function* (input: LocalCluster) {
-    const file = Option.getOrUndefined(input.program)
-    const config = {
-      electionTimeout: input.electionTimeoutMillis,
-      heartbeatInterval: input.heartbeatIntervalMillis,
-      requestTimeout: input.requestTimeoutMillis
-    }
-    const command = file === undefined ? serveFlags(input) : { file, config }
+  function* (input: Input) {
     const plan = yield* ClusterPlan.claim(
       {
         directory: Option.getOrElse(input.directory, () => ".effect-raft"),
@@ -94,24 +108,16 @@ const upHandler = Effect.fnUntraced(
         basePort: Option.getOrUndefined(input.basePort),
         clusterName: Option.getOrUndefined(input.clusterName)
       },
-      () => Effect.succeed(7_000)
+      () => Effect.succeed(defaultBasePort)
     )
-    return yield* RunningCluster.run({ plan, restart: input.restart, command })
+    return yield* RunningCluster.run({ plan, restart: input.restart, command: nodeCommand(input) })
   },
   Effect.scoped,
   untilStopped,
   StandardOutput.optional
 )
 
-const program = Flag.File("program", { mustExist: true }).pipe(
-  Flag.withDescription(
-    "Run this file with Node for each node, in place of the key-value store; see `effect-raft init`. It gets the options of " +
-      "NodeRaft.layer as JSON in RAFT_OPTIONS, P+300+i for its web server in PORT, and the URLs of all these servers in SERVERS"
-  ),
-  Flag.optional
-)
-
-export const up = Command.make("up", { ...flags, program }, upHandler).pipe(
+export const up = Command.make("up", flags, upHandler).pipe(
   Command.validate((input) => validateTiming(input)),
   Command.withDescription(
     "Start a cluster of processes on this host, and show the URL and the state of each node. Ctrl-C stops all of them. " +

@@ -1,4 +1,11 @@
-/** `effect-raft workflows`: the durable workflows of a cluster that runs `ClusterMachine`. */
+/**
+ * `effect-raft workflows`: lists, shows, retries, interrupts and deletes the durable workflows of an
+ * application that uses @effect-raft/workflows.
+ *
+ * The workflows are kept in the state machine `ClusterMachine`. The subcommands call it through the service
+ * `RaftWorkflows`, as a remote client of the nodes' native protocol (`raft://`), and not through the HTTP
+ * admin API. The subcommands that change a workflow are called _actions_ here.
+ */
 import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 import {
   type ActionError,
@@ -25,32 +32,44 @@ import * as Flags from "../flags/Flags.ts"
 import type { Nodes } from "../client/Operator.ts"
 import * as Table from "../output/Table.ts"
 
-const use = <A>(
+/** Connects to the nodes, runs `f`, and gives each failure its exit code. */
+const withWorkflows = <A>(
   nodes: Nodes,
   f: (workflows: RaftWorkflows["Service"]) => Effect.Effect<A, ActionError | InvalidOptions>
 ) =>
   RaftWorkflows.use(f).pipe(
     Effect.mapError(
-      (error) => new ExitCode.CommandFailed({ message: error.message, exitCode: codeOf(error) })
+      (error) => new ExitCode.CommandFailed({ message: error.message, exitCode: exitCodeOf(error) })
     ),
-    // With a session, a command that is sent again is not applied twice: a second retry would repeat a step.
+    // This client uses a session, so a command that is sent again after a lost reply is not applied twice.
+    // That matters for `retry`, which would otherwise run a failed step one time too many.
     Effect.provide(Layer.provide(layer, ClientEndpoint.layerNative(ClusterMachine, nodes)))
   )
 
-const codeOf = (error: ActionError | InvalidOptions): number => {
+const exitCodeOf = (error: ActionError | InvalidOptions): number => {
   if (error._tag === "InvalidOptions") return ExitCode.usage
+  // The workflow does not exist, or its state does not allow the action.
   if (error._tag !== "RaftError") return ExitCode.failed
   if (error.outcome === "unknown") return ExitCode.outcomeUnknown
+  // `QueryStalled` means that a node stopped responding during a query. It is not retryable, because the
+  // query may be the cause, but it is no wrong usage either.
   return error.isRetryable || error.reason._tag === "QueryStalled" ? ExitCode.unavailable : ExitCode.usage
 }
 
-const codesHelp = (failed: string, rest = "") =>
-  `Exit codes: 0 done; ${failed}2 wrong usage, or the nodes refuse this client; 3 no node could serve the request${rest}.`
+/**
+ * The sentence about exit codes in a subcommand's help. The parameters are the texts for the codes 1 and 4,
+ * which not every subcommand has, with their separators.
+ */
+const exitCodesHelp = ({
+  code1 = "",
+  code4 = ""
+}: { readonly code1?: string; readonly code4?: string } = {}) =>
+  `Exit codes: 0 done; ${code1}2 wrong usage, or the nodes refuse this client; 3 no node could serve the request${code4}.`
 
 const optional = <A>(flag: Flag.Flag<A>, description: string) =>
   flag.pipe(Flag.withDescription(description), Flag.optional, Flag.map(Option.getOrUndefined<A>))
 
-const toggle = (name: string, description: string) =>
+const booleanFlag = (name: string, description: string) =>
   Flag.Boolean(name).pipe(Flag.withDescription(description), Flag.withDefault(false))
 
 const list = Command.make(
@@ -74,52 +93,61 @@ const list = Command.make(
     cursor: optional(Flags.intAtLeast("cursor", 0), "Continue after the page that printed this cursor")
   },
   Effect.fnUntraced(function* ({ json, nodes, ...options }) {
-    const page = yield* use(nodes, ({ list }) => list(options))
+    const page = yield* withWorkflows(nodes, ({ list }) => list(options))
     if (json) return yield* Console.log(JSON.stringify(page))
     yield* Console.log(formatList(page.workflows))
     if (page.next !== null) yield* Console.error(`There are more: repeat with --cursor ${page.next}`)
   })
 ).pipe(
-  Command.withDescription(`Print a page of workflows, newest first. ${codesHelp("")}`),
+  Command.withDescription(`Print a page of workflows, newest first. ${exitCodesHelp()}`),
   Command.withShortDescription("List workflows by name, state and age")
 )
 
-const one = {
+/** The flags of a subcommand that is about one workflow. */
+const workflowFlags = {
   nodes: EndpointFlags.nativeNodes,
   id: Argument.String("id").pipe(Argument.withDescription("The execution id, as in `workflows list`"))
 }
 
 const show = Command.make(
   "show",
-  { ...one, json: Flags.json("Print one JSON object: `RaftWorkflows.Details` of @effect-raft/workflows") },
+  {
+    ...workflowFlags,
+    json: Flags.json("Print one JSON object: `RaftWorkflows.Details` of @effect-raft/workflows")
+  },
   Effect.fnUntraced(function* ({ id, json, nodes }) {
-    const details = yield* use(nodes, ({ show }) => show(id))
+    const details = yield* withWorkflows(nodes, ({ show }) => show(id))
     yield* Console.log(json ? JSON.stringify(details) : formatDetails(details))
   })
 ).pipe(
   Command.withDescription(
-    `Print a workflow with its payload, its result or error, and its last 500 steps. ${codesHelp("1 no workflow has this id; ")}`
+    `Print a workflow with its payload, its result or error, and its last 500 steps. ${exitCodesHelp({ code1: "1 no workflow has this id; " })}`
   ),
   Command.withShortDescription("Show a workflow with its steps and its error")
 )
 
-const action = { ...one, json: Flags.json('Print {"id":ID,"action":ACTION}') }
-const actionCodesHelp = codesHelp(
-  "1 no workflow has this id, or its state does not allow it; ",
-  "; 4 it may or may not have taken effect"
-)
+const actionFlags = { ...workflowFlags, json: Flags.json('Print {"id":ID,"action":ACTION}') }
+const actionCodesHelp = exitCodesHelp({
+  code1: "1 no workflow has this id, or its state does not allow it; ",
+  code4: "; 4 it may or may not have taken effect"
+})
 
-const report = (name: string, text: string, { id, json }: { readonly id: string; readonly json: boolean }) =>
-  Effect.andThen(Console.log(json ? JSON.stringify({ id, action: name }) : `${text} ${id}`))
+/** Confirms that an action has succeeded. `verb` begins the line of text, as in "deleted ID". */
+const printDone = (
+  action: string,
+  verb: string,
+  { id, json }: { readonly id: string; readonly json: boolean }
+) => Console.log(json ? JSON.stringify({ id, action }) : `${verb} ${id}`)
 
 const retry = Command.make(
   "retry",
   {
-    ...action,
-    fromStart: toggle("from-start", "Discard all steps and children, and run it again with its payload")
+    ...actionFlags,
+    fromStart: booleanFlag("from-start", "Discard all steps and children, and run it again with its payload")
   },
   (flags) =>
-    use(flags.nodes, ({ retry, show }) =>
+    withWorkflows(flags.nodes, ({ retry, show }) =>
+      // Read the workflow first, because the hint below needs its parent.
       Effect.tap(show(flags.id), retry(flags.id, { fromStart: flags.fromStart }))
     ).pipe(
       Effect.tap(({ parent }) =>
@@ -127,7 +155,7 @@ const retry = Command.make(
           ? Effect.void
           : Console.error(`If its parent has failed too, retry that next: ${parent.name} ${parent.id}`)
       ),
-      report("retry", "retrying", flags)
+      Effect.andThen(printDone("retry", "retrying", flags))
     )
 ).pipe(
   Command.withDescription(
@@ -137,8 +165,10 @@ const retry = Command.make(
   Command.withShortDescription("Resume a failed workflow")
 )
 
-const interrupt = Command.make("interrupt", action, (flags) =>
-  use(flags.nodes, ({ interrupt }) => interrupt(flags.id)).pipe(report("interrupt", "interrupting", flags))
+const interrupt = Command.make("interrupt", actionFlags, (flags) =>
+  withWorkflows(flags.nodes, ({ interrupt }) => interrupt(flags.id)).pipe(
+    Effect.andThen(printDone("interrupt", "interrupting", flags))
+  )
 ).pipe(
   Command.withDescription(
     `Ask a workflow to stop, without waiting for it. A running activity finishes, then the compensations run. ${actionCodesHelp}`
@@ -149,15 +179,15 @@ const interrupt = Command.make("interrupt", action, (flags) =>
 const remove = Command.make(
   "delete",
   {
-    ...action,
-    force: toggle(
+    ...actionFlags,
+    force: booleanFlag(
       "force",
       "Delete the workflow even if it, a child or its parent has not finished. No compensations run"
     )
   },
   (flags) =>
-    use(flags.nodes, (all) => all.delete(flags.id, { force: flags.force })).pipe(
-      report("delete", "deleted", flags)
+    withWorkflows(flags.nodes, (service) => service.delete(flags.id, { force: flags.force })).pipe(
+      Effect.andThen(printDone("delete", "deleted", flags))
     )
 ).pipe(
   Command.withDescription(
@@ -180,27 +210,33 @@ export const workflows = Command.make("workflows").pipe(
   ])
 )
 
+/** How long a workflow or a step took; "-" if it has not ended. */
 const formatDuration = ({ endedMillis, startedMillis }: Step | Summary): string =>
   endedMillis === null ? "-" : Duration.format(Duration.millis(Math.round(endedMillis - startedMillis)))
 
 const formatList = (workflows: ReadonlyArray<Summary>): string =>
   Table.formatUntrusted([
     ["ID", "NAME", "STATE", "STARTED", "TOOK", "ERROR"],
-    ...workflows.map((one) => [
-      one.id,
-      one.name,
-      one.state,
-      Table.formatTime(one.startedMillis),
-      formatDuration(one),
-      one.error ?? ""
+    ...workflows.map((workflow) => [
+      workflow.id,
+      workflow.name,
+      workflow.state,
+      Table.formatTime(workflow.startedMillis),
+      formatDuration(workflow),
+      workflow.error ?? ""
     ])
   ])
 
-const formatNote = ({ childId, dueMillis, error, result }: Step): string =>
+/**
+ * The cell DETAILS of a step: its child workflow, its due time, and its error or result, as far as it has
+ * them.
+ */
+const formatStepDetails = ({ childId, dueMillis, error, result }: Step): string =>
   [childId, dueMillis === null ? null : `due ${Table.formatTime(dueMillis)}`, error ?? result]
     .filter((part) => part !== null)
     .join(" ")
 
+/** The output of `show`: the workflow's fields that are not `null`, and then a table of its steps. */
 const formatDetails = (details: Details): string => {
   const { endedMillis, omittedSteps, parent, steps } = details
   const facts = {
@@ -219,15 +255,19 @@ const formatDetails = (details: Details): string => {
     Object.entries(facts).flatMap(([name, value]) => (value === null ? [] : [[name, value]]))
   )
   if (steps.length === 0) return head
-  const rows = steps.map((one) => [
-    one.name,
-    one.kind,
-    String(one.attempt),
-    one.state,
-    Table.formatTime(one.startedMillis),
-    formatDuration(one),
-    formatNote(one)
+  const rows = steps.map((step) => [
+    step.name,
+    step.kind,
+    String(step.attempt),
+    step.state,
+    Table.formatTime(step.startedMillis),
+    formatDuration(step),
+    formatStepDetails(step)
   ])
   const omitted = omittedSteps === 0 ? "" : `(${omittedSteps} earlier steps are not shown)\n`
-  return `${head}\n\n${omitted}${Table.formatUntrusted([["STEP", "KIND", "ATTEMPT", "STATE", "STARTED", "TOOK", "DETAILS"], ...rows])}`
+  const stepTable = Table.formatUntrusted([
+    ["STEP", "KIND", "ATTEMPT", "STATE", "STARTED", "TOOK", "DETAILS"],
+    ...rows
+  ])
+  return `${head}\n\n${omitted}${stepTable}`
 }

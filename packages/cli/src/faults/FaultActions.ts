@@ -1,5 +1,13 @@
 /**
- * What the buttons of the dashboard do to a cluster of `effect-raft up`.
+ * What the buttons of the dashboard do to a cluster of `effect-raft up`: kill, start, pause and continue a
+ * node's process, cut and heal links, and add a node. The dashboard calls each of these a `Fault`, even the
+ * repairs. `FaultServer` passes its requests to `cause`.
+ *
+ * A _link_ is one direction between two nodes. While it is _cut_, the sender drops its messages (see
+ * `LinkGate`). A _plan_ lists the nodes of the cluster with their ports and directories (see `ClusterPlan`).
+ *
+ * An action that is not possible, such as killing a node that has already ended, fails with a message for the
+ * page.
  */
 import type { Fault, Link } from "@effect-raft/dashboard/Dashboard"
 import * as Effect from "effect/Effect"
@@ -16,20 +24,33 @@ import { hasSignals } from "../cluster/NodeProcess.ts"
 /** How long a new node may take to become a member. */
 const joinMillis = 30_000
 
-/** The links on which all messages get lost. */
+/** The links that are cut at the moment. */
 export const cutLinks = ({ members }: Cluster): ReadonlyArray<Link> =>
   members.flatMap(({ cut, plan }) => SubscriptionRef.getUnsafe(cut).map((to) => [plan.id, to] as const))
+
+/** The state of a node's process, in the words of the error messages. "ended" includes "not yet started". */
+type State = "running" | "paused" | "starting" | "ended"
+
+const stateOf = ({ isPaused, processState }: Member): State => {
+  const { _tag } = SubscriptionRef.getUnsafe(processState)
+  if (_tag === "Running") return isPaused() ? "paused" : "running"
+  return _tag === "Starting" ? "starting" : "ended"
+}
 
 export type FaultActions = ReturnType<typeof make>
 
 export const make = (cluster: Cluster) => {
-  /** Nodes that were killed here and not started since. */
+  /** The nodes that were killed from the dashboard, and not started from it since. */
   const killed = new Set<string>()
-  /** One node after another, because two would get the same name. */
-  const inTurn = Semaphore.makeUnsafe(1).withPermits(1)
-  let { plan } = cluster
-  /** The plan with a node that could not be added yet. Its ports were free, and may be its own by now. */
-  let next: ClusterPlan.ClusterPlan | undefined
+  /** Nodes are added one at a time, because two concurrent additions would choose the same name. */
+  const oneAtATime = Semaphore.makeUnsafe(1).withPermits(1)
+  /** The plan with all nodes that have joined. It grows with each addition that succeeds. */
+  let currentPlan = cluster.plan
+  /**
+   * The larger plan of an addition that is under way or has failed. The next attempt reuses it. Making it
+   * anew would check that the new node's ports are free, but that node's process may be holding them by now.
+   */
+  let pendingPlan: ClusterPlan.ClusterPlan | undefined
 
   const memberOf = (id: string): Effect.Effect<Member, CommandFailed> => {
     const found = cluster.members.find(({ plan }) => plan.id === id)
@@ -39,15 +60,9 @@ export const make = (cluster: Cluster) => {
       : Effect.succeed(found)
   }
 
-  const stateOf = ({ isPaused, processState }: Member): "running" | "paused" | "starting" | "ended" => {
-    const now = SubscriptionRef.getUnsafe(processState)
-    if (now._tag === "Running") return isPaused() ? "paused" : "running"
-    return now._tag === "Starting" ? "starting" : "ended"
-  }
-
-  /** Acts on a node whose process is in one of these states. */
-  const when = <R>(
-    states: ReadonlyArray<ReturnType<typeof stateOf>>,
+  /** Acts on the node `id` if its process is in one of these states, and fails otherwise. */
+  const actIfIn = <R>(
+    states: ReadonlyArray<State>,
     id: string,
     act: (member: Member) => Effect.Effect<unknown, CommandFailed, R>
   ) =>
@@ -58,37 +73,44 @@ export const make = (cluster: Cluster) => {
       yield* act(member)
     })
 
+  /** Cuts or heals links. Each member has a list, `cut`, of the nodes to which it drops its messages. */
   const setCut = Effect.fnUntraced(function* (links: ReadonlyArray<Link>, isCut: boolean) {
-    // All links are checked before the first one is changed.
-    const found = yield* Effect.forEach(links, ([from, to]) => Effect.all([memberOf(from), memberOf(to)]))
-    for (const [from, { plan: to }] of found) {
-      yield* SubscriptionRef.update(from.cut, (before) => [
-        ...before.filter((id) => id !== to.id),
-        ...(isCut ? [to.id] : [])
-      ])
+    // Look up all nodes first, so that a request with an unknown node changes no link.
+    const pairs = yield* Effect.forEach(links, ([from, to]) => Effect.all([memberOf(from), memberOf(to)]))
+    for (const [sender, receiver] of pairs) {
+      yield* SubscriptionRef.update(sender.cut, (cutIds) => {
+        const otherIds = cutIds.filter((id) => id !== receiver.plan.id)
+        return isCut ? [...otherIds, receiver.plan.id] : otherIds
+      })
     }
   })
 
-  const add = Effect.fnUntraced(function* (authorization: string | undefined) {
-    const larger = next ?? (yield* ClusterPlan.withAnother(plan))
-    const node = larger.nodes.at(-1)!
-    // It is known already if an earlier attempt has failed.
+  /**
+   * Starts a new node, adds it to the cluster, and saves the larger plan for the next `effect-raft up`. If
+   * the node cannot join, its process is stopped if it is running, and the next call tries again with the
+   * same node.
+   */
+  const addNode = Effect.fnUntraced(function* (authorization: string | undefined) {
+    const largerPlan = pendingPlan ?? (yield* ClusterPlan.withAnother(currentPlan))
+    const node = largerPlan.nodes.at(-1)!
+    // `cluster.members` already has the node if an earlier attempt has failed.
     const member =
-      cluster.members.find(({ plan }) => plan.id === node.id) ?? (yield* cluster.add(larger, node))
-    next = larger
+      cluster.members.find(({ plan }) => plan.id === node.id) ?? (yield* cluster.add(largerPlan, node))
+    pendingPlan = largerPlan
     yield* member.start
     yield* Effect.onError(Effect.andThen(member.ready, join(node, authorization)), () =>
       member.kill("SIGTERM")
     )
-    plan = larger
-    next = undefined
-    yield* ClusterPlan.keep(larger)
+    currentPlan = largerPlan
+    pendingPlan = undefined
+    yield* ClusterPlan.keep(largerPlan)
   })
 
+  /** Asks the leader to add the node as a learner, and to promote it to a voter when it has caught up. */
   const join = ({ id, peer }: ClusterPlan.NodePlan, authorization: string | undefined) =>
     Operator.use(
       {
-        endpoints: plan.nodes.map(({ url }) => url),
+        endpoints: currentPlan.nodes.map(({ url }) => url),
         timeoutMillis: joinMillis,
         tls: TlsFlags.none,
         user: authorization === undefined ? undefined : { authorization }
@@ -102,7 +124,7 @@ export const make = (cluster: Cluster) => {
             autoPromote: true
           })
           .pipe(
-            // By an earlier attempt, whose answer was lost.
+            // An earlier attempt, whose answer was lost, may already have added the node.
             Effect.catchIf(
               ({ reason }) => reason === "AlreadyMember",
               () => Effect.void
@@ -111,25 +133,29 @@ export const make = (cluster: Cluster) => {
       "effect-raft member list"
     )
 
-  /** Ends when the fault has taken effect. `authorization` is that header of the request. */
+  /**
+   * Performs an action, and ends when it has taken effect. `authorization` is the Authorization header of the
+   * page's request. Adding a node passes it on to the cluster's admin API.
+   */
   const cause = (fault: Exclude<Fault, { readonly _tag: "SampleLoad" }>, authorization?: string) => {
     switch (fault._tag) {
       case "Kill":
-        return when(["running", "paused"], fault.node, (member) => {
+        return actIfIn(["running", "paused"], fault.node, (member) => {
           killed.add(fault.node)
           return member.kill("SIGKILL")
         })
       case "Start":
-        return when(["ended"], fault.node, (member) => {
+        return actIfIn(["ended"], fault.node, (member) => {
           killed.delete(fault.node)
           return Effect.andThen(member.start, member.ready)
         })
       case "Pause":
         if (!hasSignals) return Effect.fail(fail("On Windows, a node cannot be paused. Kill it instead"))
-        return when(["running"], fault.node, ({ pause }) => pause)
+        return actIfIn(["running"], fault.node, ({ pause }) => pause)
       case "Continue":
-        return when(["paused"], fault.node, ({ resume }) => resume)
+        return actIfIn(["paused"], fault.node, ({ resume }) => resume)
       case "Cut":
+        // Only `effect-raft serve` has the `LinkGate` that drops messages.
         if (cluster.hasProgram)
           return Effect.fail(fail("With --program, links cannot be cut. Pause a node instead"))
         return fault.links.length === 0
@@ -138,13 +164,16 @@ export const make = (cluster: Cluster) => {
       case "Heal":
         return setCut(fault.links ?? cutLinks(cluster), false)
       case "Add":
-        return inTurn(add(authorization))
+        return oneAtATime(addNode(authorization))
     }
   }
 
   return {
     cause,
-    /** Whether nodes were killed here, which can be started here again. */
+    /**
+     * Whether a node that was killed from the dashboard is waiting to be started there again. While one is,
+     * `effect-raft up` keeps running even if all nodes have ended.
+     */
     hasKilled: () => killed.size > 0
   }
 }

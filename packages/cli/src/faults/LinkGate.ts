@@ -1,8 +1,11 @@
 /**
- * Loses messages of a node on purpose, and counts those that pass.
+ * A _link gate_ wraps a node's transport, to simulate network faults. It drops the node's outgoing messages
+ * to chosen peers, and counts the messages that pass, for the dashboard's animation.
  *
- * Only nodes that `effect-raft up` or `chaos` has started load this module. They read from standard input
- * which messages to lose.
+ * Only the nodes that `effect-raft up` or `chaos` starts have a gate. That parent process controls it through
+ * the node's standard input. Each line is a JSON array of node ids, such as `["n2","n3"]`, and replaces the
+ * set of peers that get no messages. A gate affects only one direction, so a full cut needs the gates of both
+ * nodes.
  */
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
@@ -18,19 +21,27 @@ import { type CommandFailed, misuse } from "../ExitCode.ts"
 export interface LinkGate {
   /** Puts the gate in front of a transport. */
   readonly mapTransport: (transport: RaftTransport["Service"]) => RaftTransport["Service"]
-  /** The messages that have passed, for the dashboard. */
+  /** Provides the dashboard with the counts of the messages that have passed. */
   readonly counts: Layer.Layer<never>
-  /** Follows standard input, and ends with it. */
+  /**
+   * Applies each line of standard input. It ends when standard input is closed, or, after logging an error,
+   * when a line is malformed or cannot be read. `effect-raft serve` then stops the node.
+   */
   readonly follow: Effect.Effect<void, never, Stdio.Stdio>
 }
 
 const decodeLine = Schema.decodeEffect(Schema.fromJsonString(Schema.Array(Schema.String)))
 
-/** Fails if one of these addresses can be reached from other machines. */
+/**
+ * Makes a gate that drops nothing at first. Fails if one of the node's `listeners` is not a loopback address.
+ */
 export const make = (listeners: ReadonlyArray<Host.HostPort>): Effect.Effect<LinkGate, CommandFailed> =>
-  Effect.as(requireLoopback(listeners), open())
+  Effect.as(requireLoopback(listeners), makeGate())
 
-/** Faults are for clusters on one machine. */
+/**
+ * Fails if one of these addresses can be reached from other hosts. Faults are meant only for a cluster on one
+ * host, which others must not be able to break.
+ */
 export const requireLoopback = (
   listeners: ReadonlyArray<Host.HostPort>
 ): Effect.Effect<void, CommandFailed> => {
@@ -45,43 +56,54 @@ export const requireLoopback = (
       )
 }
 
-/** The messages in the picture of the dashboard. It would be much larger with the counts of all others. */
-const shown: ReadonlySet<string> = new Set([
+/**
+ * The messages that the dashboard animates. Counting all the others too would make the data that it receives
+ * much larger.
+ */
+const countedTags: ReadonlySet<string> = new Set([
   "AppendEntries",
   "AppendEntriesAccepted",
   "PreVote",
   "RequestVote"
 ])
 
-const open = (): LinkGate => {
-  let cut: ReadonlySet<string> = new Set()
-  const sent = new Map<string, Record<string, number>>()
+const makeGate = (): LinkGate => {
+  /** The peers to which messages are dropped. Each line of standard input replaces the set. */
+  let cutPeers: ReadonlySet<string> = new Set()
+  /** How many messages have been sent, by peer and by tag. */
+  const sentCounts = new Map<string, Record<string, number>>()
+
   const count = (to: string, tag: string) => {
-    const counted = sent.get(to) ?? {}
-    sent.set(to, counted)
-    counted[tag] = (counted[tag] ?? 0) + 1
+    const byTag = sentCounts.get(to) ?? {}
+    sentCounts.set(to, byTag)
+    byTag[tag] = (byTag[tag] ?? 0) + 1
   }
+
   return {
     mapTransport: (transport) => ({
       open: (options) =>
         Effect.map(transport.open(options), (endpoint) => ({
           ...endpoint,
           send: (to, message) => {
-            // It is on its way, as far as the node can tell.
-            if (cut.has(to)) return true
+            // Report a dropped message as sent, because a node cannot tell when the network loses one.
+            if (cutPeers.has(to)) return true
             const isSent = endpoint.send(to, message)
-            if (isSent && shown.has(message._tag)) count(to, message._tag)
+            if (isSent && countedTags.has(message._tag)) count(to, message._tag)
             return isSent
           }
         }))
     }),
-    counts: Layer.succeed(Dashboard.SentMessages, () => Object.fromEntries(sent)),
+    counts: Layer.succeed(Dashboard.SentMessages, () => Object.fromEntries(sentCounts)),
     follow: Stdio.Stdio.use(({ stdin }) =>
       stdin.pipe(
         Stream.decodeText,
         Stream.splitLines,
         Stream.mapEffect((line) => decodeLine(line)),
-        Stream.runForEach((nodes) => Effect.sync(() => void (cut = new Set(nodes)))),
+        Stream.runForEach((peers) =>
+          Effect.sync(() => {
+            cutPeers = new Set(peers)
+          })
+        ),
         Effect.catch((error) => Effect.logError(`Stopped reading standard input: ${error.message}`))
       )
     )

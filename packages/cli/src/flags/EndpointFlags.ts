@@ -1,6 +1,12 @@
 /**
- * The flags of commands that ask a cluster: its endpoints, the time limit and the client's certificate. They
- * are not in `Flags`, so that the process of a node does not load the clients.
+ * The flags of the commands that connect to a cluster: its endpoints and its id, the timeout, and the
+ * client's certificate and user.
+ *
+ * An _endpoint_ is the address of one node. Most commands take HTTP URLs ({@link httpNodes}). `workflows`
+ * takes `raft://` addresses of the native client protocol ({@link nativeNodes}).
+ *
+ * These flags are not in `Flags`, because `effect-raft serve` imports that module, and a node's process
+ * should not load the code of the clients.
  */
 import { ClusterId } from "@effect-raft/core/Identity"
 import { ErrorText } from "@effect-raft/core/unstable"
@@ -19,36 +25,50 @@ const defaultEndpoint = "http://127.0.0.1:7101"
 
 const endpointsHelp = `Defaults to the endpoints in EFFECT_RAFT_ENDPOINT, or ${defaultEndpoint}, the first node of \`effect-raft up\``
 
+/** The text of --endpoint, or else of the environment variable. It has no default, and is not parsed yet. */
 const givenEndpoints = Flag.String("endpoint").pipe(
   Flag.withAlias("e"),
   Flag.withMetavar("URL[,URL]"),
   Flag.withFallbackConfig(Config.String("EFFECT_RAFT_ENDPOINT"))
 )
 
-const endpointsText = Flag.withDefault(givenEndpoints, defaultEndpoint)
-
 /** `--endpoint URL[,URL]`, in the order in which they are to be tried. */
-export const endpoints = endpointsText.pipe(
+export const endpoints = givenEndpoints.pipe(
+  Flag.withDefault(defaultEndpoint),
   Flag.withDescription(`The HTTP URL of any node, or of several, separated by commas. ${endpointsHelp}`),
-  Flag.mapTryCatch((text) => parseEndpoints(text), ErrorText.messageOf)
+  Flag.mapTryCatch((text) => parseHttpEndpoints(text), ErrorText.messageOf)
 )
 
 type Endpoints = readonly [string, ...Array<string>]
 
-const parseEndpoints = (text: string): Endpoints =>
-  parseAll(text, isHttpUrl, "HTTP addresses, such as http://127.0.0.1:7101")
+const parseHttpEndpoints = (text: string): Endpoints =>
+  parseList(text, isHttpUrl, "HTTP addresses, such as http://127.0.0.1:7101")
 
-const parseAll = (text: string, isGood: (url: string) => boolean, wanted: string): Endpoints => {
+const parseNativeEndpoints = (text: string): Endpoints =>
+  parseList(
+    text,
+    ClientEndpoint.is,
+    "addresses from the nodes' `clients` option, such as raft://127.0.0.1:7201"
+  )
+
+/**
+ * Splits a list of endpoints at its commas. If one is invalid, this throws an error that says what was
+ * `expected`. The error names the invalid endpoint only if there are several, because the CLI already quotes
+ * the flag's whole value.
+ */
+const parseList = (text: string, isValid: (url: string) => boolean, expected: string): Endpoints => {
   const urls = text.split(",").map((part) => part.trim())
-  const wrong = urls.find((url) => !isGood(url))
+  const invalid = urls.find((url) => !isValid(url))
   const [first, ...rest] = urls
-  if (first === undefined || wrong !== undefined) {
-    throw new Error(rest.length === 0 ? wanted : `${wanted}, not "${wrong}"`)
+  if (first === undefined || invalid !== undefined) {
+    throw new Error(rest.length === 0 ? expected : `${expected}, not "${invalid}"`)
   }
   return [first, ...rest]
 }
 
-/** The nodes to ask and the time limit. */
+/**
+ * The flags of a command that reaches the nodes by their HTTP URLs. Their values form an `Operator.Nodes`.
+ */
 export const httpNodes = {
   endpoints,
   clusterId: Flag.String("cluster-id").pipe(
@@ -70,8 +90,8 @@ export const httpNodes = {
 }
 
 /**
- * As {@link httpNodes}, for a state machine that has only the native protocol. `effect-raft up` runs none, so
- * there is no default.
+ * Like {@link httpNodes}, but without --user, for a state machine that can be reached only through the native
+ * protocol. `effect-raft up` runs no such state machine, so --endpoint has no default.
  */
 export const nativeNodes = {
   ...Struct.omit(httpNodes, ["user"]),
@@ -80,14 +100,6 @@ export const nativeNodes = {
       "The client address of any node, or of several, separated by commas: raft://HOST:PORT " +
         "(raft://HOST:PORT/CLUSTER if the cluster's name is not effect-raft). Defaults to the endpoints in EFFECT_RAFT_ENDPOINT"
     ),
-    Flag.mapTryCatch(
-      (text) =>
-        parseAll(
-          text,
-          ClientEndpoint.is,
-          "addresses from the nodes' `clients` option, such as raft://127.0.0.1:7201"
-        ),
-      ErrorText.messageOf
-    )
+    Flag.mapTryCatch(parseNativeEndpoints, ErrorText.messageOf)
   )
 }

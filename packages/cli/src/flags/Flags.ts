@@ -1,6 +1,10 @@
 /**
- * Flags that several commands use, with their parsing. Checks that need more than one flag are in the
- * commands.
+ * Flags that several commands use, with their parsers. At the end are two checks across flags that several
+ * commands share.
+ *
+ * A parser takes the text of a flag, and throws an `Error` if it is invalid. The CLI treats that as wrong
+ * usage, and prints the flag's value and then the error's message, as what it expected. That is why the
+ * messages are phrases such as "a duration such as 90s, 10m or 2h", and not sentences.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import { ErrorText } from "@effect-raft/core/unstable"
@@ -16,6 +20,8 @@ import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
 import { fileErrorText } from "../ExitCode.ts"
 
+// Addresses
+
 const parseAddress = (text: string): Host.HostPort => {
   const address = Host.hostPortFromString(text)
   if (Result.isSuccess(address) && address.success.port > 0) return address.success
@@ -23,11 +29,15 @@ const parseAddress = (text: string): Host.HostPort => {
   throw new Error(`HOST:PORT, such as 127.0.0.1:7001 or [::1]:7001 (${detail})`)
 }
 
-/** Whether this stands for all addresses of a machine. One can listen there, but not connect to it. */
+/**
+ * Whether this is a wildcard address, such as 0.0.0.0 or [::], which stands for all addresses of a host. A
+ * node can listen on it, but others cannot connect to it.
+ */
 export const isEveryAddress = ({ host }: Pick<Host.HostPort, "host">): boolean =>
   NetAddress.isIpAddress(host) && NetAddress.isUnspecified(host)
 
-const parsePlace = (text: string): Host.HostPort => {
+/** Parses an address that others are to connect to, and so must not be a wildcard. */
+const parseAdvertisedAddress = (text: string): Host.HostPort => {
   const address = parseAddress(text)
   if (!isEveryAddress(address)) return address
   throw new Error(
@@ -37,99 +47,14 @@ const parsePlace = (text: string): Host.HostPort => {
 
 /** A flag with the `HOST:PORT` at which others reach this node. */
 export const advertisedAddress = (name: string) =>
-  Flag.String(name).pipe(Flag.withMetavar("HOST:PORT"), Flag.mapTryCatch(parsePlace, ErrorText.messageOf))
+  Flag.String(name).pipe(
+    Flag.withMetavar("HOST:PORT"),
+    Flag.mapTryCatch(parseAdvertisedAddress, ErrorText.messageOf)
+  )
 
 /** A flag that takes `HOST:PORT`. */
 export const hostPort = (name: string) =>
   Flag.String(name).pipe(Flag.withMetavar("HOST:PORT"), Flag.mapTryCatch(parseAddress, ErrorText.messageOf))
-
-const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
-
-const parseName = (text: string): string => {
-  if (text.includes(",")) throw new Error("one name, without commas. If the flag takes several, repeat it")
-  if (!namePattern.test(text)) {
-    throw new Error("1 to 64 letters, digits, dots, dashes or underscores, beginning with a letter or digit")
-  }
-  return text
-}
-
-/** A flag that takes the name of a node or cluster. */
-export const name = (flag: string) =>
-  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(parseName, ErrorText.messageOf))
-
-/** `--directory DIR`: an existing directory, or one that can be created. Returns its absolute path. */
-export const directory = Flag.String("directory").pipe(
-  Flag.withMetavar("DIR"),
-  Flag.mapEffect((text) => parseDirectory(text))
-)
-
-const parseDirectory = Effect.fnUntraced(function* (text: string) {
-  const refuse = (expected: string) =>
-    Effect.fail(new CliError.InvalidValue({ option: "directory", value: text, expected, kind: "flag" }))
-  // From a shell variable that is not set. It would mean the current directory.
-  if (text === "") return yield* refuse("the name of a directory")
-  const path = (yield* Path.Path).resolve(text)
-  const trouble = yield* troubleWithDirectory(path)
-  if (trouble === undefined) return path
-  return yield* refuse(`a directory that exists or can be created; at ${path}: ${trouble}`)
-})
-
-const troubleWithDirectory = (path: string) =>
-  FileSystem.FileSystem.use((fs) => fs.stat(path)).pipe(
-    Effect.map(({ type }) => (type === "Directory" ? undefined : "there is a file")),
-    Effect.catch((error) =>
-      Effect.succeed(error.reason._tag === "NotFound" ? undefined : fileErrorText(error))
-    )
-  )
-
-/** Reads a whole number. `Flag.Int` would not name the unit or the range when it gets `2s` or `1.5`. */
-const wholeNumber =
-  (expected: string, least: number, most = Number.MAX_SAFE_INTEGER) =>
-  (text: string): number => {
-    const value = text.trim() === "" ? NaN : Number(text)
-    if (Number.isInteger(value) && value >= least && value <= most) return value
-    throw new Error(expected)
-  }
-
-const numberFlag = (flag: string, metavar: string, read: (text: string) => number) =>
-  Flag.String(flag).pipe(Flag.withMetavar(metavar), Flag.mapTryCatch(read, ErrorText.messageOf))
-
-/** A flag that takes a whole number of at least `least`. */
-export const intAtLeast = (flag: string, least: number) =>
-  numberFlag(flag, "integer", wholeNumber(`a whole number of at least ${least}`, least))
-
-/** A flag that takes a whole number from `least` to `most`. */
-export const intBetween = (flag: string, least: number, most: number) =>
-  numberFlag(flag, "integer", wholeNumber(`a whole number from ${least} to ${most}`, least, most))
-
-/** A flag that takes a time in seconds. */
-export const secondsAtLeast = (flag: string, least: number) =>
-  numberFlag(flag, "SECONDS", wholeNumber(`whole seconds, at least ${least}`, least))
-
-/** Node's timers fire at once if they are longer than 2^31 - 1 ms, 24 days. */
-const maxMillis = 1_000_000_000
-
-/** A flag that takes a time in milliseconds. */
-export const millisAtLeast = (flag: string, least: number) =>
-  numberFlag(
-    flag,
-    "MILLIS",
-    wholeNumber(`whole milliseconds, from ${least} to ${maxMillis}`, least, maxMillis)
-  )
-
-const parseDuration = (text: string): number => {
-  const [, amount, unit] = /^(\d+(?:\.\d+)?)(ms|s|m|h)$/.exec(text) ?? []
-  if (amount === undefined || unit === undefined) throw new Error("a duration such as 90s, 10m or 2h")
-  return Number(amount) * { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 }[unit as "ms" | "s" | "m" | "h"]
-}
-
-/** A flag that takes a time such as 90s, in milliseconds. */
-export const duration = (flag: string) =>
-  Flag.String(flag).pipe(Flag.withMetavar("TIME"), Flag.mapTryCatch(parseDuration, ErrorText.messageOf))
-
-/** `--json`, with what it prints. */
-export const json = (description: string) =>
-  Flag.Boolean("json").pipe(Flag.withDescription(description), Flag.withDefault(false))
 
 const parseHostName = (text: string): string => {
   const name = Host.domainNameFromString(text)
@@ -154,20 +79,142 @@ export const httpUrl = (flag: string) =>
 export const isHttpUrl = (text: string): boolean =>
   URL.canParse(text) && /^https?:$/.test(new URL(text).protocol)
 
-/** Reads the id of a lease. */
-const leaseId = (text: string): Lease.Id => {
+// Names of nodes and clusters
+
+const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
+
+const parseName = (text: string): string => {
+  if (text.includes(",")) throw new Error("one name, without commas. If the flag takes several, repeat it")
+  if (!namePattern.test(text)) {
+    throw new Error("1 to 64 letters, digits, dots, dashes or underscores, beginning with a letter or digit")
+  }
+  return text
+}
+
+/** A flag that takes the name of a node or cluster. */
+export const name = (flag: string) =>
+  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(parseName, ErrorText.messageOf))
+
+/** Parses the name of a node. */
+export const nodeName = (text: string): NodeId => parseName(text)
+
+/** A flag that takes the name of a node. */
+export const nodeIdFlag = (flag: string) =>
+  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(nodeName, ErrorText.messageOf))
+
+// Directories
+
+/** `--directory DIR`: an existing directory, or one that can be created. Returns its absolute path. */
+export const directory = Flag.String("directory").pipe(
+  Flag.withMetavar("DIR"),
+  Flag.mapEffect((text) => parseDirectory(text))
+)
+
+const parseDirectory = Effect.fnUntraced(function* (text: string) {
+  const refuse = (expected: string) =>
+    Effect.fail(new CliError.InvalidValue({ option: "directory", value: text, expected, kind: "flag" }))
+  // An empty value usually comes from a shell variable that is not set. It would resolve to the current
+  // directory.
+  if (text === "") return yield* refuse("the name of a directory")
+  const path = (yield* Path.Path).resolve(text)
+  const problem = yield* findDirectoryProblem(path)
+  if (problem === undefined) return path
+  return yield* refuse(`a directory that exists or can be created; at ${path}: ${problem}`)
+})
+
+/** Why the path cannot be used as a directory; `undefined` if it is one, or if nothing exists there yet. */
+const findDirectoryProblem = (path: string) =>
+  FileSystem.FileSystem.use((fs) => fs.stat(path)).pipe(
+    Effect.map(({ type }) => (type === "Directory" ? undefined : "there is a file")),
+    Effect.catch((error) =>
+      Effect.succeed(error.reason._tag === "NotFound" ? undefined : fileErrorText(error))
+    )
+  )
+
+// Numbers and durations
+
+/**
+ * Makes a parser for a whole number from `least` to `most`. Unlike `Flag.Int`, it names the unit and the
+ * range when it gets a value such as `2s` or `1.5`.
+ */
+const wholeNumber =
+  (expected: string, least: number, most = Number.MAX_SAFE_INTEGER) =>
+  (text: string): number => {
+    // `Number` would turn blank text into 0.
+    const value = text.trim() === "" ? NaN : Number(text)
+    if (Number.isInteger(value) && value >= least && value <= most) return value
+    throw new Error(expected)
+  }
+
+const numberFlag = (flag: string, metavar: string, parse: (text: string) => number) =>
+  Flag.String(flag).pipe(Flag.withMetavar(metavar), Flag.mapTryCatch(parse, ErrorText.messageOf))
+
+/** A flag that takes a whole number of at least `least`. */
+export const intAtLeast = (flag: string, least: number) =>
+  numberFlag(flag, "integer", wholeNumber(`a whole number of at least ${least}`, least))
+
+/** A flag that takes a whole number from `least` to `most`. */
+export const intBetween = (flag: string, least: number, most: number) =>
+  numberFlag(flag, "integer", wholeNumber(`a whole number from ${least} to ${most}`, least, most))
+
+/** A flag that takes a time in seconds. */
+export const secondsAtLeast = (flag: string, least: number) =>
+  numberFlag(flag, "SECONDS", wholeNumber(`whole seconds, at least ${least}`, least))
+
+/**
+ * The longest time that a flag in milliseconds accepts, about 11 days. It must be below 2^31 ms, about 24
+ * days, because Node fires longer timers at once.
+ */
+const maxMillis = 1_000_000_000
+
+/** A flag that takes a time in milliseconds. */
+export const millisAtLeast = (flag: string, least: number) =>
+  numberFlag(
+    flag,
+    "MILLIS",
+    wholeNumber(`whole milliseconds, from ${least} to ${maxMillis}`, least, maxMillis)
+  )
+
+const millisPerUnit = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 }
+
+const parseDuration = (text: string): number => {
+  const [, amount, unit] = /^(\d+(?:\.\d+)?)(ms|s|m|h)$/.exec(text) ?? []
+  if (amount === undefined || unit === undefined) throw new Error("a duration such as 90s, 10m or 2h")
+  return Number(amount) * millisPerUnit[unit as keyof typeof millisPerUnit]
+}
+
+/** A flag that takes a duration such as 90s, and returns it in milliseconds. */
+export const duration = (flag: string) =>
+  Flag.String(flag).pipe(Flag.withMetavar("TIME"), Flag.mapTryCatch(parseDuration, ErrorText.messageOf))
+
+// Other flags and arguments
+
+/** A positional argument that is read by a parser such as {@link nodeName} or {@link parseMember}. */
+export const argument = <A>(name: string, parse: (text: string) => A) =>
+  Argument.String(name).pipe(Argument.mapTryCatch(parse, ErrorText.messageOf))
+
+/** `--json`. The description says what the command then prints. */
+export const json = (description: string) =>
+  Flag.Boolean("json").pipe(Flag.withDescription(description), Flag.withDefault(false))
+
+const parseLeaseId = (text: string): Lease.Id => {
   const id = Lease.parseId(text)
   if (id === undefined) throw new Error("a lease id in hexadecimal, as `etcdctl lease grant` prints it")
   return id
 }
 
-/** `--lease ID` */
+/** `--lease ID`: a lease of the key-value store. */
 export const lease = Flag.String("lease").pipe(
   Flag.withMetavar("ID"),
-  Flag.mapTryCatch(leaseId, ErrorText.messageOf)
+  Flag.mapTryCatch(parseLeaseId, ErrorText.messageOf)
 )
 
-/** `--member NAME=HOST:PORT`, once for every node of the cluster, or not at all. */
+// Members
+
+/**
+ * `--member NAME=HOST:PORT`, once for every node of the cluster, or not at all. Returns the peer addresses by
+ * node name, which is an empty record if the flag is not given.
+ */
 export const membersIfAny = Flag.String("member").pipe(
   Flag.withMetavar("NAME=HOST:PORT"),
   Flag.withDescription(
@@ -182,9 +229,9 @@ const parseMembers = (texts: ReadonlyArray<string>): Readonly<Record<string, str
   for (const text of texts) {
     const [name, address] = splitMember(text)
     if (members.has(name)) throw new Error(`every node once, but ${name} is listed twice`)
-    const twin = [...members].find(([, other]) => other === address)
-    if (twin !== undefined)
-      throw new Error(`a different address for each node, but ${twin[0]} and ${name} share ${address}`)
+    const earlierName = [...members.keys()].find((other) => members.get(other) === address)
+    if (earlierName !== undefined)
+      throw new Error(`a different address for each node, but ${earlierName} and ${name} share ${address}`)
     members.set(name, address)
   }
   return Object.fromEntries(members)
@@ -194,32 +241,32 @@ const splitMember = (text: string): readonly [name: string, address: string] => 
   const equals = text.indexOf("=")
   if (equals === -1) throw new Error(`NAME=HOST:PORT, such as n1=127.0.0.1:7001, not "${text}"`)
   try {
-    return [parseName(text.slice(0, equals)), Host.formatHostPort(parsePlace(text.slice(equals + 1)))]
+    return [
+      parseName(text.slice(0, equals)),
+      Host.formatHostPort(parseAdvertisedAddress(text.slice(equals + 1)))
+    ]
   } catch (error) {
+    // There can be several members, so say which one is invalid.
     throw new Error(`in "${text}": ${ErrorText.messageOf(error)}`, { cause: error })
   }
 }
 
-/** Reads NAME=HOST:PORT. */
+/** Parses one `NAME=HOST:PORT`. */
 export const parseMember = (text: string): { readonly nodeId: NodeId; readonly address: string } => {
   const [name, address] = splitMember(text)
   return { nodeId: name, address }
 }
 
-/** Reads the name of a node. */
-export const nodeName = (text: string): NodeId => parseName(text)
+// Timeouts
 
-/** A flag that takes the name of a node. */
-export const nodeIdFlag = (flag: string) =>
-  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(nodeName, ErrorText.messageOf))
-
-/** An argument that is read by one of these. */
-export const argument = <A>(name: string, read: (text: string) => A) =>
-  Argument.String(name).pipe(Argument.mapTryCatch(read, ErrorText.messageOf))
-
+/** The defaults of a node's timeouts, in milliseconds. The help texts below repeat these numbers. */
 export const defaultTiming = { electionTimeout: 500, heartbeatInterval: 100, requestTimeout: 3_000 }
 
-/** A node's timeouts and its heartbeat interval, in milliseconds. */
+/**
+ * The flags for a node's timeouts and its heartbeat interval, in milliseconds. `up` passes
+ * {@link defaultTiming} as their defaults. `serve` passes `undefined` for each, so that a flag that is not
+ * given does not override RAFT_OPTIONS.
+ */
 export const timing = <A extends number | undefined>(
   defaults: Readonly<Record<keyof typeof defaultTiming, A>>
 ) => ({
@@ -241,6 +288,8 @@ export const timing = <A extends number | undefined>(
     Flag.withDefault(defaults.requestTimeout)
   )
 })
+
+// Checks across flags
 
 /** Why the timing flags do not fit together; `undefined` if they do. */
 export const validateTiming = (flags: {

@@ -1,5 +1,6 @@
 /**
- * For commands that remove members as a side effect: the operator names those members, or confirms them at a
+ * `--remove NAME`, for commands that remove members as a side effect, such as `recover`. So that no member is
+ * removed by surprise, the operator must either name each one with this flag, or confirm the removal at a
  * terminal.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -18,7 +19,13 @@ export const flag = Flags.nodeIdFlag("remove").pipe(
   Flag.atLeast(0)
 )
 
-/** Shows the members that would be removed, and fails unless each is in `named` or the operator agrees. */
+/**
+ * Prints the members that are `leaving`, and succeeds if each of them is in `named`, the values of --remove,
+ * or if the operator agrees at a prompt. Call it before changing anything, because its errors say that
+ * nothing was changed.
+ *
+ * It fails with exit code 1 if the operator declines or quits the prompt, and with 2 if there is no terminal.
+ */
 export const confirm = Effect.fnUntraced(function* (
   leaving: ReadonlyArray<{ readonly id: string; readonly address: string }>,
   named: ReadonlyArray<NodeId>
@@ -29,7 +36,9 @@ export const confirm = Effect.fnUntraced(function* (
   const ids = leaving.map(({ id }) => id)
   const unnamed = ids.filter((id) => !named.some((name) => name === id)).join(", ")
   if (unnamed === "") return
-  if (!(yield* TerminalCapabilities).canPrompt)
+
+  const { canPrompt } = yield* TerminalCapabilities
+  if (!canPrompt)
     return yield* misuse(
       `Nothing was changed, because the removal of ${unnamed} is not confirmed, and there is no terminal to prompt on. ` +
         `To confirm, repeat the command with ${ids.map((id) => `--remove ${id}`).join(" ")}`
